@@ -44,10 +44,13 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::FollowerShowsLogEnd
         | Bug::RestartAtLogEnd
         | Bug::TrustRestoredDisk
+        | Bug::TrustMemoryAfterCrash
         | Bug::ProjectBeforeRegistration => &["complete"],
         Bug::IgnoreDivergence | Bug::AppendOnFollower | Bug::StampFollowerEpoch => {
             &["complete", "equal", "acknowledged", "shown"]
         }
+        // Startup usually notices that a power cut has undone commits.
+        Bug::CommitWithoutSync => &["recovery", "complete"],
         Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
         Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],

@@ -1,10 +1,18 @@
-//! Each replica that may be elected has all committed records on its disk. A record is committed once the
-//! high watermark of any replica has passed it.
+//! Each replica that may be elected has all committed records: on its disk, or in memory with
+//! `ack.durability=memory`. A record is committed once the high watermark of any replica has passed
+//! it.
 
 use std::collections::BTreeMap;
 
 use crate::partition::Partition;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicPartition};
+
+/// Where a replica must hold the committed records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Holding {
+    Disk,
+    Memory,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct CommittedEnd {
@@ -58,18 +66,28 @@ impl CommittedEnds {
         kept
     }
 
+    /// Records that the leader of `epoch` may lack the committed records from `offset` on.
+    pub(crate) fn lose_from(&mut self, id: TopicPartition, epoch: LeaderEpoch, offset: Offset) {
+        let known = self.0.entry(id).or_default();
+        *known = CommittedEnd { offset, epoch: None, unclean: Some((epoch, offset)), ..*known };
+    }
+
     pub(crate) fn check(
         &self,
         id: TopicPartition,
         replica: Option<&Partition>,
+        holding: Holding,
     ) -> Result<(), String> {
         let Some(CommittedEnd { offset, epoch, witness, .. }) = self.0.get(&id) else {
             return Ok(());
         };
-        let durable = replica.map_or(Offset::ZERO, |replica| replica.durable_end().offset);
-        if durable < *offset {
+        let held = replica.map_or(Offset::ZERO, |replica| match holding {
+            Holding::Disk => replica.durable_end().offset,
+            Holding::Memory => replica.end().offset,
+        });
+        if held < *offset {
             return Err(format!(
-                "has {durable} of the {offset} offsets that node {witness} committed"
+                "has {held} of the {offset} offsets that node {witness} committed"
             ));
         }
         match (replica.and_then(|replica| epoch_before(replica, *offset)), *epoch) {

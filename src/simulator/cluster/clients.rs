@@ -39,6 +39,8 @@ struct AwaitedResponse {
 pub(super) struct RoutedClient {
     pub(super) client: Client,
     is_connected: bool,
+    /// Set once the client has left the run for good.
+    pub(super) is_retired: bool,
     /// Requests that wait to be routed to brokers together, as the next wave.
     queued: Vec<u8>,
     wave: VecDeque<AwaitedResponse>,
@@ -88,8 +90,13 @@ impl ClusterWorld<'_> {
         // Runs with unclean elections have only plain producers, since other clients would report
         // lost records.
         let is_clean = !layout.elects_uncleanly;
+        // A run with transactions must lose nothing, so it writes no record that memory acknowledges.
+        let producers = match layout.has_transactions {
+            true => u32::from(!layout.acknowledges_from_memory),
+            false => 2,
+        };
         let mut all = Vec::new();
-        for index in 0..if layout.has_transactions { 1 } else { 2 } {
+        for index in 0..producers {
             let idempotent = is_clean && view.prng.percent(if index == 0 { 80 } else { 35 });
             let mut producer = Producer::new(index, idempotent, segment_bytes, view);
             if index > 0 && !idempotent && view.prng.percent(85) {
@@ -123,10 +130,36 @@ impl ClusterWorld<'_> {
         all.into_iter().for_each(|client| self.add_client(client));
     }
 
+    /// Retires the clients that would report a permitted loss of records as an error, and adds a
+    /// plain producer in place of an idempotent one. All clients disconnect, to drop the responses
+    /// about lost records that are still in flight.
+    pub(super) fn replace_clients_after_loss(&mut self) {
+        let mut lacks_producer = false;
+        for index in 0..self.clients.len() {
+            let routed = &mut self.clients[index];
+            let is_idempotent = self.model.idempotent.contains(&(index as u32));
+            lacks_producer |= is_idempotent && !routed.is_retired;
+            routed.is_retired = is_idempotent
+                || matches!(
+                    routed.client,
+                    Client::Consumer(_) | Client::Member(_) | Client::Deleter(_)
+                );
+            self.disconnect_client(index);
+        }
+        self.model.groups.clear();
+        if lacks_producer {
+            let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
+            let (mut view, clients) = self.view();
+            let producer = Producer::new(clients.len() as u32, false, segment_bytes, &mut view);
+            self.add_client(Client::Producer(Box::new(producer)));
+        }
+    }
+
     fn add_client(&mut self, client: Client) {
         self.clients.push(RoutedClient {
             client,
             is_connected: false,
+            is_retired: false,
             queued: Vec::new(),
             wave: VecDeque::new(),
             sockets: BTreeMap::new(),
@@ -185,7 +218,7 @@ impl ClusterWorld<'_> {
 
     pub(super) fn route_client(&mut self, index: usize) {
         let routed = &mut self.clients[index];
-        if routed.route_at.take_if(|at| *at == self.now).is_none() {
+        if routed.route_at.take_if(|at| *at == self.now).is_none() || routed.is_retired {
             return;
         }
         if !std::mem::replace(&mut routed.is_connected, true) {
@@ -297,7 +330,7 @@ impl ClusterWorld<'_> {
         routed.wave.clear();
         // Only a producer's requests may still arrive: sequence numbers guard against late batches,
         // but a late offset commit would overwrite a newer one.
-        let may_arrive_late = matches!(routed.client, Client::Producer(_));
+        let may_arrive_late = matches!(routed.client, Client::Producer(_)) && !routed.is_retired;
         for socket in std::mem::take(&mut routed.sockets).into_values() {
             if !may_arrive_late {
                 self.network.drop_unread(socket);

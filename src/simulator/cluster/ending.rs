@@ -8,7 +8,7 @@ use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::check::kept::Starts;
 use crate::check::{self, Contents, contents, equal, gives_way, healed, partitions_in, repaired};
-use crate::client::{Client, TOPICS};
+use crate::client::TOPICS;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
 use crate::report::{RunReport, Violation};
 use crate::types::{NodeId, TopicPartition};
@@ -151,11 +151,12 @@ impl ClusterWorld<'_> {
         let mut shards = self.nodes.iter().flat_map(|node| node.shards());
         shards.try_for_each(check::ends::check).map_err(Violation::of("ends"))?;
         self.check_caught_up(&image).map_err(Violation::of("healed"))?;
-        let mut clients = self.clients.iter().map(|routed| &routed.client);
+        let mut clients = self.clients.iter();
         let known = &mut self.model.transactions;
-        known.have_ended |= known.delayed.is_empty() && !clients.clone().any(Client::may_transact);
+        known.have_ended |=
+            known.delayed.is_empty() && !clients.clone().any(|it| it.client.may_transact());
         check::processed::check_end(&self.model).map_err(Violation::of("processed"))?;
-        match clients.position(|client| !client.is_done()) {
+        match clients.position(|it| !it.is_retired && !it.client.is_done()) {
             Some(index) => Err(Violation::of("finish")(format!("client {index} does not finish"))),
             None => Ok(()),
         }

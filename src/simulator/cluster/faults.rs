@@ -3,7 +3,7 @@
 
 use super::clients::CLIENT_HOSTS;
 use super::ending::Expectation;
-use super::layout::node_id;
+use super::layout::{acknowledges_from_memory, node_id};
 use super::network::{AffectedTraffic, Obstacle, SocketUser};
 use super::nodes::Crash;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
@@ -15,6 +15,8 @@ use crate::world::CAPACITY;
 const FAULTS: usize = 12;
 /// Time within which a broker has checked its free space.
 const FULL_DISK_NOTICED_MILLIS: u64 = 600;
+/// Longest time that a crash waits for its node to have unsynced records.
+const AIM_MILLIS_MAX: u64 = 300;
 /// Largest clock error. Brokers refuse records that are an hour ahead of their clock.
 const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
 
@@ -108,6 +110,13 @@ impl ClusterFault {
     fn stays_full(self) -> bool {
         self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
     }
+
+    /// Whether this is a crash that, with `ack.durability=memory`, waits until its node has
+    /// committed records that are not on its disk. That state lasts only a few milliseconds.
+    fn aims_at_memory(self) -> bool {
+        use ClusterFaultKind::{Blackout, Kill, PowerCut};
+        matches!(self.kind, Kill | PowerCut | Blackout) && self.seed.is_multiple_of(2)
+    }
 }
 
 #[derive(Debug)]
@@ -134,6 +143,9 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
         use ClusterFaultKind::{RestoredDisk, RottenFile, RottenSegment, StalledDisk};
         kinds.extend([StalledDisk, RottenSegment, RottenFile, RestoredDisk].repeat(5));
     }
+    if acknowledges_from_memory(seed) {
+        kinds.extend([ClusterFaultKind::PowerCut, ClusterFaultKind::Blackout].repeat(2));
+    }
     let pause_millis_max = [400, 800, 1300][prng.below(3) as usize];
     let fault = |_| {
         let after_max = if prng.percent(25) { 60 } else { pause_millis_max };
@@ -151,6 +163,7 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
 impl ClusterWorld<'_> {
     pub(super) fn plan_next_fault(&mut self) {
         let millis = self.planned.front().map_or(500, |fault| fault.after_millis);
+        self.fault_due_at = self.now + (millis + AIM_MILLIS_MAX) * MILLISECOND;
         self.after(millis * MILLISECOND, ClusterEvent::Fault);
     }
 
@@ -167,6 +180,10 @@ impl ClusterWorld<'_> {
             {
                 self.expect(Expectation::HealthBefore(fault), 0);
             }
+            _ if self.is_too_early_for(fault) => {
+                self.planned.push_front(fault);
+                self.after(MILLISECOND, ClusterEvent::Fault);
+            }
             _ => {
                 if self.check_health().is_ok() {
                     self.take_backups();
@@ -176,11 +193,25 @@ impl ClusterWorld<'_> {
         }
     }
 
+    fn is_aimed(&self, fault: ClusterFault) -> bool {
+        self.layout.may_lose_records() && fault.aims_at_memory()
+    }
+
+    fn is_too_early_for(&self, fault: ClusterFault) -> bool {
+        self.is_aimed(fault)
+            && self.now < self.fault_due_at
+            && !self.has_unsynced_commits(self.choose_node(&mut Prng::new(fault.seed.into())))
+    }
+
+    fn choose_node(&self, prng: &mut Prng) -> usize {
+        let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
+        self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize)
+    }
+
     pub(super) fn inject(&mut self, fault: ClusterFault) {
         use ClusterFaultKind as Kind;
         let prng = &mut Prng::new(u64::from(fault.seed));
-        let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
-        let node = self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize);
+        let node = self.choose_node(prng);
         if fault.kind.loses_data() && !self.may_lose_disk(node) {
             return self.plan_next_fault();
         }
@@ -190,6 +221,7 @@ impl ClusterWorld<'_> {
         let nanos = lasts_millis * MILLISECOND;
         let crash = Crash { cuts_power: kind != Kind::Kill, down_nanos: nanos };
         match kind {
+            Kind::Kill | Kind::PowerCut if self.is_aimed(fault) => self.crash(node, crash),
             Kind::Kill | Kind::PowerCut => self.nodes[node].doom = Some((prng.below(40), crash)),
             Kind::PowerCutInStart => {
                 self.crash(node, Crash { cuts_power: false, down_nanos: MILLISECOND });
@@ -277,10 +309,10 @@ impl ClusterWorld<'_> {
             && (!self.layout.is_controller(node) || self.layout.controllers().count() > 2)
     }
 
-    /// Whether committed records always have a second copy. If not, further faults could leave a
-    /// replica with an emptied disk as the last one eligible to lead (KIP-966).
+    /// Whether committed records always have a second copy on disk. If not, further faults could
+    /// leave a replica with an emptied disk as the last one eligible to lead (KIP-966).
     fn keeps_two_copies(&self) -> bool {
-        self.layout.min_in_sync > 1
+        self.layout.min_in_sync > 1 && !self.layout.acknowledges_from_memory
     }
 
     fn break_connections(&mut self, prng: &mut Prng) {

@@ -33,6 +33,8 @@ pub(super) struct ClusterLayout {
     pub(super) replicas_min: usize,
     pub(super) min_in_sync: usize,
     pub(super) elects_uncleanly: bool,
+    /// If set, members of the cluster have `ack.durability=memory`.
+    pub(super) acknowledges_from_memory: bool,
     /// If set, the run removes and adds quorum voters. Such runs never empty a disk, because the
     /// quorum could then lose its majority.
     pub(super) changes_voters: bool,
@@ -51,6 +53,11 @@ pub(super) struct ClusterLayout {
     segment_bytes: u64,
     common_settings: Vec<String>,
     cluster_settings: Vec<String>,
+}
+
+/// Whether a run uses `ack.durability=memory`. Seeds that end in 7 also have transactions.
+pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
+    matches!(seed % 10, 6 | 7)
 }
 
 pub(super) fn node_id(node: usize) -> NodeId {
@@ -82,7 +89,8 @@ impl ClusterLayout {
         let mut prng = Prng::new(seed ^ 0x1a70);
         let roles = SHAPES[prng.below(SHAPES.len() as u64) as usize];
         let factor = roles.matches(['x', 'b']).count().min(if prng.percent(80) { 3 } else { 2 });
-        let elects_uncleanly = !has_transactions(seed) && prng.percent(15);
+        let from_memory = acknowledges_from_memory(seed);
+        let elects_uncleanly = !has_transactions(seed) && prng.percent(15) && !from_memory;
         let (cleanup, mut common_settings) = cleanup(seed);
         let (mut members, for_members) = members(seed, cleanup);
         members.retain(|_| !elects_uncleanly);
@@ -107,6 +115,7 @@ impl ClusterLayout {
             replicas_min: factor.min(if prng.percent(70) { 2 } else { 1 }),
             min_in_sync: factor.min(if prng.percent(65) { 2 } else { 1 }),
             elects_uncleanly,
+            acknowledges_from_memory: from_memory,
             changes_voters: prng.percent(30),
             session_millis: 400 << prng.below(2),
             directories: directories.iter().map(|path| (*path).to_owned()).collect(),
@@ -128,6 +137,7 @@ impl ClusterLayout {
             .extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
         layout.has_racks = has_worn_disks(seed) && prng.percent(50);
         layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
+        layout.cluster_settings.extend(from_memory.then(|| "ack.durability=memory".into()));
         layout
     }
 
@@ -162,6 +172,12 @@ impl ClusterLayout {
             format!("replica.fetch.max.bytes={}", 4000 << prng.below(5)),
             "replica.socket.timeout.ms=1000".to_owned(),
         ]
+    }
+
+    /// Whether crashes may lose committed records. With `ack.durability=memory`, a run with
+    /// transactions has only transactional records, and those wait for the disks.
+    pub(super) fn may_lose_records(&self) -> bool {
+        self.acknowledges_from_memory && !self.has_transactions
     }
 
     pub(super) fn nodes(&self) -> usize {

@@ -4,6 +4,7 @@ mod clients;
 mod ending;
 mod faults;
 mod layout;
+mod losses;
 mod names;
 mod network;
 mod nodes;
@@ -81,6 +82,8 @@ struct ClusterWorld<'a> {
     model: Model,
     seen: Observations,
     planned: VecDeque<ClusterFault>,
+    /// The time at which the next fault comes even if its node has synced all committed records.
+    fault_due_at: u64,
     /// Number of faults that are not repaired yet.
     open_faults: u32,
     /// The condition that must hold before the run continues, and its deadline.
@@ -132,6 +135,7 @@ impl<'a> ClusterWorld<'a> {
             clients: Vec::new(),
             seen: Observations::default(),
             planned: faults.into(),
+            fault_due_at: 0,
             open_faults: 0,
             expected: None,
             winding_down: false,

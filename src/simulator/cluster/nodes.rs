@@ -209,6 +209,9 @@ impl ClusterWorld<'_> {
         self.report.cluster.truncations += truncations.sum::<u64>();
         let Some(process) = node.process.take() else { return };
         self.report.replica_transfers += process.broker.partition_transfers();
+        if process.broker.shards.iter().any(Option::is_some) || !node.has_sound_disks() {
+            self.seen.crashes.crashed_at.insert(index, self.now);
+        }
         drop(process);
         // After a disk failure, simulate a reboot too, since only that reveals the dropped writes.
         if crash.cuts_power || !node.has_sound_disks() {

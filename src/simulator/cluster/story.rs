@@ -33,6 +33,7 @@ pub struct ClusterCounts {
     pub(super) truncations: u64,
     pub(super) rotten_segments: u64,
     pub(super) unclean_elections: u64,
+    pub(super) memory_losses: u64,
     elections: u64,
     eligible_elections: u64,
     reassignments: u64,
@@ -49,6 +50,7 @@ impl ClusterCounts {
             ("leaders elected", &mut self.elections),
             ("eligible leaders elected", &mut self.eligible_elections),
             ("unclean elections", &mut self.unclean_elections),
+            ("losses of records acknowledged from memory", &mut self.memory_losses),
             ("reassignments ended", &mut self.reassignments),
             ("voter changes", &mut self.voter_changes),
         ];

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::layout::{node_id, node_index};
+use super::losses::CrashHistory;
 use super::{ClusterWorld, ShardPlace};
 use crate::check::complete::CommittedEnds;
 use crate::check::one_leader::QuorumLeaders;
@@ -19,7 +20,8 @@ use crate::types::{NodeId, TopicPartition, Uuid};
 pub(super) struct Observations {
     images: ImageHistory,
     leaders: QuorumLeaders,
-    committed: CommittedEnds,
+    pub(super) committed: CommittedEnds,
+    pub(super) crashes: CrashHistory,
     /// All topics that have appeared in committed metadata.
     topics: BTreeSet<Uuid>,
     /// A node that may have lost records without noticing, and so remains an eligible leader. Until
@@ -48,6 +50,9 @@ impl ClusterWorld<'_> {
         self.model.judge("memory", memory::check(broker));
         if place.shard == 0 {
             self.watch_metadata(place.node);
+        }
+        if self.layout.acknowledges_from_memory {
+            self.note_serving_replicas(place);
         }
         let result = decided::check(&mut self.model, &self.seen.topics);
         self.model.judge("decided", result);
@@ -83,6 +88,7 @@ impl ClusterWorld<'_> {
         let eligible =
             state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.unknown_loss);
         let candidates = state.in_sync_replicas.iter().chain(eligible);
+        let holding = self.holding(id);
         for index in candidates.filter_map(|id| node_index(*id)) {
             let node = &self.nodes[index];
             if only.is_none_or(|only| only == index)
@@ -90,7 +96,7 @@ impl ClusterWorld<'_> {
                 && node.has_sound_disks()
                 && !node.is_transferring(id)
             {
-                self.seen.committed.check(id, node.replica(id)).map_err(|what| {
+                self.seen.committed.check(id, node.replica(id), holding).map_err(|what| {
                     format!("node {} may lead {}, but {what}", node_id(index), self.name_of(id))
                 })?;
             }
@@ -135,6 +141,12 @@ impl ClusterWorld<'_> {
             self.report.cluster.count_change(old, state);
             if is_elected && state.is_recovering && self.layout.elects_uncleanly {
                 self.elected_uncleanly(id, state);
+            }
+            if self.layout.acknowledges_from_memory {
+                self.model.judge("eligible", self.check_eligible_kept(id, old, state));
+                if is_elected && state.is_recovering {
+                    self.elected_last_leader(id, state);
+                }
             }
             self.model.judge("complete", self.check_complete(id, state, None));
         }

@@ -422,7 +422,8 @@ impl Files {
                 return Ok(false);
             }
             (TokenKind::SyncName, _) => {
-                let (slot, mode) = (preparing.slot, OpenMode::DirectSync);
+                let (slot, is_synced) = (preparing.slot, !planted(Bug::CommitWithoutSync));
+                let mode = if is_synced { OpenMode::DirectSync } else { OpenMode::Direct };
                 let open = DiskOp::Open { path: self.path(slot), mode, create: false };
                 queue.push(Token::new(TokenKind::OpenToCommit, slot).get(), open);
                 return Ok(false);
