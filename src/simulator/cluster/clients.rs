@@ -90,7 +90,7 @@ impl ClusterWorld<'_> {
         // Runs with unclean elections have only plain producers, since other clients would report
         // lost records.
         let is_clean = !layout.elects_uncleanly;
-        // A run with transactions must lose nothing, so it writes no record that memory acknowledges.
+        // A run with transactions must lose nothing, so no producer is acknowledged from memory.
         let producers = match layout.has_transactions {
             true => u32::from(!layout.acknowledges_from_memory),
             false => 2,

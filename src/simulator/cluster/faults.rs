@@ -13,6 +13,8 @@ use crate::prng::Prng;
 use crate::world::CAPACITY;
 
 const FAULTS: usize = 12;
+/// Runs with `ack.durability=memory` have more blackouts, which take long to heal.
+const MEMORY_FAULTS: usize = 10;
 /// Time within which a broker has checked its free space.
 const FULL_DISK_NOTICED_MILLIS: u64 = 600;
 /// Longest time that a crash waits for its node to have unsynced records.
@@ -157,7 +159,8 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
             seed: prng.next_u64() as u16,
         }
     };
-    (0..FAULTS).map(fault).collect()
+    let count = if acknowledges_from_memory(seed) { MEMORY_FAULTS } else { FAULTS };
+    (0..count).map(fault).collect()
 }
 
 impl ClusterWorld<'_> {
