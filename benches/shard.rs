@@ -9,7 +9,7 @@ use millstream::types::Instant;
 
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
 #[allow(unreachable_pub)]
-#[path = "../tests/shard/world.rs"]
+#[path = "../tests/library/shard/world.rs"]
 mod world;
 
 use world::World;

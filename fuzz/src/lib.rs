@@ -4,5 +4,5 @@
 pub mod cluster;
 pub mod storage;
 pub mod wire;
-#[path = "../../tests/shard/world.rs"]
+#[path = "../../tests/library/shard/world.rs"]
 pub mod world;

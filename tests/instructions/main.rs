@@ -10,7 +10,7 @@
 
 #[expect(dead_code, reason = "other tests need more of it")]
 #[allow(unreachable_pub)]
-#[path = "../shard/world.rs"]
+#[path = "../library/shard/world.rs"]
 mod world;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,149 @@
+//! `millstream bench` against a real broker. These tests check counts, not speed.
+
+use std::fs;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::broker::{Broker, finish};
+
+/// Options that keep a run short.
+const SHORT: [&str; 8] =
+    ["--warm-up", "0", "--duration", "1", "--producers", "2", "--partitions", "3"];
+
+fn measure(broker: &Broker, arguments: &[&str]) -> Value {
+    let arguments = [&["bench", "--json"], &SHORT[..], arguments].concat();
+    serde_json::from_slice(&broker.run(&arguments)).unwrap()
+}
+
+/// Asserts that every produced record was also consumed and counted.
+fn is_whole(part: &Value, groups: u64) {
+    let sum = |of: &str| -> u64 {
+        let moments = part["timeline"].as_array().unwrap().iter();
+        moments.map(|moment| moment[of]["records"].as_u64().unwrap()).sum()
+    };
+    let acknowledged = sum("acknowledged");
+    assert!(acknowledged > 0);
+    assert_eq!(sum("consumed"), acknowledged * groups, "{part}");
+    assert_eq!(part["timeline"].as_array().unwrap().last().unwrap()["behind"], 0);
+    assert_eq!(part["ack"]["count"], acknowledged);
+    assert_eq!(part["end_to_end"]["count"], acknowledged * groups);
+    assert_eq!(part["errors"], serde_json::json!({}));
+}
+
+#[test]
+fn a_run_without_options_measures_throughput_and_then_latency() {
+    let broker = Broker::start();
+    let result = measure(&broker, &[]);
+    let parts = result["parts"].as_array().unwrap();
+    assert_eq!(parts.len(), 2);
+    parts.iter().for_each(|part| is_whole(part, 1));
+    assert!(parts[1]["offered_per_second"].as_f64().unwrap() > 0.0);
+    assert!(parts[0]["brokers"]["cpu_seconds"].as_f64().unwrap() > 0.0);
+    assert_eq!(result["manifest"]["load"]["producers"], "2");
+    assert_eq!(result["manifest"]["broker"]["brokers"], "1");
+    let left = broker.run(&["topics", "list", "--json"]);
+    assert_eq!(left, b"[]\n", "its topics are deleted");
+}
+
+/// With Debian's hosts file, `localhost` resolves to `::1` first, where this broker does not
+/// listen.
+#[test]
+fn a_broker_is_reached_at_the_second_address_of_its_name() {
+    assert!(rustix::process::geteuid().is_root(), "this test mounts a file: run it as root");
+    let mut broker = Broker::start();
+    let address = broker.address().replace("127.0.0.1", "localhost");
+    broker.restart_with(&["--set", &format!("advertised.listeners=PLAINTEXT://{address}")]);
+    let hosts = broker.data().with_file_name("hosts");
+    fs::write(&hosts, "127.0.0.1 localhost\n::1 localhost\n").unwrap();
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
+    command.arg(hosts).arg(env!("CARGO_BIN_EXE_millstream"));
+    command.args(["bench", "--json", "--rate", "100", "--bootstrap", &address]).args(SHORT);
+    let result: Value = serde_json::from_slice(&finish(command, b"").stdout).unwrap();
+    is_whole(&result["parts"][0], 1);
+}
+
+#[test]
+fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
+    let broker = Broker::start();
+    let rate = ["--rate", "2000", "--groups", "2", "--consumers", "2"];
+    for options in [
+        &["--keys", "zipf:100", "--record-size", "0..3k", "--arrivals", "poisson"][..],
+        &["--compression", "zstd", "--payload", "0.5", "--linger", "0"],
+        &["--keys", "random:9", "--compression", "lz4", "--topics", "2", "--threads", "2"],
+        &["--acks", "1", "--batch-bytes", "100", "--in-flight", "1", "--ramp", "1"],
+    ] {
+        is_whole(&measure(&broker, &[&rate, options].concat())["parts"][0], 2);
+    }
+}
+
+#[test]
+fn an_objective_decides_the_exit_code() {
+    let broker = Broker::start();
+    let run = |objective| {
+        let arguments = [&["bench", "--rate", "500", "--slo", objective], &SHORT[..]].concat();
+        let output = finish(broker.command(&arguments), b"");
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    let (code, text) = run("ack.max<100s");
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("ack.max<100s met"), "{text}");
+    let (code, text) = run("e2e.p50<1us");
+    assert_eq!(code, Some(3), "{text}");
+    assert!(text.contains("e2e.p50<1us missed"), "{text}");
+}
+
+#[test]
+fn results_are_compared() {
+    let broker = Broker::start();
+    let files = ["before", "after"].map(|name| broker.scratch.0.join(format!("{name}.json")));
+    for (file, linger) in files.iter().zip(["0", "200"]) {
+        let options = ["--rate", "100", "--repeat", "2", "--linger", linger];
+        fs::write(file, measure(&broker, &options).to_string()).unwrap();
+    }
+    let files = files.each_ref().map(|file| file.to_str().unwrap());
+    let output = finish(super::broker::millstream(&["bench", "compare", files[0], files[1]]), b"");
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(text.contains("linger"), "{text}");
+    assert!(text.lines().any(|line| line.contains("ack p50 ms")), "{text}");
+
+    // Measured verdicts depend on how busy the machine is, so these figures are written into the files.
+    for (after_mb, finding) in [(20.0, "better"), (5.0, "worse"), (10.0, "noise")] {
+        for (file, mb) in files.iter().zip([10.0, after_mb]) {
+            let mut result: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+            for (part, spread) in
+                result["parts"].as_array_mut().unwrap().iter_mut().zip([-0.01, 0.01])
+            {
+                part["acknowledged"]["mb_per_second"] = (mb + spread).into();
+            }
+            fs::write(file, result.to_string()).unwrap();
+        }
+        let compare =
+            super::broker::millstream(&["bench", "compare", "--json", files[0], files[1]]);
+        let compared: Value = serde_json::from_slice(&finish(compare, b"").stdout).unwrap();
+        let change = &compared["changes"][0];
+        assert_eq!(change["measure"], "acknowledged MB/s");
+        assert!((change["after"].as_f64().unwrap() - after_mb).abs() < 0.1, "{change}");
+        assert_eq!(change["finding"], finding, "{change}");
+    }
+}
+
+#[test]
+fn a_killed_broker_costs_latency_and_no_record() {
+    let mut broker = Broker::start();
+    let arguments = ["bench", "--json", "--warm-up", "0", "--duration", "4", "--rate", "1000"];
+    let run = broker.command(&arguments);
+    let run = thread::spawn(move || finish(run, b""));
+    thread::sleep(Duration::from_millis(1_500));
+    broker.restart();
+    let output = run.join().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{message}");
+    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let part = &result["parts"][0];
+    assert_eq!(part["ack"]["count"], 4_000, "{part}");
+    assert_eq!(part["end_to_end"]["count"], 4_000, "{part}");
+    assert!(part["errors"]["connection lost"].as_u64().unwrap() > 0, "{part}");
+}

@@ -1,0 +1,19 @@
+//! The commands as users type them, run with the real binary against a real broker on a free port.
+
+mod administration;
+mod balancing;
+mod bench;
+mod broker;
+mod cluster;
+mod compaction;
+mod costs;
+mod groups;
+mod inspect;
+mod records;
+mod sending;
+mod strays;
+mod terminal;
+mod topics;
+mod transactions;
+mod verify;
+mod watching;

@@ -1,0 +1,70 @@
+//! How records leave the broker: from memory without a copy, and from disk at a pace that yields to commits.
+
+use std::time::Instant;
+
+use super::balancing::Load;
+use super::broker::{Broker, PATIENCE, Scratch};
+
+const RECORDS: usize = 2000;
+
+/// Fills the topic `large` with 16 MB of distinct records, and returns them as `consume` prints them.
+fn fill(broker: &Broker) -> Vec<u8> {
+    let line = |index| format!("{index:08}").repeat(1000) + "\n";
+    let lines = (0..RECORDS).map(line).collect::<String>().into_bytes();
+    broker.run(&["topics", "create", "large", "--partitions", "1"]);
+    broker.produce(&["large"], &lines);
+    lines
+}
+
+fn consume(broker: &Broker) -> Vec<u8> {
+    broker.run(&["consume", "large", "--from-beginning", "-n", &RECORDS.to_string()])
+}
+
+#[test]
+fn a_connection_sends_without_a_copy_until_the_kernel_reports_that_it_copied() {
+    let broker = Broker::start();
+    let lines = fill(&broker);
+    assert!(consume(&broker) == lines);
+    let metrics = broker.metrics();
+    let bytes = metrics["millstream_zero_copy_sent_bytes_total"];
+    // Loopback always copies.
+    assert!(bytes > 0.0 && bytes < lines.len() as f64 / 2.0, "{bytes}");
+    assert_eq!(metrics["millstream_zero_copy_fallbacks_total"], 1.0);
+}
+
+#[test]
+fn sends_without_a_copy_can_be_turned_off() {
+    let broker = Broker::start_with(&["--set", "socket.send.zero.copy.enable=false"]);
+    let lines = fill(&broker);
+    assert!(consume(&broker) == lines);
+    assert_eq!(broker.metrics()["millstream_zero_copy_sent_bytes_total"], 0.0);
+}
+
+/// Reads `large` from the device beside a producer. Returns how often reads have yielded since the start.
+fn read_cold(broker: &Broker, lines: &[u8]) -> f64 {
+    let load = ["bench", "--rate", "2k", "--linger", "0", "--groups", "0", "--duration", "600"];
+    let commits = || broker.metrics()["millstream_wal_commit_seconds_count"];
+    let (before, start) = (commits(), Instant::now());
+    let _load = Load(broker.command(&load).spawn().unwrap());
+    while commits() < before + 100.0 {
+        assert!(start.elapsed() < PATIENCE, "the producers do not begin");
+    }
+    let segment = broker.data().join("large-0/00000000000000000000.log");
+    let segment = std::fs::File::open(segment).unwrap();
+    rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    assert!(consume(broker) == lines);
+    broker.metrics()["millstream_paced_reads_total"]
+}
+
+#[test]
+fn reads_from_the_device_yield_to_commits_unless_that_is_turned_off() {
+    let mut broker = Broker::start_in(Scratch::on_disk(), &[]);
+    let lines = fill(&broker);
+    broker.stop();
+    broker.restart();
+    // Whether one pass meets commits without credit depends on the disk.
+    let passes = (0..20).position(|_| read_cold(&broker, &lines) > 0.0).expect("no read yields");
+    broker.stop();
+    broker.restart_with(&["--set", "fetch.cold.pacing.enable=false"]);
+    assert!((0..passes + 2).all(|_| read_cold(&broker, &lines) == 0.0));
+}

@@ -1,0 +1,66 @@
+//! `millstream verify` against a real broker that is killed, and one that has lost records.
+
+use std::thread;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::broker::{Broker, finish};
+
+/// Options that keep a run short.
+const SHORT: [&str; 8] =
+    ["--duration", "1", "--producers", "3", "--partitions", "2", "--record-size", "300"];
+
+#[test]
+fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
+    let mut broker = Broker::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
+    let verify = broker.command(&["verify", "--json", "--duration", "5", "--record-size", "300"]);
+    let verify = thread::spawn(move || finish(verify, b""));
+    for _ in 0..4 {
+        thread::sleep(Duration::from_millis(700));
+        broker.restart();
+    }
+    let output = verify.join().unwrap();
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{told}{}", String::from_utf8_lossy(&output.stdout));
+    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let acknowledged = result["acknowledged"].as_u64().unwrap();
+    assert!(acknowledged > 100, "{result}");
+    let verdicts = result["verdicts"].as_array().unwrap();
+    let readings: Vec<_> = verdicts.iter().map(|it| it["reading"].as_str().unwrap()).collect();
+    assert_eq!(readings, ["meanwhile", "as a group", "afterwards"]);
+    assert!(verdicts.iter().all(|it| it["records"].as_u64().unwrap() >= acknowledged), "{result}");
+    assert_eq!(broker.run(&["topics", "list", "--json"]), b"[]\n", "its topic is deleted");
+}
+
+#[test]
+fn what_is_lost_later_is_named() {
+    let broker = Broker::start();
+    let journal = broker.scratch.0.join("journal");
+    let journal = journal.to_str().unwrap();
+    let write = ["verify", "--members", "0", "--topic", "kept", "--journal", journal];
+    broker.run(&[&write[..], &SHORT].concat());
+    let again = ["verify", "--again", journal];
+    let told = String::from_utf8(broker.run(&again)).unwrap();
+    assert!(told.ends_with("records read, no errors\n"), "{told}");
+    broker.run(&["topics", "trim", "kept", "--partition", "1", "--before", "7", "--execute"]);
+    let output = finish(broker.command(&again), b"");
+    let told = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(3), "{told}");
+    // Only the second of the three producers writes to the second partition.
+    let lost =
+        "partition 1: lost 7 records of producer 1, from number 0 on, expected before offset 7";
+    assert!(told.contains(lost), "{told}");
+}
+
+#[test]
+fn a_journal_takes_the_place_of_nothing() {
+    let broker = Broker::start();
+    // A rename would replace a link to a device just like the device itself.
+    let journal = broker.scratch.0.join("null");
+    std::os::unix::fs::symlink("/dev/null", &journal).unwrap();
+    let arguments = [&["verify", "--journal", journal.to_str().unwrap()], &SHORT[..]].concat();
+    assert!(broker.refuse(&arguments).contains("exists already"));
+    assert!(journal.is_symlink());
+    assert_eq!(broker.run(&["topics", "list", "--json"]), b"[]\n", "nothing was begun");
+}

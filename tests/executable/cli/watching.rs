@@ -1,0 +1,140 @@
+//! `top`, `slowlog` and `check`.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use super::broker::{Broker, Scratch, failure, finish, millstream, wait};
+
+fn text(bytes: Vec<u8>) -> String {
+    String::from_utf8(bytes).unwrap()
+}
+
+#[test]
+fn the_slowest_requests_say_what_they_waited_for() {
+    let broker = Broker::start();
+    broker.produce(&["t"], b"one\n");
+    broker.run(&["consume", "t"]);
+    let slowest = broker.watch(&["slowlog", "--api", "produce", "--json"]);
+    let slowest: Value = serde_json::from_str(&slowest).unwrap();
+    let produce = &slowest[0];
+    assert_eq!((&produce["api"], &produce["client"]), (&"Produce".into(), &"millstream".into()));
+    assert_eq!((&produce["partitions"], &produce["address"]), (&1.into(), &"127.0.0.1".into()));
+    let seconds = |name: &str| produce[format!("{name}_seconds")].as_f64().unwrap();
+    let stages = ["room", "prepare", "append", "commit", "answer"].map(seconds);
+    assert!(seconds("commit") > 0.0, "{produce}");
+    assert!((stages.iter().sum::<f64>() - seconds("total")).abs() < 1e-9, "{produce}");
+    let table = broker.watch(&["slowlog", "--max", "3"]);
+    assert!(table.starts_with("AT ") && table.lines().count() == 4, "{table}");
+    assert!(table.contains("commit"), "{table}");
+}
+
+#[test]
+fn requests_that_waited_during_a_checkpoint_say_so() {
+    let named = |interval: &str| {
+        let broker = Broker::start_with(&["--set", &format!("checkpoint.interval.ms={interval}")]);
+        let checkpoints = || broker.metrics()["millstream_checkpoint_seconds_count"];
+        let has_started = (0..3000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            checkpoints() > 0.0
+        });
+        assert!(has_started, "the start ends with a checkpoint");
+        broker.run(&["bench", "--rate", "500", "--groups", "0", "--warm-up", "0", "-d", "1"]);
+        let json = broker.watch(&["slowlog", "--api", "produce", "--json"]);
+        let table = broker.watch(&["slowlog", "--api", "produce"]);
+        let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
+        let count = rows.iter().filter(|row| row["during_checkpoint"] == true).count();
+        assert_eq!(table.matches("(checkpoint)").count(), count, "{table}");
+        count
+    };
+    assert!((0..5).any(|_| named("600000") == 0));
+    assert!((0..5).any(|_| named("10") > 0));
+}
+
+#[test]
+fn top_shows_what_happened_between_two_looks() {
+    let broker = Broker::start();
+    let views = broker.watch(&["top", "--count", "2", "--interval", "0.2"]);
+    assert_eq!(views.matches("Millstream ").count(), 2, "{views}");
+    for words in ["partitions: 0", "CORE  BUSY", " %", "REQUESTS", "commits to disk"] {
+        assert!(views.contains(words), "{words}: {views}");
+    }
+    assert!(!views.contains('\x1b'), "nobody looks: {views}");
+}
+
+/// Runs on a terminal that `script` provides.
+#[test]
+fn top_waits_for_a_broker_that_restarts_and_ends_with_a_key() {
+    let mut broker = Broker::start();
+    let binary = env!("CARGO_BIN_EXE_millstream");
+    let line = format!("{binary} top --interval 0.1 --admin {}", broker.admin_address());
+    let mut script = Command::new("script");
+    script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = script.spawn().unwrap();
+    let (mut keys, mut screen) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let mut await_words = |words: &str| {
+        let (mut seen, mut some) = (String::new(), [0; 4096]);
+        while !seen.contains(words) {
+            let read = screen.read(&mut some).unwrap();
+            assert!(read > 0, "{words}: {seen}");
+            seen += &String::from_utf8_lossy(&some[..read]);
+        }
+    };
+    await_words("LONGEST TURN");
+    broker.kill();
+    await_words("waiting for the broker");
+    broker.restart();
+    await_words("LONGEST TURN");
+    keys.write_all(b"q").unwrap();
+    wait(&mut child);
+    assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn a_silent_admin_port_is_reported_before_the_timeout() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let admin = silent.local_addr().unwrap().to_string();
+    let said = text(finish(millstream(&["top", "--admin", &admin, "--timeout", "3"]), b"").stderr);
+    assert!(said.contains("waiting for 2 s") && said.contains("did not respond in 3 s"), "{said}");
+}
+
+#[test]
+fn who_asks_nobody_learns_where_to_ask() {
+    let message = failure(millstream(&["top", "--admin", "127.0.0.1:1"]));
+    assert!(message.contains("Is a broker running?") && message.contains("--admin"), "{message}");
+    assert!(!message.contains("  ") && !message.contains('\\'), "{message}");
+    let broker = Broker::start();
+    let message = failure(millstream(&["slowlog", "--admin", &broker.address()]));
+    assert!(message.contains("is not an admin port: it does not speak HTTP"), "{message}");
+}
+
+#[test]
+fn a_machine_is_checked_and_left_as_it_was() {
+    let scratch = Scratch::new();
+    let data = scratch.0.join("data/not/there");
+    let data = data.to_str().unwrap();
+    let output = finish(millstream(&["check", "--data", data, "--json"]), b"");
+    let checked: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let findings = checked["findings"].as_array().unwrap();
+    let is_bad = findings.iter().any(|finding| finding["grade"] == "bad");
+    assert_eq!(output.status.code(), Some(if is_bad { 3 } else { 0 }), "{checked}");
+    for subject in
+        ["kernel", "io_uring", "descriptors", "cores", "clock", "space", "durable writes"]
+    {
+        assert!(
+            findings.iter().any(|finding| finding["subject"] == subject),
+            "{subject}: {checked}"
+        );
+    }
+    let remedied = |finding: &Value| (finding["grade"] == "good") == finding["remedy"].is_null();
+    assert!(findings.iter().all(remedied), "{checked}");
+    assert!(checked["disk"]["write_bytes_per_second"].as_u64().unwrap() > 0);
+    assert!(checked["disk"]["durable_write"]["p99_seconds"].as_f64().unwrap() > 0.0);
+    assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 0);
+    let quick = text(finish(millstream(&["check", "--data", data, "--quick"]), b"").stdout);
+    assert!(quick.contains("io_uring") && !quick.contains("durable writes"), "{quick}");
+    let message = failure(millstream(&["check", "--data", "/proc"]));
+    assert!(message.contains("--data DIR") && message.contains("--quick"), "{message}");
+}

@@ -1,0 +1,7 @@
+//! Tests that run the `millstream` executable, as a broker and as its commands.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod bad_input;
+mod cli;
+mod packaging;
+mod serve;

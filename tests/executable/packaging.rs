@@ -1,0 +1,251 @@
+//! Tests of `packaging/`: the Debian package is built and unpacked, and the other files are read as
+//! their tools would read them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use millstream::config::{BrokerSettings, Effect, Machine, Properties, Sources, broker_setting};
+use serde_json::Value;
+
+const MILLSTREAM: &str = env!("CARGO_BIN_EXE_millstream");
+
+/// Creates an empty directory for one test.
+fn scratch(name: &str) -> PathBuf {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir_all(&directory).unwrap();
+    directory
+}
+
+fn text(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_debian_package_has_all_that_belongs_to_a_service() {
+    let directory = scratch("debian");
+    let mut build = Command::new("packaging/debian/build");
+    // Skip compression: the test binary is large, and the package is never downloaded.
+    build.args([MILLSTREAM, directory.to_str().unwrap()]).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    text(build.output().unwrap());
+    let package = fs::read_dir(&directory).unwrap().next().unwrap().unwrap().path();
+    let root = directory.join("root");
+    text(Command::new("dpkg-deb").arg("--raw-extract").args([&package, &root]).output().unwrap());
+    for file in [
+        "DEBIAN/postinst",
+        "etc/millstream/server.properties",
+        "usr/lib/systemd/system/millstream.service",
+        "usr/share/bash-completion/completions/millstream",
+        "usr/share/doc/millstream/copyright",
+        "usr/share/fish/vendor_completions.d/millstream.fish",
+        "usr/share/man/man1/millstream.1.gz",
+        "usr/share/man/man1/millstream-topics-create.1.gz",
+        "usr/share/zsh/vendor-completions/_millstream",
+    ] {
+        assert!(root.join(file).metadata().unwrap().len() > 0, "{file}");
+    }
+    let completions = root.join("usr/share/bash-completion/completions/millstream");
+    let completions = fs::read_to_string(completions).unwrap();
+    assert!(!completions.contains("/tmp"), "they are for the installed program: {completions}");
+    let binary = root.join("usr/bin/millstream");
+    let version = text(Command::new(&binary).arg("--version").output().unwrap());
+    let control = fs::read_to_string(root.join("DEBIAN/control")).unwrap();
+    assert!(
+        control.contains(&format!("Version: {}", &version["millstream ".len()..])),
+        "{control}"
+    );
+    assert!(control.contains("Depends: libc6 (>= 2."), "{control}");
+}
+
+#[test]
+fn the_example_settings_are_known_and_show_the_defaults() {
+    let example = fs::read_to_string("packaging/server.properties").unwrap();
+    let settings = example.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
+    let settings: Vec<_> = settings.filter(|(name, _)| !name.contains(' ')).collect();
+    assert!(settings.len() > 8, "{settings:?}");
+    for (name, value) in settings {
+        let known = broker_setting(name).unwrap_or_else(|| panic!("{name}"));
+        assert_eq!(known.effect, Effect::Effective, "{name}");
+        let is_example = name.ends_with("listeners");
+        assert!(is_example || known.default == Some(value), "{name}: {:?}", known.default);
+    }
+    Properties::parse_bytes("server.properties", example.as_bytes()).unwrap();
+}
+
+/// The broker arguments that the container's entrypoint produces from these variables and
+/// arguments.
+fn entrypoint(variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
+    let directory = scratch(&format!("entrypoint-{}", variables.len() + 10 * arguments.len()));
+    entrypoint_in(&directory, variables, arguments)
+}
+
+/// Like `entrypoint`, with `directory` as both the mounted configuration and the data volume.
+fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
+    let (place, data) = (directory.to_str().unwrap(), "/var/lib/millstream");
+    let script = fs::read_to_string("packaging/entrypoint").unwrap();
+    let script = script.replace("/mnt/shared/config", place).replace(data, place);
+    // The file `mounted` simulates Bitnami's volume; the file `cluster-id` records CLUSTER_ID.
+    let script = format!(
+        "mountpoint() {{ [ -e {place}/mounted ]; }}\n{}",
+        script.replace(
+            "\nexec ",
+            &format!("\necho \"${{CLUSTER_ID:-}}\" > {place}/cluster-id\nexec ")
+        )
+    );
+    let program = directory.join("millstream");
+    fs::write(&program, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:/usr/bin:/bin", directory.display());
+    let mut command = Command::new("bash");
+    command.args(["-c", &script, "entrypoint"]);
+    command.args(arguments).env_clear().env("PATH", path).envs(variables.iter().copied());
+    text(command.output().unwrap()).lines().map(|line| line.replace(place, data)).collect()
+}
+
+#[test]
+fn a_container_keeps_its_data_where_the_mounted_file_or_a_variable_says() {
+    let directory = scratch("entrypoint-file");
+    let overrides = |file: &str, variables: &[(&str, &str)]| {
+        fs::write(directory.join("server.properties"), file).unwrap();
+        entrypoint_in(&directory, variables, &[])[3..].join(" ").replace("--set ", "")
+    };
+    let (admin, data) = ("admin.listen=0.0.0.0:9644", "log.dirs=/var/lib/millstream");
+    let own = "\u{feff}log.dirs = /volume\r\nadmin.listen=\r\n";
+    assert_eq!(overrides(own, &[]), "");
+    assert_eq!(overrides("#log.dirs=/a\nmetadata.log.dir=/b\n", &[]), format!("{admin} {data}"));
+    assert_eq!(overrides("", &[("KAFKA_LOG_DIR", "/volume")]), format!("{admin} log.dir=/volume"));
+    // An earlier image has left records in the default directory.
+    fs::write(directory.join("meta.properties"), "").unwrap();
+    assert_eq!(overrides(own, &[]), data);
+    assert_eq!(overrides(own, &[("KAFKA_LOG_DIRS", "/other")]), "log.dirs=/other");
+    assert_eq!(overrides(&format!("log.dirs={},/second\n", directory.display()), &[]), admin);
+}
+
+#[test]
+fn a_container_takes_the_variables_of_kafkas_image() {
+    let settings = |variables, arguments| -> BTreeSet<String> {
+        let said = entrypoint(variables, arguments);
+        assert_eq!(said[0], "serve");
+        said[1..].iter().filter(|word| *word != "--set").cloned().collect()
+    };
+    let set = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<BTreeSet<_>>();
+    let (data, admin) = ("log.dirs=/var/lib/millstream", "admin.listen=0.0.0.0:9644");
+    let told = "advertised.listeners=PLAINTEXT://localhost:9092";
+    let listens = "listeners=PLAINTEXT://0.0.0.0:9092";
+    assert_eq!(settings(&[], &[]), set(&[data, admin, told, listens]));
+    let variables = [
+        ("KAFKA_ADVERTISED_LISTENERS", "IN://kafka:19092,OUT://example.com:9092"),
+        ("KAFKA_LOG_DIRS", "/data one"),
+        ("KAFKA_A__B___C", ""),
+        ("KAFKA_HEAP_OPTS", "-Xmx1G"),
+        ("KAFKA_PORT_9092_TCP_PROTO", "tcp"),
+    ];
+    let told = "advertised.listeners=IN://kafka:19092,OUT://example.com:9092";
+    let listens = "listeners=IN://0.0.0.0:19092,OUT://0.0.0.0:9092";
+    let others = ["log.dirs=/data one", "a_b-c=", "--strict"];
+    let expected = set(&[&[admin, told, listens], &others[..]].concat());
+    assert_eq!(settings(&variables, &["--strict"]), expected);
+    assert_eq!(entrypoint(&[], &["topics", "list"]), ["topics", "list"]);
+}
+
+#[test]
+fn a_container_takes_the_variables_of_bitnamis_image() {
+    let directory = scratch("entrypoint-bitnami");
+    let variables = [
+        ("KAFKA_CFG_NODE_ID", "2"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093"),
+        ("KAFKA_CFG_LISTENERS", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("KAFKA_CFG_NUM_PARTITIONS", "3"),
+        ("KAFKA_NUM_PARTITIONS", "4"),
+        ("KAFKA_KRAFT_CLUSTER_ID", "abcdefghijklmnopqrstuv"),
+    ];
+    let overrides = |more: &[(&str, &str)]| {
+        entrypoint_in(&directory, &[&variables[..], more].concat(), &[])
+            .join(" ")
+            .replace(" --set", "")
+    };
+    let cluster_id = || fs::read_to_string(directory.join("cluster-id")).unwrap();
+    let taken = "serve admin.listen=0.0.0.0:9644 controller.quorum.voters=1@a:9093,2@b:9093 \
+                 listeners=PLAINTEXT://:9092,CONTROLLER://:9093 log.dirs=/var/lib/millstream \
+                 node.id=2 num.partitions=4";
+    assert_eq!((overrides(&[]), cluster_id()), (taken.into(), "abcdefghijklmnopqrstuv\n".into()));
+    fs::write(directory.join("mounted"), "").unwrap();
+    assert!(overrides(&[]).contains(" log.dirs=/bitnami/kafka/data "));
+    // An earlier image has ignored the variables, and left a standalone broker's data.
+    fs::write(directory.join("meta.properties"), "node.id=1\n").unwrap();
+    let kept = overrides(&[]);
+    assert!(!kept.contains("node.id") && kept.contains(" log.dirs=/var/lib/millstream "), "{kept}");
+    fs::write(directory.join("meta.properties"), "node.id=2\n").unwrap();
+    assert!(!overrides(&[]).contains("controller.quorum.voters"), "its siblings would not join");
+    fs::create_dir(directory.join("__cluster_metadata-0")).unwrap();
+    assert_eq!(
+        (overrides(&[("KAFKA_CFG_LOG_DIRS", "/a")]), cluster_id()),
+        (taken.into(), "\n".into())
+    );
+}
+
+#[test]
+fn the_container_is_built_by_the_compiler_that_the_source_needs() {
+    let manifest = fs::read_to_string("Cargo.toml").unwrap();
+    let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap();
+    let container = fs::read_to_string("packaging/Containerfile").unwrap();
+    assert!(container.contains(&format!("rust:{}-", version.trim_matches('"'))), "{version}");
+}
+
+#[test]
+fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
+    let manifests = fs::read_to_string("packaging/kubernetes.yaml").unwrap();
+    let manifests: Vec<Value> = serde_saphyr::from_multiple(&manifests).unwrap();
+    let set = manifests.iter().find(|it| it["kind"] == "StatefulSet").unwrap();
+    let pod = &set["spec"]["template"]["spec"];
+    let container = &pod["containers"][0];
+    let ports = container["ports"].as_array().unwrap();
+    let port =
+        |name: &str| &ports.iter().find(|port| port["name"] == name).unwrap()["containerPort"];
+    assert_eq!((port("kafka"), port("admin")), (&9092.into(), &9644.into()));
+    for (probe, path) in
+        [("startupProbe", "/ready"), ("readinessProbe", "/in-sync"), ("livenessProbe", "/health")]
+    {
+        let asked = &container[probe]["httpGet"];
+        assert_eq!((&asked["path"], &asked["port"]), (&path.into(), &"admin".into()), "{probe}");
+    }
+    let volume = &container["volumeMounts"][0];
+    assert_eq!(volume["mountPath"], "/var/lib/millstream");
+    assert_eq!(volume["name"], set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]);
+    assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "Unconfined");
+    assert_eq!(set["spec"]["replicas"], 3);
+    let settings = container["env"].as_array().unwrap().iter().filter_map(|variable| {
+        let name =
+            variable["name"].as_str()?.strip_prefix("KAFKA_")?.to_lowercase().replace('_', ".");
+        let value =
+            variable["value"].as_str().unwrap_or("0").replace("$(POD_NAME)", "millstream-0");
+        Some(format!("{}={value}", name.trim_start_matches("advertised.")))
+    });
+    let settings: Vec<String> = settings.collect();
+    let overrides: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let machine = Machine { memory_bytes: 4 << 30, cores: 1 };
+    let sources = Sources { file: None, overrides: &overrides, machine, strict: true };
+    let resolved = BrokerSettings::resolve(&sources).unwrap();
+    assert_eq!(resolved.notices, []);
+    assert_eq!(resolved.settings.cluster.unwrap().bootstrap_servers.len(), 3);
+}
+
+/// `cargo install --git` reads every manifest of a repository, and wants exactly one with binaries.
+#[test]
+fn only_one_package_has_binaries_to_install() {
+    let manifests = Command::new("git").args(["ls-files", "*Cargo.toml"]).output().unwrap();
+    let manifests = text(manifests);
+    assert!(manifests.contains("perf/Cargo.toml"), "{manifests}");
+    for path in manifests.lines().filter(|path| *path != "Cargo.toml") {
+        let manifest = fs::read_to_string(path).unwrap();
+        let has_binaries = manifest.contains("[[bin]]")
+            || !manifest.contains("autobins = false")
+                && Path::new(path).with_file_name("src/main.rs").exists();
+        let is_for_nightly = manifest.contains("\ncargo-features = ");
+        assert!(!has_binaries || is_for_nightly, "{path}");
+    }
+}

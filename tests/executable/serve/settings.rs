@@ -1,0 +1,197 @@
+//! Users' existing `server.properties` files: values that are read from elsewhere, and security
+//! settings that are refused because they would not protect anything.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::administration::{produce, set};
+use super::process::{Folder, Running, begun, refused, serve, started};
+use super::wire::{create_topic, metadata, setting};
+use super::{BROKER, TOPIC};
+
+const FILE: [&str; 2] = ["--config", "server.properties"];
+
+#[test]
+fn values_come_from_the_environment_and_from_files() {
+    let folder = Folder::new("provided");
+    let path = folder.path().display();
+    folder.write("secrets.properties", "password=geheim\n");
+    folder.write("numbers/partitions", "3\n");
+    folder.write(
+        "server.properties",
+        &format!(
+            "config.providers=env,file,dir\n\
+             config.providers.env.class=\
+             org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+             config.providers.file.class=\
+             org.apache.kafka.common.config.provider.FileConfigProvider\n\
+             config.providers.dir.class=\
+             org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
+             log.dirs=${{env:DATA}}/kafka\n\
+             num.partitions=${{dir:{path}/numbers:partitions}}\n\
+             ssl.keystore.password=${{file:{path}/secrets.properties:password}}\n"
+        ),
+    );
+    let volume = folder.path().join("volume");
+    let broker = begun(&folder, &FILE, &[("DATA", volume.to_str().unwrap())]).greeted().unwrap();
+    assert!(folder.has("volume/kafka/meta.properties"));
+    let address = broker.address();
+    assert_eq!(setting(address, BROKER, "1", "num.partitions").0, "3");
+    assert_eq!(setting(address, BROKER, "1", "ssl.keystore.password").0, "");
+    let greeting = broker.greeting.clone();
+    let told = greeting + &broker.stop_cleanly();
+    assert!(!told.contains("geheim"), "{told}");
+    let errors = refused(&folder, &FILE);
+    assert!(
+        errors.contains("${env:DATA} has no value: the environment variable is not set"),
+        "{errors}"
+    );
+    assert!(!folder.has("${env:DATA}"), "nothing is written beside the volume");
+}
+
+#[test]
+fn an_authorizer_is_not_passed_over() {
+    let folder = Folder::new("authorizer");
+    folder.write(
+        "server.properties",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         allow.everyone.if.no.acl.found=false\nsuper.users=User:admin\n",
+    );
+    let errors = refused(&folder, &FILE);
+    for name in ["authorizer.class.name", "allow.everyone.if.no.acl.found", "super.users"] {
+        assert!(errors.contains(&format!("{name}=")), "{name}: {errors}");
+    }
+    assert!(errors.contains("every client may do everything: remove this"), "{errors}");
+    assert!(!folder.has("millstream-data"));
+}
+
+#[test]
+fn one_replica_is_not_taken_for_two() {
+    let folder = Folder::new("in-sync");
+    let broker = started(&folder, &[]);
+    let address = broker.address();
+    assert!(create_topic(address, "t", 1, &[]).is_ok());
+    for (replicas, code) in [("2", 19), ("1", 0)] {
+        set(address, (TOPIC, "t"), "min.insync.replicas", replicas);
+        assert_eq!(produce(address, "t", 1, 10), [code], "min.insync.replicas={replicas}");
+    }
+    broker.stop_cleanly();
+}
+
+#[test]
+fn a_new_node_with_settings_for_a_cluster_does_not_serve_alone() {
+    let folder = Folder::new("not-alone");
+    started(&folder, &["--data", "standalone"]).stop_cleanly();
+    started(&folder, &["--data", "one-node", "--cluster"]).stop_cleanly();
+    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+    for (line, words) in [
+        ("controller.quorum.bootstrap.server=a:1,b:1", "looks like controller.quorum.bootstrap."),
+        ("process.roles=broker,controller", "no controller is named"),
+        ("zookeeper.connect=a:2181,b:2181", "do not find each other through ZooKeeper"),
+    ] {
+        folder.write("server.properties", line);
+        let errors = refused(&folder, &[&FILE[..], &["--set", listeners]].concat());
+        assert!(errors.contains(words) && errors.contains("with --cluster"), "{errors}");
+        assert!(!folder.has("millstream-data"));
+        started(&folder, &[&FILE[..], &["--data", "standalone"]].concat()).stop_cleanly();
+    }
+    folder.write("server.properties", "process.roles=broker,controller");
+    started(&folder, &[&FILE[..], &["--data", "one-node", "--set", listeners]].concat())
+        .stop_cleanly();
+    started(&folder, &[&FILE[..], &["--cluster"]].concat()).stop_cleanly();
+}
+
+#[test]
+fn a_second_node_does_not_serve_alone_when_its_controller_port_is_taken() {
+    let folder = Folder::new("port-taken");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap();
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}");
+    let quorum = format!("controller.quorum.bootstrap.servers={address}");
+    let errors = refused(&folder, &["--node-id", "2", "--set", &listeners, "--set", &quorum]);
+    assert!(errors.contains("another process listens there"), "{errors}");
+}
+
+/// The options that the shipped unit gives to `serve`, with its directory inside the test's folder.
+fn unit_options() -> Vec<&'static str> {
+    let unit = include_str!("../../../packaging/millstream.service");
+    let line = unit.split("serve \"$@\" ").nth(1).unwrap().split('\'').next().unwrap();
+    let own = |word| if word == "log.dirs=/var/lib/millstream" { "log.dirs=state" } else { word };
+    FILE.into_iter().chain(line.split(' ').map(own)).collect()
+}
+
+#[test]
+fn the_service_obeys_the_file_unless_its_own_directory_has_data() {
+    let folder = Folder::new("service");
+    let run = |lines: &str| {
+        folder.write("server.properties", &format!("log.format=text\n{lines}"));
+        started(&folder, &unit_options()).stop_cleanly()
+    };
+    assert_eq!(run("log.dirs=big"), "");
+    assert!(folder.has("big/meta.properties") && !folder.has("state"));
+    assert_eq!(run(""), "");
+    assert!(folder.has("state/meta.properties"));
+    let errors = run("log.dir=other");
+    assert!(errors.contains("log.dirs=other is not used, since state has"), "{errors}");
+    assert!(!folder.has("other"));
+    run("log.dirs=./state/,second");
+    assert!(folder.has("second/meta.properties"));
+    let errors = started(&folder, &[&FILE[..], &["--data", "big"]].concat()).stop_cleanly();
+    assert!(errors.contains("2: log.dirs=./state/,second: not used: the command line"), "{errors}");
+}
+
+/// The options of the command that the startup message recommends for adding a node.
+fn recommended(node: &Running, id: &str) -> Vec<String> {
+    let command = node.greeting.split("add a node with `millstream serve ").nth(1).unwrap();
+    let words = command.split('`').next().unwrap().split(' ');
+    words.map(|word| if word == "N" { id } else { word }.to_owned()).collect()
+}
+
+#[test]
+fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
+    let folder = Folder::new("recommended");
+    folder.write(
+        "server.properties",
+        "listeners=INSIDE://127.0.0.1:0,OUTSIDE://127.0.0.1:0,QUORUM://127.0.0.1:0\n\
+         listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT\n\
+         inter.broker.listener.name=INSIDE\ncontroller.listener.names=QUORUM\n",
+    );
+    let first = serve(&folder, &[&FILE[..], &["--cluster", "--cores", "1"]].concat()).unwrap();
+    let options = recommended(&first, "2");
+    let second = started(&folder, &options.iter().map(String::as_str).collect::<Vec<_>>());
+    // One of these addresses belongs to INSIDE, and the other to OUTSIDE.
+    let until = Instant::now() + Duration::from_secs(60);
+    while [&first, &second].iter().any(|node| metadata(node.address()).brokers.len() < 2) {
+        assert!(Instant::now() < until, "a listener lacks a broker: {}", second.greeting);
+        thread::sleep(Duration::from_millis(20));
+    }
+    assert!(second.greeting.contains("--set inter.broker.listener.name=INSIDE"));
+}
+
+#[test]
+fn a_node_takes_its_id_from_its_directory() {
+    let folder = Folder::new("stored-id");
+    let free =
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    for id in ["1", "7"] {
+        let node = ["--data", id, "--controller-listen", &free];
+        started(&folder, &[&node[..], &["--cluster", "--node-id", id]].concat()).stop_cleanly();
+        let again = started(&folder, &[&node[..], &["--join", &free]].concat());
+        assert!(again.greeting.contains(&format!(", node {id}, ")), "{}", again.greeting);
+        again.stop_cleanly();
+    }
+    let errors = refused(&folder, &["--join", &free]);
+    assert!(errors.contains("--join needs --node-id N"), "{errors}");
+}
+
+#[test]
+fn the_command_line_takes_units() {
+    let folder = Folder::new("units");
+    let set = ["--set", "log.retention.ms=7d", "--set", "socket.request.max.bytes=200MiB"];
+    let broker = started(&folder, &set);
+    assert_eq!(setting(broker.address(), BROKER, "1", "log.retention.ms").0, "604800000");
+    assert_eq!(setting(broker.address(), BROKER, "1", "socket.request.max.bytes").0, "209715200");
+    broker.stop_cleanly();
+    let errors = refused(&folder, &["--set", "log.retention.ms=7MiB"]);
+    assert!(errors.contains("--set log.retention.ms=7MiB: "), "{errors}");
+}

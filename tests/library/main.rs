@@ -1,0 +1,10 @@
+//! Tests of the library's modules, without a broker process.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod allocations;
+mod config;
+mod groups;
+mod protocol;
+mod record;
+mod shard;
+mod transaction_coordinator;

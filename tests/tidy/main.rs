@@ -1,0 +1,160 @@
+//! The project's rules as a program: layers, purity, sizes, names, left-overs, dependencies.
+//! There are no exception lists: code that breaks a rule is changed, or the rule is.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod layers;
+mod manual;
+mod purity;
+mod sizes;
+mod source;
+mod text;
+
+use source::Source;
+
+/// Runs one rule over the project's Rust files and fails with every finding.
+fn check(rule: impl Fn(&Source) -> Vec<String>) {
+    let findings: Vec<String> = source::all().iter().flat_map(rule).collect();
+    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
+}
+
+#[test]
+fn modules_use_lower_layers_only() {
+    check(layers::upward_uses);
+}
+
+#[test]
+fn the_core_has_no_clock_io_locks_or_random_order() {
+    check(purity::impure_paths);
+}
+
+#[test]
+fn unsafe_code_stands_in_two_places_only() {
+    check(purity::unsafe_blocks);
+}
+
+#[test]
+fn files_are_short() {
+    check(sizes::long_files);
+}
+
+#[test]
+fn functions_are_short() {
+    check(sizes::long_functions);
+}
+
+#[test]
+fn names_say_what_things_are() {
+    check(text::vague_names);
+}
+
+#[test]
+fn crates_import_each_other_s_modules_by_name() {
+    check(text::glob_imports_of_crates);
+}
+
+#[test]
+fn nothing_is_left_over() {
+    check(text::left_overs);
+}
+
+#[test]
+fn each_dependency_has_a_reason() {
+    let findings = text::dependencies_without_reason();
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
+}
+
+/// The README's first command names no binary. That works only if exactly one default member has a
+/// `default-run`.
+#[test]
+fn cargo_run_is_the_broker() {
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    cargo.args(["metadata", "--no-deps", "--format-version=1", "--locked"]);
+    let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let members = metadata["workspace_default_members"].as_array().unwrap();
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let run = packages.filter(|it| members.contains(&it["id"])).map(|it| &it["default_run"]);
+    let run: Vec<_> = run.filter_map(|name| name.as_str()).collect();
+    assert_eq!(run, ["millstream"]);
+}
+
+/// `MANUAL=write cargo test --workspace --all-features --locked --test tidy` regenerates the pages.
+#[test]
+fn the_manual_has_settings_and_apis_as_the_code_has_them() {
+    let writes = std::env::var_os("MANUAL").is_some_and(|value| value == "write");
+    for page in &manual::PAGES {
+        let (is, wanted) = page.versions();
+        if writes {
+            std::fs::write(page.path, wanted).unwrap();
+        } else {
+            let remedy = "MANUAL=write cargo test --workspace --all-features --locked --test tidy";
+            assert!(is == wanted, "{} is out of date: run\n  {remedy}\nand commit it", page.path);
+        }
+    }
+}
+
+#[test]
+fn links_of_the_manual_lead_somewhere() {
+    assert_eq!(manual::broken_links(), [""; 0]);
+}
+
+#[test]
+fn the_manual_has_an_example_of_each_command() {
+    let commands = std::fs::read_to_string("src/cli/interface.txt").unwrap();
+    let manual = std::fs::read_to_string("docs/commands.md").unwrap();
+    let commands = commands.lines().filter(|line| !line.contains(" -"));
+    let missing: Vec<_> = commands.filter(|command| !manual.contains(command)).collect();
+    assert!(missing.is_empty(), "docs/commands.md lacks {missing:?}");
+}
+
+/// When a figure is updated in only one of the two pages, this test reports the stale one.
+#[test]
+fn the_readme_has_figures_of_the_manual() {
+    let readme = std::fs::read_to_string("README.md").unwrap();
+    let (_, figures) = readme.split_once("\n## Figures\n").expect("it has headline figures");
+    let (figures, _) = figures.split_once("\n## ").unwrap();
+    let manual = std::fs::read_to_string("docs/performance.md").unwrap();
+    let numbers = |text: &str| -> Vec<String> {
+        let is_part =
+            |letter: char| !letter.is_ascii_alphanumeric() && letter != '.' && letter != ',';
+        let words = text.split(is_part).map(|word| word.trim_end_matches(['.', ',']));
+        words
+            .filter(|word| word.starts_with(|first: char| first.is_ascii_digit()))
+            .map(str::to_owned)
+            .collect()
+    };
+    let manual: Vec<Vec<String>> = manual.lines().map(numbers).collect();
+    let unknown: Vec<&str> = (figures.lines())
+        .filter(|line| {
+            // A row's first cell names the load. Its figures must stand in one line, in the same order.
+            let figures = numbers(line.splitn(3, '|').last().unwrap());
+            let has_them = |line: &Vec<String>| {
+                let mut rest = line.iter();
+                figures.iter().all(|figure| rest.any(|number| number == figure))
+            };
+            !manual.iter().any(has_them)
+        })
+        .collect();
+    assert!(unknown.is_empty(), "no line of docs/performance.md has the figures of {unknown:#?}");
+}
+
+#[test]
+fn the_rules_find_what_they_look_for() {
+    let offender = Source::from_text(
+        "src/storage/log/example.rs",
+        "use crate::shard::X; use std::time::Instant; fn f() { unsafe { g() } tracing::warn!(); } \
+         struct ConfigUtil;",
+    );
+    assert_eq!(layers::upward_uses(&offender).len(), 1);
+    assert_eq!(purity::impure_paths(&offender).len(), 2);
+    assert_eq!(purity::unsafe_blocks(&offender).len(), 1);
+    assert_eq!(text::vague_names(&offender).len(), 1);
+    let glob = Source::from_text("src/storage/lib.rs", "use millstream_base::*;");
+    assert_eq!(text::glob_imports_of_crates(&glob).len(), 1);
+    let long = Source::from_text(
+        "src/storage/log/long.rs",
+        &format!("fn f() {{\n{}}}\n", "    let x = 1;\n".repeat(900)),
+    );
+    assert_eq!(sizes::long_files(&long).len(), 1);
+    assert_eq!(sizes::long_functions(&long).len(), 1);
+}
