@@ -3,22 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use millstream::config::{BrokerSettings, Effect, Machine, Properties, Sources, broker_setting};
+use millstream_testing::command::binary;
+use millstream_testing::folder::Folder;
 use serde_json::Value;
-
-const MILLSTREAM: &str = env!("CARGO_BIN_EXE_millstream");
-
-/// Creates an empty directory for one test.
-fn scratch(name: &str) -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let _ = fs::remove_dir_all(&directory);
-    fs::create_dir_all(&directory).unwrap();
-    directory
-}
 
 fn text(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -27,12 +18,13 @@ fn text(output: Output) -> String {
 
 #[test]
 fn a_debian_package_has_all_that_belongs_to_a_service() {
-    let directory = scratch("debian");
+    let folder = Folder::on_disk();
+    let directory = folder.path();
     let mut build = Command::new("packaging/debian/build");
     // Skip compression: the test binary is large, and the package is never downloaded.
-    build.args([MILLSTREAM, directory.to_str().unwrap()]).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    build.arg(binary()).arg(directory).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     text(build.output().unwrap());
-    let package = fs::read_dir(&directory).unwrap().next().unwrap().unwrap().path();
+    let package = fs::read_dir(directory).unwrap().next().unwrap().unwrap().path();
     let root = directory.join("root");
     text(Command::new("dpkg-deb").arg("--raw-extract").args([&package, &root]).output().unwrap());
     for file in [
@@ -79,8 +71,7 @@ fn the_example_settings_are_known_and_show_the_defaults() {
 /// The broker arguments that the container's entrypoint produces from these variables and
 /// arguments.
 fn entrypoint(variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
-    let directory = scratch(&format!("entrypoint-{}", variables.len() + 10 * arguments.len()));
-    entrypoint_in(&directory, variables, arguments)
+    entrypoint_in(Folder::on_disk().path(), variables, arguments)
 }
 
 /// Like `entrypoint`, with `directory` as both the mounted configuration and the data volume.
@@ -96,9 +87,11 @@ fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str
             &format!("\necho \"${{CLUSTER_ID:-}}\" > {place}/cluster-id\nexec ")
         )
     );
-    let program = directory.join("millstream");
-    fs::write(&program, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    // `install` writes the program. If this process did, a child that another test forks meanwhile
+    // would have it open for writing, and executing it would fail with ETXTBSY.
+    let (source, program) = (directory.join("millstream.sh"), directory.join("millstream"));
+    fs::write(&source, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
+    text(Command::new("install").args([source, program]).output().unwrap());
     let path = format!("{}:/usr/bin:/bin", directory.display());
     let mut command = Command::new("bash");
     command.args(["-c", &script, "entrypoint"]);
@@ -108,10 +101,11 @@ fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str
 
 #[test]
 fn a_container_keeps_its_data_where_the_mounted_file_or_a_variable_says() {
-    let directory = scratch("entrypoint-file");
+    let folder = Folder::on_disk();
+    let directory = folder.path();
     let overrides = |file: &str, variables: &[(&str, &str)]| {
         fs::write(directory.join("server.properties"), file).unwrap();
-        entrypoint_in(&directory, variables, &[])[3..].join(" ").replace("--set ", "")
+        entrypoint_in(directory, variables, &[])[3..].join(" ").replace("--set ", "")
     };
     let (admin, data) = ("admin.listen=0.0.0.0:9644", "log.dirs=/var/lib/millstream");
     let own = "\u{feff}log.dirs = /volume\r\nadmin.listen=\r\n";
@@ -154,7 +148,8 @@ fn a_container_takes_the_variables_of_kafkas_image() {
 
 #[test]
 fn a_container_takes_the_variables_of_bitnamis_image() {
-    let directory = scratch("entrypoint-bitnami");
+    let folder = Folder::on_disk();
+    let directory = folder.path();
     let variables = [
         ("KAFKA_CFG_NODE_ID", "2"),
         ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093"),
@@ -164,7 +159,7 @@ fn a_container_takes_the_variables_of_bitnamis_image() {
         ("KAFKA_KRAFT_CLUSTER_ID", "abcdefghijklmnopqrstuv"),
     ];
     let overrides = |more: &[(&str, &str)]| {
-        entrypoint_in(&directory, &[&variables[..], more].concat(), &[])
+        entrypoint_in(directory, &[&variables[..], more].concat(), &[])
             .join(" ")
             .replace(" --set", "")
     };

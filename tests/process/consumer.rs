@@ -11,9 +11,9 @@ use millstream::protocol::messages::fetch::{
 use millstream::protocol::{Array, ErrorCode};
 use millstream::record::Batches;
 use millstream::verification::Identity;
+use millstream_testing::client::{Broken, Client};
 
 use crate::producer::Producer;
-use crate::wire::{Broken, Connection};
 
 const VERSION: i16 = 12;
 const BYTES_MAX: i32 = 8 << 20;
@@ -41,7 +41,7 @@ impl Consumer {
 
     /// Reads everything from offset 0 to the high watermarks.
     pub fn read_all(&mut self, address: SocketAddr) -> Result<(), Broken> {
-        let mut connection = Connection::open(address)?;
+        let mut connection = Client::open(address)?;
         let mut positions = vec![0; self.shown.len()];
         self.read_on(&mut connection, &mut positions)?;
         for (partition, (position, shown)) in positions.iter().zip(&self.shown).enumerate() {
@@ -55,11 +55,7 @@ impl Consumer {
         Ok(())
     }
 
-    fn read_on(
-        &mut self,
-        connection: &mut Connection,
-        positions: &mut [i64],
-    ) -> Result<(), Broken> {
+    fn read_on(&mut self, connection: &mut Client, positions: &mut [i64]) -> Result<(), Broken> {
         let until = Instant::now() + PATIENCE;
         loop {
             let list: Vec<FetchPartition> = (0..)
@@ -82,10 +78,10 @@ impl Consumer {
                 topics: Array::new(&topics),
                 ..Default::default()
             };
-            let correlation = connection.send(VERSION, &request)?;
+            let correlation = connection.submit(VERSION, &request)?;
             let (mut moved, mut unready) = (false, None);
             let shown = &mut self.shown;
-            let look = |response: &FetchResponse<'_>| {
+            let mut look = |response: &FetchResponse<'_>| {
                 if response.error_code != 0 {
                     return Err(format!("a fetch got {}", response.error_code));
                 }
@@ -100,7 +96,7 @@ impl Consumer {
                 }
                 Ok(())
             };
-            connection.receive(VERSION, correlation, look)?.map_err(Broken::Wrong)?;
+            look(&connection.receive(VERSION, correlation)?).map_err(Broken::Wrong)?;
             match unready {
                 Some(why) if Instant::now() > until => return Err(Broken::Wrong(why)),
                 Some(_) => std::thread::sleep(Duration::from_millis(10)),

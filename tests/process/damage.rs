@@ -5,16 +5,15 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use millstream::protocol::messages::fetch::{
-    FetchPartition, FetchRequest, FetchResponse, FetchTopic,
-};
+use millstream::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::client::{Broken, Client};
+use millstream_testing::requests::ensure_topic;
 
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::producer::{Producer, Shape};
-use crate::wire::{Broken, Connection, create_topic};
 
 const TOPIC: &str = "damage";
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
@@ -39,7 +38,7 @@ fn names(data: &Path) -> Result<Vec<std::ffi::OsString>, String> {
 pub fn a_damaged_snapshot_ends_the_start(scratch: &Scratch) -> Result<String, String> {
     let (data, log) = (scratch.path("data"), scratch.path("broker.log"));
     let broker = Broker::start(&data, 2, &log)?;
-    create_topic(broker.address, TOPIC, 2, &[])?;
+    ensure_topic(broker.address, TOPIC, 2, &[])?;
     let mut producer = Producer::new(1, TOPIC, 2, SHAPE, scratch.seed);
     producer.produce(broker.address, BATCHES)?;
     broker.stop()?;
@@ -82,18 +81,16 @@ fn fetch(broker: &Broker) -> Result<i16, Broken> {
         topics: Array::new(&topics),
         ..Default::default()
     };
-    let code = |response: &FetchResponse<'_>| {
-        let mut data = response.responses.iter().flat_map(|topic| topic.partitions);
-        data.next().map_or(-1, |data| data.error_code)
-    };
-    Connection::open(broker.address)?.call(12, &request, code)
+    let mut client = Client::open(broker.address)?;
+    let mut data = client.call(12, &request)?.responses.iter().flat_map(|topic| topic.partitions);
+    Ok(data.next().map_or(-1, |data| data.error_code))
 }
 
 /// A sealed segment is truncated, as by a file system that lost part of it.
 pub fn a_segment_that_cannot_be_read_is_told_of(scratch: &Scratch) -> Result<String, String> {
     let (data, log) = (scratch.path("data"), scratch.path("broker.log"));
     let broker = Broker::start(&data, 1, &log)?;
-    create_topic(broker.address, TOPIC, 1, &[("segment.bytes", "1048576")])?;
+    ensure_topic(broker.address, TOPIC, 1, &[("segment.bytes", "1048576")])?;
     Producer::new(1, TOPIC, 1, SHAPE, scratch.seed).produce(broker.address, BATCHES)?;
     broker.stop()?;
     let broker = Broker::start(&data, 1, &log)?;

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::requests::ensure_topic;
+
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::producer::{Producer, Shape};
-use crate::wire::create_topic;
 
 const TOPIC: &str = "descriptors";
 const CORES: u16 = 2;
@@ -39,7 +40,7 @@ fn wal_flags(pid: u32, directory: &Path) -> Result<Vec<u32>, String> {
 pub fn the_log_is_written_past_the_cache(scratch: &Scratch) -> Result<String, String> {
     let directory = scratch.path("data");
     let broker = Broker::start(&directory, CORES, &scratch.path("broker.log"))?;
-    create_topic(broker.address, TOPIC, 4, &[])?;
+    ensure_topic(broker.address, TOPIC, 4, &[])?;
     let shape = Shape { records_max: 5, filler_bytes_max: 1500 };
     let mut producer = Producer::new(1, TOPIC, 4, shape, scratch.seed);
     let (address, stop) = (broker.address, AtomicBool::new(false));

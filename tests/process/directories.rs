@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 
 use millstream::prng::Prng;
 use millstream::protocol::ErrorCode;
-use millstream::protocol::messages::describe_log_dirs::{
-    DescribeLogDirsRequest, DescribeLogDirsResponse,
-};
+use millstream::protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::client::Client;
+use millstream_testing::requests::ensure_topic;
 
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::disk::Disk;
 use crate::mount::{Kind, Mount, separate};
 use crate::producer::{Producer, Shape};
-use crate::wire::{Connection, create_topic};
 
 /// Partitions are spread evenly, so each directory gets two of these single-partition topics.
 const TOPICS: usize = 6;
@@ -55,16 +54,12 @@ impl Topic {
 
 /// The error code and topics that DescribeLogDirs reports for the directory on the failing disk.
 fn told(broker: &Broker) -> Result<(i16, Vec<String>), String> {
-    let mut connection = Connection::open(broker.address).map_err(text)?;
+    let mut connection = Client::open(broker.address).map_err(text)?;
     let request = DescribeLogDirsRequest { topics: None };
-    let look = |response: &DescribeLogDirsResponse<'_>| {
-        let mut results = response.results.iter();
-        let result = results.find(|result| result.log_dir.ends_with("/c"))?;
-        let names = result.topics.iter().map(|topic| topic.name.to_owned());
-        Some((result.error_code, names.collect()))
-    };
-    let told = connection.call(4, &request, look).map_err(text)?;
-    told.ok_or_else(|| "a directory is not described".to_owned())
+    let mut results = connection.call(4, &request)?.results.iter();
+    let result = results.find(|result| result.log_dir.ends_with("/c"));
+    let result = result.ok_or("a directory is not described")?;
+    Ok((result.error_code, result.topics.iter().map(|topic| topic.name.to_owned()).collect()))
 }
 
 /// Checks that the topics on the other disks accept batches and return them all.
@@ -101,10 +96,7 @@ pub fn a_failing_disk_takes_only_its_own(scratch: &Scratch) -> Result<String, St
     let mut topics: Vec<Topic> = (0..TOPICS).map(|index| Topic::new(index, scratch.seed)).collect();
     let mut broker = start()?;
     for topic in &topics {
-        let code = create_topic(broker.address, &topic.name, 1, &[])?;
-        if code != 0 {
-            return Err(format!("CreateTopics got {code}"));
-        }
+        ensure_topic(broker.address, &topic.name, 1, &[])?;
     }
     let mut checked = 0;
     for is_killed in [true, false] {

@@ -15,8 +15,7 @@ use fuser::{
     ReplyOpen, ReplyWrite, Request, WriteFlags,
 };
 use millstream::prng::Prng;
-
-use crate::broker::text;
+use millstream_testing::broker::text;
 
 const NAME: &str = "disk.img";
 const SECTOR_BYTES: u64 = 512;

@@ -1,11 +1,12 @@
 //! File systems with missing features, and mounts that change while a broker runs.
 
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::requests::ensure_topic;
+
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::mount::{Kind, Mount, separate};
 use crate::producer::{Producer, Shape};
-use crate::wire::create_topic;
 
 const TOPIC: &str = "files";
 const PARTITIONS: i32 = 2;
@@ -22,7 +23,7 @@ pub fn a_file_system_without_direct_writes_serves(scratch: &Scratch) -> Result<S
     let (mut consumer, mut checked) = (Consumer::new(TOPIC, PARTITIONS), 0);
     for is_killed in [true, false, false] {
         let broker = Broker::start(&data, 1, &log)?;
-        create_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
+        ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         producer[0].produce(broker.address, BATCHES)?;
         consumer.read_all(broker.address).map_err(text)?;
         checked += consumer.verify(&producer, true)?;
@@ -50,7 +51,7 @@ pub fn a_disk_that_is_mounted_later_is_noticed(scratch: &Scratch) -> Result<Stri
     file.set_len(IMAGE_BYTES).map_err(text)?;
     Mount::make(&image, Kind::Ext4)?;
     let mut broker = Broker::start(&folder, 1, &scratch.path("broker.log"))?;
-    create_topic(broker.address, TOPIC, PARTITIONS, &[])?;
+    ensure_topic(broker.address, TOPIC, PARTITIONS, &[])?;
     let mount = Mount::new(&image, &folder, Kind::Ext4)?;
     let (code, words) = (broker.wait()?, broker.last_words());
     if code == Some(0) || !words.contains("another directory") {

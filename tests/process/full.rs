@@ -2,19 +2,24 @@
 //! resume once there is space.
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use millstream::protocol::ErrorCode;
+use millstream::protocol::messages::alter_configs::{
+    AlterConfigsRequest, AlterConfigsResource, AlterableConfig,
+};
+use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::client::{Broken, Client};
+use millstream_testing::requests::{delete_topics, ensure_topic};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::mount::{Kind, Mount, run, separate};
 use crate::producer::{Producer, Shape};
-use crate::wire::{configure_topic, create_topic, delete_topic};
 
 const TOPIC: &str = "full";
 const PARTITIONS: i32 = 2;
@@ -69,11 +74,7 @@ impl World {
             consumer: Consumer::new(TOPIC, PARTITIONS),
         };
         let broker = world.start()?;
-        let code =
-            create_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
-        if code != 0 {
-            return Err(format!("CreateTopics got {code}"));
-        }
+        ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         world.producers[0].produce(broker.address, BATCHES_BEFORE)?;
         Ok((world, broker))
     }
@@ -158,12 +159,27 @@ pub fn a_full_disk_of_a_controller_is_freed_by_a_deletion(
     is_freed_by_a_deletion(world, broker)
 }
 
+/// Replaces all settings of a topic with a single one. Returns the error code.
+fn configure_topic(
+    address: SocketAddr,
+    topic: &str,
+    name: &str,
+    value: &str,
+) -> Result<i16, Broken> {
+    let configs = [AlterableConfig { name, value: Some(value) }];
+    let configs = Array::new(&configs);
+    let resources = [AlterConfigsResource { resource_type: 2, resource_name: topic, configs }];
+    let request = AlterConfigsRequest { resources: Array::new(&resources), validate_only: false };
+    let mut client = Client::open(address)?;
+    Ok(client.call(2, &request)?.responses.iter().next().map_or(-1, |topic| topic.error_code))
+}
+
 /// On a disk without a free block, a killed broker starts, serves, and changes its metadata.
 fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
     wait_until("a reserve is kept", || Ok(world.reserve_bytes()? > 0))?;
     let reserve_bytes = world.reserve_bytes()?;
     world.producers[0].produce(broker.address, 7 * BATCHES_BEFORE)?;
-    let succeeds = |broker: &Broker, what: &str, result: Result<i16, String>| match result {
+    let succeeds = |broker: &Broker, what: &str, result: Result<i16, Broken>| match result {
         Ok(0) => Ok(()),
         other => Err(format!("{what} got {other:?}: {}", broker.last_words())),
     };
@@ -183,9 +199,14 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
     let broker = world.start()?;
     let checked = world.check(&broker, true)?;
     world.fill("last", 0)?;
-    succeeds(&broker, "DeleteTopics", delete_topic(broker.address, TOPIC))?;
+    succeeds(
+        &broker,
+        "DeleteTopics",
+        delete_topics(broker.address, &[TOPIC]).map(|codes| codes[0]),
+    )?;
     wait_until("the reserve is back", || Ok(world.reserve_bytes()? > 0))?;
-    succeeds(&broker, "CreateTopics", create_topic(broker.address, "next", 1, &[]))?;
+    ensure_topic(broker.address, "next", 1, &[])
+        .map_err(|why| format!("{why}: {}", broker.last_words()))?;
     Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
     broker.stop()?;
     world.mount.unmount()?;

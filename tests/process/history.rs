@@ -3,11 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use millstream_testing::broker::{Broker, free_address, text};
+use millstream_testing::requests::ensure_topic;
+
 use crate::Scratch;
-use crate::broker::{Broker, free_address, text};
 use crate::mount::run;
 use crate::producer::{Producer, Shape};
-use crate::wire::create_topic;
 
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 100 };
 
@@ -36,7 +37,7 @@ fn is_refused(data: &Path, options: &[&str], reason: &str) -> Result<String, Str
 }
 
 fn write_topic_and_stop(broker: Broker, seed: u64) -> Result<(), String> {
-    create_topic(broker.address, "kept", 2, &[])?;
+    ensure_topic(broker.address, "kept", 2, &[])?;
     Producer::new(1, "kept", 2, SHAPE, seed).produce(broker.address, 10)?;
     broker.stop()
 }
@@ -55,7 +56,7 @@ pub fn an_old_metadata_log_deletes_nothing(scratch: &Scratch) -> Result<String, 
 }
 
 pub fn an_emptied_controller_deletes_nothing(scratch: &Scratch) -> Result<String, String> {
-    let (data, address) = (scratch.path("data"), free_address()?.to_string());
+    let (data, address) = (scratch.path("data"), free_address().to_string());
     let snapshots = "metadata.log.max.record.bytes.between.snapshots=1";
     let controller = ["--controller-listen", &address, "--set", snapshots];
     let options = ["--node-id", "2", "--join", &address, "--set", "process.roles=broker"];
@@ -67,7 +68,7 @@ pub fn an_emptied_controller_deletes_nothing(scratch: &Scratch) -> Result<String
     // A longer log with the same cluster id, from which the broker gets a snapshot.
     let second = start(&scratch.path("second"), &controller)?;
     for topic in 0..8 {
-        create_topic(second.address, &format!("new-{topic}"), 100, &[])?;
+        ensure_topic(second.address, &format!("new-{topic}"), 100, &[])?;
     }
     is_refused(&data, &options, "neither this broker nor any of its topics")
 }

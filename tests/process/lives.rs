@@ -8,14 +8,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use millstream::prng::Prng;
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::client::Broken;
+use millstream_testing::requests::ensure_topic;
 
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::disk::Disk;
 use crate::mount::{Kind, Mount};
 use crate::producer::{Producer, Shape};
-use crate::wire::{Broken, create_topic};
 
 const KILLS: u32 = 50;
 const CUTS: u32 = 50;
@@ -131,10 +132,7 @@ fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<S
     let log = scratch.path("broker.log");
     let broker = Broker::start(&end.directory(), 2, &log)?;
     let settings = [("segment.bytes", "1048576")];
-    let code = create_topic(broker.address, TOPIC, PARTITIONS, &settings)?;
-    if code != 0 {
-        return Err(format!("CreateTopics got {code}"));
-    }
+    ensure_topic(broker.address, TOPIC, PARTITIONS, &settings)?;
     broker.stop()?;
     while sum.ends < ends {
         clients = life(end, &log, clients, &mut sum, &mut prng)

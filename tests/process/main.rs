@@ -7,11 +7,11 @@
 //! cargo test --test process -- --seed 7 kills    with another seed
 //! ```
 //!
-//! `SERVE_OPTIONS='--controller-listen 127.0.0.1:0'` runs each broker as a cluster of one node. The
-//! tests assert counts, never durations. Mounting needs root.
+//! `MILLSTREAM_BINARY` names another executable to test, and `SERVE_OPTIONS='--controller-listen
+//! 127.0.0.1:0'` runs each broker as a cluster of one node. The tests assert counts, never
+//! durations. Mounting needs root.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
-mod broker;
 mod consumer;
 mod damage;
 mod descriptors;
@@ -26,11 +26,12 @@ mod producer;
 mod released;
 mod sandbox;
 mod sent;
-mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
+
+use millstream_testing::broker;
 
 /// A directory for one test, removed if the test passes.
 pub struct Scratch {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::broker::text;
+use millstream_testing::broker::text;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -19,8 +19,7 @@ use millstream::record::{
 };
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
 use millstream::verification::Identity;
-
-use crate::wire::{Broken, Connection};
+use millstream_testing::client::{Broken, Client};
 
 const IN_FLIGHT_MAX: usize = 5;
 const VERSION: i16 = 9;
@@ -173,7 +172,7 @@ impl Producer {
             lane.sent = 0;
             self.resent += lane.unacknowledged.len() as u64;
         }
-        let mut connection = Connection::open(address)?;
+        let mut connection = Client::open(address)?;
         let producer_id = self.identify(&mut connection)?;
         let mut in_flight = VecDeque::new();
         loop {
@@ -190,18 +189,16 @@ impl Producer {
                 in_flight.push_back((self.send(&mut connection, index)?, index));
             }
             let Some((correlation, index)) = in_flight.pop_front() else { return Ok(()) };
+            let response: ProduceResponse<'_> = connection.receive(VERSION, correlation)?;
+            let topic = response.responses.iter().next();
+            let partition = topic.and_then(|topic| topic.partition_responses.iter().next());
             let (code, base_offset) =
-                connection.receive(VERSION, correlation, |response: &ProduceResponse<'_>| {
-                    let topic = response.responses.iter().next();
-                    let partition = topic.and_then(|topic| topic.partition_responses.iter().next());
-                    partition
-                        .map_or((-1, -1), |partition| (partition.error_code, partition.base_offset))
-                })?;
+                partition.map_or((-1, -1), |it| (it.error_code, it.base_offset));
             self.answered(index, code, base_offset)?;
         }
     }
 
-    fn identify(&mut self, connection: &mut Connection) -> Result<i64, Broken> {
+    fn identify(&mut self, connection: &mut Client) -> Result<i64, Broken> {
         if let Some(id) = self.producer_id {
             return Ok(id);
         }
@@ -211,10 +208,8 @@ impl Producer {
             producer_epoch: -1,
             ..Default::default()
         };
-        let (code, id) =
-            connection.call(INIT_VERSION, &request, |response: &InitProducerIdResponse| {
-                (response.error_code, response.producer_id)
-            })?;
+        let InitProducerIdResponse { error_code: code, producer_id: id, .. } =
+            connection.call(INIT_VERSION, &request)?;
         if code != 0 {
             return Err(Broken::Connection(format!("InitProducerId got {code}")));
         }
@@ -250,7 +245,7 @@ impl Producer {
         index
     }
 
-    fn send(&mut self, connection: &mut Connection, index: usize) -> Result<i32, Broken> {
+    fn send(&mut self, connection: &mut Client, index: usize) -> Result<i32, Broken> {
         let lane = &mut self.lanes[index];
         let batch = &lane.unacknowledged[lane.sent];
         lane.sent += 1;
@@ -267,7 +262,7 @@ impl Producer {
             topic_data: Array::new(&topics),
             ..Default::default()
         };
-        Ok(connection.send(VERSION, &request)?)
+        Ok(connection.submit(VERSION, &request)?)
     }
 
     /// Handles the response for a lane's oldest batch. After a refusal, all batches are resent on a

@@ -5,15 +5,15 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::requests::ensure_topic;
 use rustix::fs::{Advice, fadvise};
 use seccompiler::BpfProgram;
 
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::mount::run;
 use crate::producer::{Producer, Shape};
-use crate::wire::create_topic;
 
 /// The `@system-service` set of systemd 252, for machines without systemd.
 const SYSTEM_SERVICE: &str = include_str!("system-service.txt");
@@ -93,7 +93,7 @@ pub fn the_unit_allows_every_system_call(scratch: &Scratch) -> Result<String, St
             };
         })?;
         broker.wait_until_serving()?;
-        create_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
+        ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         // Evict the segment, so that old records are read from the disk.
         let segment = data.join(format!("{TOPIC}-0/00000000000000000000.log"));
         if let Ok(file) = std::fs::File::open(segment) {

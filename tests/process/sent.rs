@@ -1,11 +1,13 @@
 //! Every byte that clients receive is counted exactly once: as sent from memory, or from a file by
 //! `sendfile`.
 
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::client::received_bytes;
+use millstream_testing::requests::ensure_topic;
+
 use crate::Scratch;
-use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::producer::{Producer, Shape};
-use crate::wire::{create_topic, received_bytes};
 
 const TOPIC: &str = "sent";
 const PARTITIONS: i32 = 4;
@@ -26,10 +28,7 @@ fn counted(metrics: &str, from: &str) -> Result<u64, String> {
 pub fn every_byte_sent_is_counted_once(scratch: &Scratch) -> Result<String, String> {
     let directory = scratch.path("data");
     let broker = Broker::start(&directory, CORES, &scratch.path("first.log"))?;
-    let code = create_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
-    if code != 0 {
-        return Err(format!("CreateTopics got {code}"));
-    }
+    ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
     let mut producers = [Producer::new(0, TOPIC, PARTITIONS, SHAPE, scratch.seed)];
     producers[0].produce(broker.address, BATCHES)?;
     broker.stop()?;

@@ -11,8 +11,7 @@ use millstream::protocol::messages::{
     unregister_broker, update_features,
 };
 use millstream::protocol::{ApiKey, Array};
-
-use super::client::request;
+use millstream_testing::client::request;
 
 /// A valid request without side effects, with one element in each relevant array; `None` for other
 /// APIs.

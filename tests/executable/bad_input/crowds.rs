@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use millstream::protocol::Array;
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use millstream::types::Uuid;
+use millstream_testing::client::{Client, request};
 
 use super::batches::Plain;
-use super::broker::Broker;
-use super::client::{Client, request};
+use super::target::Target;
 
 fn is_answered(client: &Client) -> bool {
     client.stream.set_nonblocking(true).unwrap();
@@ -17,13 +17,13 @@ fn is_answered(client: &Client) -> bool {
 
 #[test]
 fn a_producer_is_served_in_the_middle_of_a_crowd() {
-    let broker = Broker::start();
-    let mut producer = Client::connect(&broker);
-    producer.create_topic("wide", 10_000, &[]);
-    producer.create_topic("small", 1, &[]);
+    let broker = Target::start();
+    let mut producer = broker.connect();
+    producer.ensure_topic("wide", 10_000, &[]).unwrap();
+    producer.ensure_topic("small", 1, &[]).unwrap();
     let batch = Plain::of(&[b"x"]).bytes();
     assert_eq!(producer.produce("small", Some(&batch)).code, 0);
-    let mut crowd: Vec<Client> = (0..800).map(|_| Client::connect(&broker)).collect();
+    let mut crowd: Vec<Client> = (0..800).map(|_| broker.connect()).collect();
     broker.is_well();
     for (number, client) in crowd.iter_mut().enumerate() {
         // No two responses are equal, so each has to be built.

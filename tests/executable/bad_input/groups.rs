@@ -6,8 +6,7 @@ use millstream::protocol::messages::{
     offset_fetch, streams_group_describe, streams_group_heartbeat, sync_group,
 };
 use millstream::protocol::{ApiKey, Array};
-
-use super::client::request;
+use millstream_testing::client::request;
 
 /// A valid request without side effects; `None` for other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {

@@ -4,24 +4,25 @@ use std::time::Duration;
 
 use millstream::protocol::messages::metadata::MetadataRequest;
 use millstream::protocol::messages::produce::ProduceRequest;
+use millstream_testing::client::{Client, Heard, request};
+use millstream_testing::requests::{with_fetch, with_produce};
 use rustix::net::sockopt::set_socket_linger;
 
 use super::batches::Plain;
-use super::broker::Broker;
-use super::client::{Client, Heard, eventually, request, with_fetch, with_produce};
+use super::target::{Target, eventually};
 
 /// More requests than one connection may have pending.
 const MANY: usize = 300;
 
 #[test]
 fn clients_that_reset_what_is_not_read_from_are_let_go() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic("empty", 1, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic("empty", 1, &[]).unwrap();
     broker.is_well();
     let before = broker.sockets();
     let wait = with_fetch("empty", 0, 600_000, |fetch| request(1, 11, fetch));
     for _ in 0..20 {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.send(&wait.repeat(MANY));
         // Wait until the broker has stopped reading.
         std::thread::sleep(Duration::from_millis(20));
@@ -33,25 +34,25 @@ fn clients_that_reset_what_is_not_read_from_are_let_go() {
 
 #[test]
 fn what_a_producer_sent_without_wanting_an_answer_is_kept_when_it_leaves() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic("unanswered", 1, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic("unanswered", 1, &[]).unwrap();
     let batch = Plain::of(&[b"value"]).bytes();
     let produce = with_produce("unanswered", Some(&batch), |produce| {
         request(1, 9, &ProduceRequest { acks: 0, ..*produce })
     });
-    let mut client = Client::connect(&broker);
+    let mut client = broker.connect();
     client.send(&produce.repeat(10 * MANY));
     drop(client);
-    let mut reader = Client::connect(&broker);
+    let mut reader = broker.connect();
     let last = 10 * MANY as i64 - 1;
     eventually("all are there", || reader.high_watermark("unanswered") == last + 1);
 }
 
 #[test]
 fn good_requests_in_front_of_bad_ones_are_answered_when_they_are_ready() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("ready", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("ready", 1, &[]).unwrap();
     let batch = Plain::of(&[b"value"]).bytes();
     let produce = with_produce("ready", Some(&batch), |produce| request(5, 9, produce));
     let wait = with_fetch("ready", 1000, 300, |fetch| request(6, 11, fetch));
@@ -63,24 +64,24 @@ fn good_requests_in_front_of_bad_ones_are_answered_when_they_are_ready() {
             assert_eq!(client.frame()[..4], i32::to_be_bytes(id), "before {bad:02x?}");
         }
         assert_eq!(client.hear(), Heard::Closed);
-        client = Client::connect(&broker);
+        client = broker.connect();
     }
     broker.is_well();
 }
 
 #[test]
 fn a_broker_without_descriptors_rests_and_goes_on_when_there_are_some() {
-    let broker = Broker::start_with_descriptors(100);
-    let mut first = Client::connect(&broker);
-    first.create_topic("before", 1, &[]);
-    let mut clients: Vec<Client> = (0..150).map(|_| Client::connect(&broker)).collect();
+    let broker = Target::start_with_descriptors(100);
+    let mut first = broker.connect();
+    first.ensure_topic("before", 1, &[]).unwrap();
+    let mut clients: Vec<Client> = (0..150).map(|_| broker.connect()).collect();
     std::thread::sleep(Duration::from_millis(300));
     let before = broker.processor_ticks();
     std::thread::sleep(Duration::from_secs(3));
     let used = broker.processor_ticks() - before;
     assert!(used < 50, "{used} hundredths of a second, with nothing to do");
     // Descriptors are reserved for files.
-    first.create_topic("meanwhile", 1, &[]);
+    first.ensure_topic("meanwhile", 1, &[]).unwrap();
     let batch = Plain::of(&[b"value"]).bytes();
     assert_eq!(first.produce("meanwhile", Some(&batch)).code, 0);
     // The last client is accepted once earlier ones have left.

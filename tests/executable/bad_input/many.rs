@@ -13,9 +13,9 @@ use millstream::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use millstream_testing::client::{Heard, request};
 
-use super::broker::Broker;
-use super::client::{Client, Heard, request};
+use super::target::Target;
 
 const MIB: u64 = 1 << 20;
 const TOPIC: &str = "one";
@@ -23,10 +23,10 @@ const TOPIC: &str = "one";
 /// Sends a request and returns the response. Asserts that it takes little CPU time, that the
 /// response is at most `times` the size of the request, and that the broker grows by at most 32
 /// times that size.
-fn costs(broker: &Broker, frame: &[u8], times: usize) -> Vec<u8> {
+fn costs(broker: &Target, frame: &[u8], times: usize) -> Vec<u8> {
     broker.is_well();
     let before = broker.resident_bytes();
-    let mut client = Client::connect(broker);
+    let mut client = broker.connect();
     let begun = broker.processor_ticks();
     client.send(frame);
     let answer = client.frame();
@@ -53,8 +53,8 @@ fn numbered(partition: i32) -> FetchPartition {
 
 #[test]
 fn a_partition_fetched_again_and_again() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic(TOPIC, 1, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic(TOPIC, 1, &[]).unwrap();
     let answer = costs(&broker, &fetch(&vec![numbered(0); 200_000]), 1);
     assert!(answer.len() < 1000, "it is answered once");
     // Also for distinct partitions that do not exist, which a session has to remember.
@@ -64,8 +64,8 @@ fn a_partition_fetched_again_and_again() {
 
 #[test]
 fn a_partition_listed_again_and_again() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic(TOPIC, 1, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic(TOPIC, 1, &[]).unwrap();
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let list = |partitions: &[ListOffsetsPartition]| {
         let topics = [ListOffsetsTopic { name: TOPIC, partitions: Array::new(partitions) }];
@@ -74,7 +74,7 @@ fn a_partition_listed_again_and_again() {
     };
     costs(&broker, &list(&vec![partition; 500_000]), 3);
     // A request that would need a hundred megabytes is rejected unprocessed.
-    let mut client = Client::connect(&broker);
+    let mut client = broker.connect();
     client.send(&list(&vec![partition; 1_000_000]));
     assert_eq!(client.hear(), Heard::Closed);
     broker.is_well();
@@ -82,8 +82,8 @@ fn a_partition_listed_again_and_again() {
 
 #[test]
 fn a_topic_described_again_and_again() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic(TOPIC, 1000, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic(TOPIC, 1000, &[]).unwrap();
     let topics = vec![MetadataRequestTopic { name: Some(TOPIC), ..Default::default() }; 100_000];
     let topics = Some(Array::new(&topics));
     costs(&broker, &request(1, 9, &MetadataRequest { topics, ..Default::default() }), 1);
@@ -98,8 +98,8 @@ fn a_topic_described_again_and_again() {
 
 #[test]
 fn patterns_of_subscriptions_are_made_once() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
+    let broker = Target::start();
+    let mut client = broker.connect();
     let value = Some("client_id=[a-z]{40}[0-9]{40}x");
     let configs = [AlterableConfig { name: "match", config_operation: 0, value }];
     let names: Vec<String> = (0..3000).map(|number| format!("s{number}")).collect();

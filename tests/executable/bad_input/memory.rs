@@ -11,10 +11,11 @@ use millstream::protocol::messages::list_offsets::{
 use millstream::protocol::messages::metadata::MetadataRequest;
 use millstream::protocol::{Array, ErrorCode};
 use millstream::record::{Codec, Compression, compress};
+use millstream_testing::client::{Client, Heard, request};
+use millstream_testing::requests::{with_fetch, with_produce};
 
 use super::batches::{MAX_TIMESTAMP, Plain, record, record_later};
-use super::broker::Broker;
-use super::client::{Client, Heard, request, with_fetch, with_produce};
+use super::target::Target;
 
 const MIB: u64 = 1 << 20;
 
@@ -23,13 +24,13 @@ const REQUEST_MEMORY_BYTES: u64 = 512 * MIB;
 
 #[test]
 fn a_thousand_connections_that_announce_much_cost_nothing() {
-    let broker = Broker::start();
+    let broker = Target::start();
     broker.is_well();
     let before = broker.resident_bytes();
     let announced = (100u32 << 20).to_be_bytes();
     let clients: Vec<Client> = (0..1000)
         .map(|_| {
-            let mut client = Client::connect(&broker);
+            let mut client = broker.connect();
             client.send(&announced);
             client
         })
@@ -44,13 +45,13 @@ fn a_thousand_connections_that_announce_much_cost_nothing() {
 /// Incomplete requests may fill the request memory but not exceed it; small requests still pass.
 #[test]
 fn unfinished_requests_hold_a_bounded_amount_and_stop_nobody_else() {
-    let broker = Broker::start();
+    let broker = Target::start();
     broker.is_well();
     let before = broker.resident_bytes();
     let frame = [&(100u32 << 20).to_be_bytes()[..], &vec![0; 95 << 20]].concat();
     let mut clients = Vec::new();
     for _ in 0..12 {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.stream.set_write_timeout(Some(Duration::from_millis(400))).unwrap();
         // The broker stops reading from some clients, so the write may time out.
         let _ = std::io::Write::write_all(&mut client.stream, &frame);
@@ -69,12 +70,12 @@ fn unfinished_requests_hold_a_bounded_amount_and_stop_nobody_else() {
 /// it.
 #[test]
 fn whoever_sends_drop_by_drop_makes_way() {
-    let broker = Broker::start();
+    let broker = Target::start();
     broker.is_well();
     let frame = [&(100u32 << 20).to_be_bytes()[..], &vec![0; 95 << 20]].concat();
     let mut slow = Vec::new();
     for _ in 0..6 {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.stream.set_write_timeout(Some(Duration::from_millis(400))).unwrap();
         let _ = std::io::Write::write_all(&mut client.stream, &frame);
         slow.push(client);
@@ -87,10 +88,10 @@ fn whoever_sends_drop_by_drop_makes_way() {
             }
         }
     });
-    let mut client = Client::connect(&broker);
+    let mut client = broker.connect();
     client.stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     client.stream.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
-    client.create_topic("large", 1, &[("max.message.bytes", "30000000")]);
+    client.ensure_topic("large", 1, &[("max.message.bytes", "30000000")]).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 20_000_000]]).bytes();
     assert_eq!(client.produce("large", Some(&batch)).code, 0);
     broker.is_well();
@@ -99,9 +100,9 @@ fn whoever_sends_drop_by_drop_makes_way() {
 }
 
 /// Fills a topic and returns the number of bytes written.
-fn fill(broker: &Broker, topic: &str, batches: usize) -> u64 {
-    let mut client = Client::connect(broker);
-    client.create_topic(topic, 1, &[]);
+fn fill(broker: &Target, topic: &str, batches: usize) -> u64 {
+    let mut client = broker.connect();
+    client.ensure_topic(topic, 1, &[]).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 1_000_000]]).bytes();
     for _ in 0..batches {
         assert_eq!(client.produce(topic, Some(&batch)).code, 0);
@@ -111,7 +112,7 @@ fn fill(broker: &Broker, topic: &str, batches: usize) -> u64 {
 
 #[test]
 fn readers_that_do_not_read_hold_a_bounded_amount() {
-    let broker = Broker::start();
+    let broker = Target::start();
     fill(&broker, "much", 64);
     broker.is_well();
     let before = broker.resident_bytes();
@@ -120,7 +121,7 @@ fn readers_that_do_not_read_hold_a_bounded_amount() {
     let metadata = request(1, 9, &MetadataRequest::default());
     let mut clients = Vec::new();
     for index in 0..20 {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
         let frames = if index % 2 == 0 { fetch.repeat(40) } else { metadata.repeat(200_000) };
         // The broker stops reading from clients that do not read their responses.
@@ -142,8 +143,8 @@ fn readers_that_do_not_read_hold_a_bounded_amount() {
 /// Responses queued after a waiting request are held until their turn.
 #[test]
 fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic("empty", 1, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic("empty", 1, &[]).unwrap();
     fill(&broker, "behind", 64);
     broker.is_well();
     let before = broker.resident_bytes();
@@ -151,7 +152,7 @@ fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
     let fetch = with_fetch("behind", 0, 0, |fetch| request(2, 11, fetch));
     let mut clients = Vec::new();
     for _ in 0..10 {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
         let frames = [&wait[..], &fetch.repeat(120)].concat();
         let _ = std::io::Write::write_all(&mut client.stream, &frames);
@@ -162,7 +163,7 @@ fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
     assert!(grown < 128 * MIB, "{grown} bytes");
     // Once a record arrives, the responses come in request order.
     let batch = Plain::of(&[b"now"]).bytes();
-    assert_eq!(Client::connect(&broker).produce("empty", Some(&batch)).code, 0);
+    assert_eq!(broker.connect().produce("empty", Some(&batch)).code, 0);
     let mut id = [0; 8];
     clients[0].stream.read_exact(&mut id).unwrap();
     assert_eq!(id[4..], 1i32.to_be_bytes());
@@ -172,8 +173,8 @@ fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
 /// A waiting fetch holds state for each of its partitions.
 #[test]
 fn requests_that_wait_hold_a_bounded_amount() {
-    let broker = Broker::start();
-    Client::connect(&broker).create_topic("wide", 5000, &[]);
+    let broker = Target::start();
+    broker.connect().ensure_topic("wide", 5000, &[]).unwrap();
     broker.is_well();
     let partition = |partition| FetchPartition { partition, ..Default::default() };
     let partitions: Vec<FetchPartition> = (0..5000).map(partition).collect();
@@ -190,10 +191,10 @@ fn requests_that_wait_hold_a_bounded_amount() {
     };
     let fetch = request(1, 11, &fetch);
     // Keep the one-time allocations of the first fetch out of the measurement.
-    Client::connect(&broker).send(&fetch);
+    broker.connect().send(&fetch);
     broker.is_well();
     let before = broker.resident_bytes();
-    let mut client = Client::connect(&broker);
+    let mut client = broker.connect();
     client.stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     let _ = std::io::Write::write_all(&mut client.stream, &fetch.repeat(120));
     broker.is_well();
@@ -220,8 +221,8 @@ const BOMBS: [(Codec, usize); 4] =
     [(Codec::Gzip, 900), (Codec::Lz4, 200), (Codec::Zstd, 900), (Codec::Snappy, 15)];
 
 /// Sends `frame` from several clients at once, and returns what each receives.
-fn all_at_once(broker: &Broker, frame: &[u8]) -> Vec<Heard> {
-    let mut clients: Vec<Client> = (0..6).map(|_| Client::connect(broker)).collect();
+fn all_at_once(broker: &Target, frame: &[u8]) -> Vec<Heard> {
+    let mut clients: Vec<Client> = (0..6).map(|_| broker.connect()).collect();
     clients.iter_mut().for_each(|client| client.send(frame));
     broker.is_well();
     clients.iter_mut().map(Client::hear).collect()
@@ -231,11 +232,11 @@ fn all_at_once(broker: &Broker, frame: &[u8]) -> Vec<Heard> {
 /// which of them matches.
 #[test]
 fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
+    let broker = Target::start();
+    let mut client = broker.connect();
     for (codec, mib) in BOMBS {
         let topic = format!("bomb-{}", codec as u8);
-        client.create_topic(&topic, 1, &[]);
+        client.ensure_topic(&topic, 1, &[]).unwrap();
         let batch = bomb(codec, mib << 20);
         assert_eq!(client.produce(&topic, Some(&batch)).code, 0, "{codec:?} {} bytes", batch.len());
         let before = broker.resident_bytes();
@@ -261,12 +262,12 @@ fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
 /// another codec.
 #[test]
 fn producing_decompression_bombs_holds_little() {
-    let broker = Broker::start_with(&["produce.validation=full"]);
-    let mut client = Client::connect(&broker);
-    client.create_topic("kept", 1, &[]);
+    let broker = Target::start_with(&["produce.validation=full"]);
+    let mut client = broker.connect();
+    client.ensure_topic("kept", 1, &[]).unwrap();
     for (codec, mib) in BOMBS.into_iter().chain([(Codec::Zstd, 32)]) {
         let wanted = if codec == Codec::Zstd { "gzip" } else { "zstd" };
-        client.create_topic(wanted, 1, &[("compression.type", wanted)]);
+        client.ensure_topic(wanted, 1, &[("compression.type", wanted)]).unwrap();
         let batch = bomb(codec, mib << 20);
         for topic in ["kept", wanted] {
             let before = broker.resident_bytes();
@@ -288,9 +289,9 @@ fn producing_decompression_bombs_holds_little() {
 /// MiB, of which 4 MiB are for batches in flight.
 #[test]
 fn batches_that_wait_for_a_job_hold_a_bounded_amount() {
-    let broker = Broker::start_with(&["memory.bytes=67108864"]);
+    let broker = Target::start_with(&["memory.bytes=67108864"]);
     let settings = [("compression.type", "gzip"), ("compression.gzip.level", "9")];
-    Client::connect(&broker).create_topic("slow", 1, &settings);
+    broker.connect().ensure_topic("slow", 1, &settings).unwrap();
     broker.is_well();
     let before = broker.resident_bytes();
     let mut dice = millstream::prng::Prng::new(1);
@@ -300,7 +301,7 @@ fn batches_that_wait_for_a_job_hold_a_bounded_amount() {
     std::thread::scope(|scope| {
         for _ in 0..40 {
             scope.spawn(|| {
-                let mut client = Client::connect(&broker);
+                let mut client = broker.connect();
                 for timeout in
                     [client.stream.set_read_timeout(None), client.stream.set_write_timeout(None)]
                 {
@@ -320,16 +321,16 @@ fn batches_that_wait_for_a_job_hold_a_bounded_amount() {
 /// files.
 #[test]
 fn a_flood_of_decompression_bombs_keeps_nobody_from_the_disk() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("flood", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("flood", 1, &[]).unwrap();
     assert_eq!(client.produce("flood", Some(&bomb(Codec::Gzip, 60 << 20))).code, 0);
     let partitions = [ListOffsetsPartition { timestamp: 1_600_000_000_000, ..Default::default() }];
     let topics = [ListOffsetsTopic { name: "flood", partitions: Array::new(&partitions) }];
     let topics = Array::new(&topics);
     let list = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
     let list = request(1, 5, &list).repeat(128);
-    let mut clients: Vec<Client> = (0..20).map(|_| Client::connect(&broker)).collect();
+    let mut clients: Vec<Client> = (0..20).map(|_| broker.connect()).collect();
     clients.iter_mut().for_each(|client| client.send(&list));
     std::thread::sleep(Duration::from_millis(100));
     let start = std::time::Instant::now();

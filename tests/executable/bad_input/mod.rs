@@ -3,8 +3,6 @@
 
 mod administration;
 mod batches;
-mod broker;
-mod client;
 mod crowds;
 mod framing;
 mod groups;
@@ -13,5 +11,6 @@ mod many;
 mod memory;
 mod records;
 mod requests;
+mod target;
 mod transactions;
 mod words;

@@ -7,13 +7,14 @@ use millstream::protocol::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
 use millstream::protocol::{Array, ErrorCode, Records};
+use millstream_testing::client::{Heard, request};
+use millstream_testing::requests::{Produced, with_fetch, with_produce};
 
 use super::batches::{
     ATTRIBUTES, BASE_SEQUENCE, LAST_OFFSET_DELTA, LENGTH, MAGIC, MAX_TIMESTAMP, PRODUCER_EPOCH,
     PRODUCER_ID, Plain, RECORD_COUNT, record, varint,
 };
-use super::broker::Broker;
-use super::client::{Client, Heard, Produced, request, with_fetch, with_produce};
+use super::target::Target;
 
 /// The default of `max.message.bytes`.
 const MESSAGE_BYTES_MAX: usize = 1_048_588;
@@ -25,9 +26,9 @@ fn good() -> Plain {
 /// Produces each case and checks its error code. Afterwards the partition must hold only one valid
 /// batch.
 fn refused(topic: &str, cases: &[(&str, Vec<u8>, ErrorCode)]) {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic(topic, 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic(topic, 1, &[]).unwrap();
     let answers: Vec<(&str, i16, i16)> = cases
         .iter()
         .map(|(name, bytes, code)| {
@@ -167,9 +168,9 @@ fn attributes_without_right() {
 
 #[test]
 fn records_of_null_or_too_large() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("sizes", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("sizes", 1, &[]).unwrap();
     let produced = client.produce("sizes", None);
     assert_ne!(produced.code, 0, "null instead of records");
     let large = vec![b'x'; MESSAGE_BYTES_MAX];
@@ -186,9 +187,9 @@ fn records_of_null_or_too_large() {
 
 #[test]
 fn a_request_as_large_as_may_be_is_answered() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("large", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("large", 1, &[]).unwrap();
     let before = broker.resident_bytes();
     let large = vec![b'x'; 99 << 20];
     let batch = Plain::of(&[&large]).bytes();
@@ -200,9 +201,9 @@ fn a_request_as_large_as_may_be_is_answered() {
 
 #[test]
 fn an_error_without_response_closes() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("silent", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("silent", 1, &[]).unwrap();
     let batch = good().corrupt_bytes();
     let frame = with_produce("silent", Some(&batch), |produce| {
         let mut silent = *produce;
@@ -216,9 +217,9 @@ fn an_error_without_response_closes() {
 
 #[test]
 fn acks_that_do_not_exist_are_refused() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("acks", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("acks", 1, &[]).unwrap();
     let batch = good().bytes();
     for acks in [2i16, -2, i16::MAX, i16::MIN] {
         let code = with_produce("acks", Some(&batch), |produce| {
@@ -236,9 +237,9 @@ fn acks_that_do_not_exist_are_refused() {
 
 #[test]
 fn one_bad_partition_does_not_hurt_another() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("several", 3, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("several", 3, &[]).unwrap();
     let (good, bad) = (good().bytes(), good().corrupt_bytes());
     let data = |index, bytes| PartitionProduceData { index, records: Some(Records::Bytes(bytes)) };
     let partitions = [data(0, &good[..]), data(1, &bad), data(2, &good), data(3, &good)];
@@ -261,9 +262,9 @@ fn one_bad_partition_does_not_hurt_another() {
 #[test]
 fn a_batch_larger_than_the_memory_is_appended_and_one_larger_than_a_segment_refused() {
     let settings = ["memory.bytes=67108864", "socket.request.max.bytes=104857600"];
-    let broker = Broker::start_with(&settings);
-    let mut client = Client::connect(&broker);
-    client.create_topic("huge", 1, &[("max.message.bytes", "100000000")]);
+    let broker = Target::start_with(&settings);
+    let mut client = broker.connect();
+    client.ensure_topic("huge", 1, &[("max.message.bytes", "100000000")]).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 64 << 20]]).bytes();
     for offset in 0..3 {
         let produced = client.produce("huge", Some(&batch));
@@ -271,7 +272,7 @@ fn a_batch_larger_than_the_memory_is_appended_and_one_larger_than_a_segment_refu
     }
     broker.is_well();
     let sizes = [("max.message.bytes", "4000000"), ("segment.bytes", "1048576")];
-    client.create_topic("short", 1, &sizes);
+    client.ensure_topic("short", 1, &sizes).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 2 << 20]]).bytes();
     let produced = client.produce("short", Some(&batch));
     assert_eq!(produced.code, ErrorCode::RecordListTooLarge.code());
@@ -284,10 +285,10 @@ fn a_batch_larger_than_the_memory_is_appended_and_one_larger_than_a_segment_refu
 /// compressed.
 #[test]
 fn zstd_is_not_given_to_clients_that_do_not_know_it() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("zstd", 1, &[("compression.type", "zstd")]);
-    client.create_topic("plain", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("zstd", 1, &[("compression.type", "zstd")]).unwrap();
+    client.ensure_topic("plain", 1, &[]).unwrap();
     for (topic, version, expected) in [
         ("zstd", 9, ErrorCode::UnsupportedCompressionType.code()),
         ("zstd", 10, 0),

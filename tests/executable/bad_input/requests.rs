@@ -19,18 +19,19 @@ use millstream::protocol::messages::offset_for_leader_epoch::{
 };
 use millstream::protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use millstream::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use millstream_testing::client::{Client, Heard, request};
+use millstream_testing::requests::{with_fetch, with_produce};
 
 use super::batches::Plain;
-use super::broker::Broker;
-use super::client::{Client, Heard, request, with_fetch, with_produce};
+use super::target::Target;
 use super::{administration, groups};
 
 const NAME: &str = "a-topic-with-a-name";
 
 /// The APIs and versions that a broker advertises.
-fn served(broker: &Broker) -> Vec<(ApiKey, i16)> {
+fn served(broker: &Target) -> Vec<(ApiKey, i16)> {
     let versions = ApiVersionsRequest::default();
-    let rows = Client::connect(broker).ask(0, &versions, |answer| {
+    let rows = broker.connect().ask(0, &versions, |answer| {
         let row = |row: millstream::protocol::messages::api_versions::ApiVersion| {
             (row.api_key, row.min_version, row.max_version)
         };
@@ -105,9 +106,9 @@ fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
 
 /// Sends each frame on its own connection, a hundred at a time, and waits until the broker has
 /// closed each connection.
-fn all_end(broker: &Broker, frames: &[Vec<u8>]) {
+fn all_end(broker: &Target, frames: &[Vec<u8>]) {
     for some in frames.chunks(100) {
-        let mut clients: Vec<Client> = some.iter().map(|_| Client::connect(broker)).collect();
+        let mut clients: Vec<Client> = some.iter().map(|_| broker.connect()).collect();
         for (client, frame) in clients.iter_mut().zip(some) {
             client.send(frame);
             // Some mutations are valid requests that would wait for a long time.
@@ -130,14 +131,14 @@ fn framed(request: &[u8]) -> Vec<u8> {
 
 #[test]
 fn every_api_served_has_a_good_request_here() {
-    let broker = Broker::start();
+    let broker = Target::start();
     if std::env::var("BAD_INPUT_AGAINST").is_ok() {
         return;
     }
     for (api, version) in served(&broker) {
         let good = good(api, version);
         let good = good.unwrap_or_else(|| panic!("{}: add one to good()", api.name()));
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.send(&good);
         assert_eq!(client.frame()[..4], 1i32.to_be_bytes(), "{} v{version}", api.name());
     }
@@ -146,7 +147,7 @@ fn every_api_served_has_a_good_request_here() {
 
 #[test]
 fn requests_cut_short_anywhere() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let mut frames = Vec::new();
     for (api, version) in served(&broker) {
         let Some(good) = good(api, version) else { continue };
@@ -158,7 +159,7 @@ fn requests_cut_short_anywhere() {
 
 #[test]
 fn requests_with_enormous_lengths_anywhere() {
-    let broker = Broker::start();
+    let broker = Target::start();
     // The largest 32-bit and varint lengths, and values that overflow them.
     let lengths: [&[u8]; 4] = [
         &[0x7f, 0xff, 0xff, 0xff],
@@ -186,7 +187,7 @@ fn requests_with_enormous_lengths_anywhere() {
 
 #[test]
 fn text_that_is_none_closes_or_is_refused() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let mut frames = Vec::new();
     for (api, version) in served(&broker) {
         let Some(good) = good(api, version) else { continue };
@@ -202,10 +203,10 @@ fn text_that_is_none_closes_or_is_refused() {
 
 #[test]
 fn unknown_apis_close() {
-    let broker = Broker::start();
+    let broker = Target::start();
     for key in [-1i16, 4, 95, 999, i16::MAX, i16::MIN] {
         let header = [&key.to_be_bytes()[..], &[0, 0, 0, 0, 0, 1, 0xff, 0xff]].concat();
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         client.send(&framed(&header));
         assert_eq!(client.hear(), Heard::Closed, "key {key}");
     }
@@ -214,7 +215,7 @@ fn unknown_apis_close() {
 
 #[test]
 fn unknown_versions_close() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let served = served(&broker);
     for api in ApiKey::all().filter(|api| *api != ApiKey::ApiVersions) {
         let newest = served.iter().filter(|row| row.0 == api).map(|row| row.1).max();
@@ -222,7 +223,7 @@ fn unknown_versions_close() {
             let mut frame = api.key().to_be_bytes().to_vec();
             frame.extend(version.to_be_bytes());
             frame.extend([0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0]);
-            let mut client = Client::connect(&broker);
+            let mut client = broker.connect();
             client.send(&framed(&frame));
             assert_eq!(client.hear(), Heard::Closed, "{} v{version}", api.name());
         }
@@ -232,9 +233,9 @@ fn unknown_versions_close() {
 
 #[test]
 fn an_unknown_version_of_api_versions_is_told_which_there_are() {
-    let broker = Broker::start();
+    let broker = Target::start();
     for version in [6i16, 99, i16::MAX] {
-        let mut client = Client::connect(&broker);
+        let mut client = broker.connect();
         let mut frame = vec![0, 18];
         frame.extend(version.to_be_bytes());
         frame.extend([0, 0, 0, 9, 0xff, 0xff, 0, 2, 0x61, 2, 0x61, 0]);

@@ -9,11 +9,11 @@ use millstream::protocol::ErrorCode::{
 };
 use millstream::protocol::messages::init_producer_id::InitProducerIdResponse;
 use millstream::protocol::{ApiKey, ErrorCode};
+use millstream_testing::client::{Heard, decode, exchange, together};
+use millstream_testing::requests::{delete_topics, metadata};
 
-use super::broker::Broker;
-use super::client::{Client, Heard};
-use crate::serve::transactional::{OK, WireProducer, code, listed, produced, wait_for};
-use crate::serve::wire::{decode, delete_topics, exchange, metadata, receive, together};
+use super::target::Target;
+use crate::transactional::{OK, WireProducer, code, listed, produced, wait_for};
 
 /// A well-formed request of a transaction API; `None` for other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
@@ -30,8 +30,8 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
 }
 
 /// Creates a topic of two partitions and a transactional producer, both called `name`.
-fn started<'a>(broker: &Broker, name: &'a str) -> WireProducer<'a> {
-    Client::connect(broker).create_topic(name, 2, &[]);
+fn started<'a>(broker: &Target, name: &'a str) -> WireProducer<'a> {
+    broker.connect().ensure_topic(name, 2, &[]).unwrap();
     // A Kafka broker learns of a new topic only after the response.
     wait_for(name, || metadata(broker.address).topics.remove(name));
     WireProducer::started(broker.address, name, name)
@@ -54,7 +54,7 @@ fn written(producer: WireProducer<'_>) -> [ErrorCode; 4] {
 
 #[test]
 fn as_in_kafka_unknown_ids_and_wrong_epochs_are_refused() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let past = started(&broker, "epochs");
     let current = WireProducer::started(broker.address, "epochs", "epochs");
     for mut fenced in [past, WireProducer { producer_epoch: i16::MAX, ..current }] {
@@ -81,7 +81,7 @@ fn as_in_kafka_unknown_ids_and_wrong_epochs_are_refused() {
 
 #[test]
 fn as_in_kafka_writes_outside_a_transaction_are_refused() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let mut producer = started(&broker, "outside");
     assert_eq!(producer.add(3, &[0, 2]), [OperationNotAttempted, UnknownTopicOrPartition]);
     assert_eq!([true, false].map(|commit| producer.end(4, commit)), [InvalidTxnState; 2]);
@@ -100,7 +100,7 @@ fn as_in_kafka_writes_outside_a_transaction_are_refused() {
 #[test]
 fn a_commit_after_the_timeout_fails_and_the_producer_recovers() {
     let broker =
-        Broker::start_with(&["transaction.abort.timed.out.transaction.cleanup.interval.ms=1"]);
+        Target::start_with(&["transaction.abort.timed.out.transaction.cleanup.interval.ms=1"]);
     let mut producer = started(&broker, "late");
     assert_eq!((producer.init(5, 1), producer.add(3, &[0])), (OK, vec![OK]));
     producer.await_state("CompleteAbort");
@@ -113,7 +113,7 @@ fn a_commit_after_the_timeout_fails_and_the_producer_recovers() {
 
 #[test]
 fn as_in_kafka_old_markers_are_refused_and_deleted_topics_need_none() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let zombie = started(&broker, "deleted");
     assert_eq!(zombie.produce(12, 0, 0, 0), OK);
     let mut producer = WireProducer::started(broker.address, "deleted", "deleted");
@@ -122,14 +122,14 @@ fn as_in_kafka_old_markers_are_refused_and_deleted_topics_need_none() {
     assert_eq!(zombie.write_marker(0), InvalidProducerEpoch);
     assert_eq!(producer.write_marker(-1), TransactionCoordinatorFenced);
     assert_eq!(WireProducer { topic: "none", ..producer }.write_marker(0), UnknownTopicOrPartition);
-    assert_eq!(delete_topics(broker.address, &["deleted"]), [0]);
+    assert_eq!(delete_topics(broker.address, &["deleted"]).unwrap(), [0]);
     assert_eq!(producer.end(5, true), OK);
     producer.await_state("CompleteCommit");
 }
 
 #[test]
 fn refusals_name_the_cause_and_senseless_requests_write_nothing() {
-    let broker = Broker::start();
+    let broker = Target::start();
     let producer = started(&broker, "senseless");
     assert!(message(&producer).contains("abort the transaction"));
     assert!(
@@ -139,7 +139,7 @@ fn refusals_name_the_cause_and_senseless_requests_write_nothing() {
     let nameless = WireProducer { producer_id: -1, ..producer };
     assert_eq!(nameless.write_marker(0), InvalidRequest);
     assert_eq!(nameless.commit_offset(5, 0), InvalidProducerIdMapping);
-    let mut client = Client::connect(&broker);
+    let mut client = broker.connect();
     assert_eq!(client.high_watermark("senseless"), 0);
     client.send(&producer.add_frame(5, &vec![0; 100_001]));
     assert_eq!(client.hear(), Heard::Closed);
@@ -151,17 +151,17 @@ fn thousands_of_the_longest_ids_take_bounded_memory() {
     const MEMORY_BYTES: usize = 64 << 20;
     const ID_BYTES: usize = i16::MAX as usize;
     let memory = format!("memory.bytes={MEMORY_BYTES}");
-    let broker = Broker::start_with(&[&memory, "transaction.state.log.num.partitions=1"]);
+    let broker = Target::start_with(&[&memory, "transaction.state.log.num.partitions=1"]);
     let id = |number: usize| format!("{number:05}{}", "x".repeat(ID_BYTES - 5));
     let first = id(0);
-    Client::connect(&broker).create_topic("many", 1, &[]);
+    broker.connect().ensure_topic("many", 1, &[]).unwrap();
     let mut producer = WireProducer::started(broker.address, &first, "many");
     let (before, mut codes) = (broker.resident_bytes(), Vec::new());
     for round in 0..100_usize {
         let init =
             |at| WireProducer::new(broker.address, &id(round * 50 + at), "").init_frame(5, 1000);
-        let streams: Vec<_> = (1..=50).map(|at| together(broker.address, &[init(at)])).collect();
-        let frames = streams.into_iter().map(|mut stream| receive(&mut stream));
+        let clients: Vec<_> = (1..=50).map(|at| together(broker.address, &[init(at)])).collect();
+        let frames = clients.into_iter().map(|mut client| client.frame());
         codes.extend(frames.map(|it| code(decode::<InitProducerIdResponse>(&it, 5).error_code)));
     }
     assert_eq!(codes.last(), Some(&CoordinatorNotAvailable));

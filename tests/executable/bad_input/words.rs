@@ -17,9 +17,9 @@ use millstream::protocol::messages::incremental_alter_configs::{
 };
 use millstream::protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::client::Client;
 
-use super::broker::Broker;
-use super::client::Client;
+use super::target::Target;
 
 /// The longest string of the protocol.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
@@ -27,72 +27,69 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-impl Client {
-    /// Sends one request that applies each of `operations` to a setting.
-    fn alter(
-        &mut self,
-        resource: (i8, &str),
-        setting: &str,
-        value: &str,
-        operations: &[i8],
-    ) -> i16 {
-        let (resource_type, resource_name) = resource;
-        let configs: Vec<_> = operations
-            .iter()
-            .map(|operation| AlterableConfig {
-                name: setting,
-                config_operation: *operation,
-                value: Some(value),
-            })
-            .collect();
-        let configs = Array::new(&configs);
-        let resources = [AlterConfigsResource { resource_type, resource_name, configs }];
-        let resources = Array::new(&resources);
-        let alter = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        self.ask(1, &alter, |answer| answer.responses.iter().next().unwrap().error_code)
-    }
-
-    fn describe(&mut self, resource_type: i8, resource_name: &str) -> (i16, usize) {
-        let configuration_keys = None;
-        let resources =
-            [DescribeConfigsResource { resource_type, resource_name, configuration_keys }];
-        let resources = Array::new(&resources);
-        let describe = DescribeConfigsRequest { resources, ..Default::default() };
-        self.ask(4, &describe, |answer| {
-            let result = answer.results.iter().next().unwrap();
-            let longest = result.configs.iter().filter_map(|config| Some(config.value?.len()));
-            (result.error_code, longest.max().unwrap_or(0))
+/// Sends one request that applies each of `operations` to a setting.
+fn alter(
+    client: &mut Client,
+    resource: (i8, &str),
+    setting: &str,
+    value: &str,
+    operations: &[i8],
+) -> i16 {
+    let (resource_type, resource_name) = resource;
+    let configs: Vec<_> = operations
+        .iter()
+        .map(|operation| AlterableConfig {
+            name: setting,
+            config_operation: *operation,
+            value: Some(value),
         })
-    }
+        .collect();
+    let configs = Array::new(&configs);
+    let resources = [AlterConfigsResource { resource_type, resource_name, configs }];
+    let resources = Array::new(&resources);
+    let alter = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    client.ask(1, &alter, |answer| answer.responses.iter().next().unwrap().error_code)
+}
 
-    fn alter_quota(&mut self, kind: &str, name: &str, quota: &str) -> i16 {
-        let entity = [EntityData { entity_type: kind, entity_name: Some(name) }];
-        let ops = [OpData { key: quota, value: 1.0, remove: false }];
-        let entries = [EntryData { entity: Array::new(&entity), ops: Array::new(&ops) }];
-        let entries = Array::new(&entries);
-        let alter = AlterClientQuotasRequest { entries, validate_only: false };
-        self.ask(1, &alter, |answer| answer.entries.iter().next().unwrap().error_code)
-    }
+fn describe(client: &mut Client, resource_type: i8, resource_name: &str) -> (i16, usize) {
+    let configuration_keys = None;
+    let resources = [DescribeConfigsResource { resource_type, resource_name, configuration_keys }];
+    let resources = Array::new(&resources);
+    let describe = DescribeConfigsRequest { resources, ..Default::default() };
+    client.ask(4, &describe, |answer| {
+        let result = answer.results.iter().next().unwrap();
+        let longest = result.configs.iter().filter_map(|config| Some(config.value?.len()));
+        (result.error_code, longest.max().unwrap_or(0))
+    })
+}
+
+fn alter_quota(client: &mut Client, kind: &str, name: &str, quota: &str) -> i16 {
+    let entity = [EntityData { entity_type: kind, entity_name: Some(name) }];
+    let ops = [OpData { key: quota, value: 1.0, remove: false }];
+    let entries = [EntryData { entity: Array::new(&entity), ops: Array::new(&ops) }];
+    let entries = Array::new(&entries);
+    let alter = AlterClientQuotasRequest { entries, validate_only: false };
+    client.ask(1, &alter, |answer| answer.entries.iter().next().unwrap().error_code)
 }
 
 #[test]
 fn what_an_error_quotes_fits_into_its_answer() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
+    let broker = Target::start();
+    let mut client = broker.connect();
     let invalid = ErrorCode::InvalidRequest.code();
     let long = "é".repeat(STRING_BYTES_MAX / 2);
     let unprintable = "\u{1}".repeat(STRING_BYTES_MAX);
 
-    assert_eq!(client.alter((BROKER, "1"), &long, "5", &[0, 0]), invalid);
+    assert_eq!(alter(&mut client, (BROKER, "1"), &long, "5", &[0, 0]), invalid);
     for name in [&long, &unprintable] {
-        assert_eq!(client.alter((BROKER, name), "log.retention.ms", "5", &[0]), invalid);
-        assert_eq!(client.describe(BROKER, name).0, invalid);
+        assert_eq!(alter(&mut client, (BROKER, name), "log.retention.ms", "5", &[0]), invalid);
+        assert_eq!(describe(&mut client, BROKER, name).0, invalid);
     }
     let listener = format!("listener.name.{}", &long[..STRING_BYTES_MAX - 101]);
-    assert_eq!(client.alter((BROKER, ""), &listener, "5", &[0]), invalid);
-    assert_eq!(client.alter_quota("user", "u", &long), invalid);
-    assert_eq!(client.alter_quota(&long, "u", "producer_byte_rate"), invalid);
-    assert_eq!(client.alter_quota("ip", &long, "connection_creation_rate"), invalid);
+    assert_eq!(alter(&mut client, (BROKER, ""), &listener, "5", &[0]), invalid);
+    assert_eq!(alter_quota(&mut client, "user", "u", &long), invalid);
+    assert_eq!(alter_quota(&mut client, &long, "u", "producer_byte_rate"), invalid);
+    assert_eq!(alter_quota(&mut client, "ip", &long, "connection_creation_rate"), invalid);
 
     let components = [ComponentData { entity_type: &long, match_type: 0, r#match: Some("u") }];
     let components = Array::new(&components);
@@ -122,19 +119,19 @@ fn what_an_error_quotes_fits_into_its_answer() {
 
 #[test]
 fn a_list_stays_as_short_as_a_value_can_be() {
-    let broker = Broker::start();
-    let mut client = Client::connect(&broker);
-    client.create_topic("listed", 1, &[]);
+    let broker = Target::start();
+    let mut client = broker.connect();
+    client.ensure_topic("listed", 1, &[]).unwrap();
     let (listed, setting) = ((TOPIC, "listed"), "leader.replication.throttled.replicas");
     let items = |first: usize| {
         let items: Vec<String> = (first..first + 3000).map(|item| format!("{item}:1")).collect();
         items.join(",")
     };
     let codes: Vec<i16> = (0..3)
-        .map(|part| client.alter(listed, setting, &items(10_000 + part * 3000), &[2]))
+        .map(|part| alter(&mut client, listed, setting, &items(10_000 + part * 3000), &[2]))
         .collect();
     assert_eq!(codes, [0, ErrorCode::InvalidConfig.code(), ErrorCode::InvalidConfig.code()]);
-    let (code, longest) = client.describe(TOPIC, "listed");
+    let (code, longest) = describe(&mut client, TOPIC, "listed");
     assert!(code == 0 && (20_000..=STRING_BYTES_MAX).contains(&longest), "{code}, {longest}");
     broker.is_well();
 }

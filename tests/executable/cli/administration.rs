@@ -1,8 +1,8 @@
 //! `configs`, `quotas`, `log-dirs`, `groups`, `offsets` and `completions`.
 
+use millstream_testing::command::{finish, millstream};
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, finish, millstream};
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
@@ -14,7 +14,7 @@ fn json(bytes: &[u8]) -> Value {
 
 #[test]
 fn settings_are_described() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t", "--set", "retention.ms=3600000"]);
     let own = text(broker.run(&["configs", "describe", "--topic", "t"]));
     let mut lines = own.lines();
@@ -36,7 +36,7 @@ fn settings_are_described() {
 /// Each row is a command and a part of its expected output or error message.
 #[test]
 fn what_is_altered_and_deleted_is_said_and_done() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "1", "--set", "segment.ms=7000"]);
     broker.produce(&["t"], b"one\n");
     broker.run(&["groups", "reset-offsets", "g", "--topic", "t", "--to", "1", "--execute"]);
@@ -75,7 +75,7 @@ fn what_is_altered_and_deleted_is_said_and_done() {
 
 #[test]
 fn offsets_are_listed_by_place_and_time() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "2"]);
     broker.produce(&["t", "--partition", "1"], b"one\ntwo\nthree\n");
     let listed = json(&broker.run(&["offsets", "list", "t", "--json"]));
@@ -95,7 +95,7 @@ fn offsets_are_listed_by_place_and_time() {
 
 #[test]
 fn what_is_asked_for_too_vaguely_is_said_so() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let refused = |arguments: &[&str], words: &str| {
         let message = broker.refuse(arguments);
         assert!(message.contains(words), "{arguments:?}: {message}");
@@ -128,10 +128,10 @@ fn shells_complete_the_commands() {
 
 #[test]
 fn commands_options_values_topics_and_groups_are_completed() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "visits"]);
     broker.run(&["groups", "reset-offsets", "readers", "-t", "visits", "--to", "0", "--execute"]);
-    let address = broker.address();
+    let address = broker.bootstrap();
     let complete = |words: &[&str]| {
         // Call it as the fish script does: the last word is the one to complete.
         let mut command = millstream(&["--", "millstream"]);
@@ -159,7 +159,7 @@ fn commands_options_values_topics_and_groups_are_completed() {
 
 #[test]
 fn a_setting_without_effect_is_said_to_have_none() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t"]);
     let set = |setting| {
         let command = broker.command(&["configs", "set", "--topic", "t", setting]);
@@ -172,13 +172,13 @@ fn a_setting_without_effect_is_said_to_have_none() {
 
 #[test]
 fn a_cluster_describes_its_nodes() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let status = json(&broker.run(&["cluster", "status", "--json"]));
     assert_eq!(status["controller"], 1);
     let node = &status["nodes"][0];
-    assert_eq!((&node["node"], &node["address"]), (&1.into(), &broker.address().into()));
+    assert_eq!((&node["node"], &node["address"]), (&1.into(), &broker.bootstrap().into()));
     assert_eq!(node["version"], env!("CARGO_PKG_VERSION"));
-    assert_eq!(node["listeners"], format!("PLAINTEXT://{}", broker.address()));
+    assert_eq!(node["listeners"], format!("PLAINTEXT://{}", broker.bootstrap()));
     assert!(node["features"]["metadata.version"].as_i64().unwrap() > 0, "{status}");
     let shown = text(broker.run(&["cluster", "status"]));
     assert!(shown.contains("controller  node 1"), "{shown}");
@@ -188,7 +188,7 @@ fn a_cluster_describes_its_nodes() {
 
 #[test]
 fn quotas_outlive_a_restart_and_are_taken_away() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "1"]);
     broker.run(&["quotas", "set", "--client-id", "millstream", "producer_byte_rate=20000"]);
     let listed = json(&broker.run(&["quotas", "list", "--json"]));

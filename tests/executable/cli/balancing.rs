@@ -5,7 +5,9 @@ use std::process::{Child, Command};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::broker::{Broker, PATIENCE, Scratch, wait};
+use millstream_testing::command::{PATIENCE, wait};
+use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
 
 /// A client process that is killed when the test ends.
 pub struct Load(pub Child);
@@ -17,13 +19,13 @@ impl Drop for Load {
 }
 
 /// The samples of a metric, one for each core or label.
-fn samples(broker: &Broker, name: &str) -> Vec<f64> {
+fn samples(broker: &Node, name: &str) -> Vec<f64> {
     let all = broker.metrics().into_iter();
     all.filter(|(sample, _)| sample.starts_with(name)).map(|(_, value)| value).collect()
 }
 
 /// Average number of messages between cores per request, over the next thousand produce requests.
-fn messages_per_request(broker: &Broker) -> f64 {
+fn messages_per_request(broker: &Node) -> f64 {
     let counts = || {
         let metrics = broker.metrics();
         let sum = |name: &str| -> f64 {
@@ -43,8 +45,8 @@ fn messages_per_request(broker: &Broker) -> f64 {
 }
 
 /// Runs `look` while four producers send single records round-robin to 16 partitions.
-fn beside_light_load(options: &[&str], look: impl FnOnce(&Broker)) {
-    let broker = Broker::start_in(Scratch::in_memory(), options);
+fn beside_light_load(options: &[&str], look: impl FnOnce(&Node)) {
+    let broker = Node::start_in(Folder::in_memory(), options);
     let load = "bench --rate 400 --linger 0 --groups 0 --producers 4 --keys round-robin:1000";
     let mut load = broker.command(&load.split(' ').collect::<Vec<_>>());
     let _load = Load(load.args(["--duration", "600"]).spawn().unwrap());
@@ -78,7 +80,7 @@ fn without_balancing_a_request_takes_two_messages_however_many_cores_there_are()
 #[test]
 fn transactions_lose_nothing_when_the_broker_is_killed_or_stopped_after_transfers() {
     let options = ["--cores", "4", "--set", "group.initial.rebalance.delay.ms=0"];
-    let mut broker = Broker::start_in(Scratch::in_memory(), &options);
+    let mut broker = Node::start_in(Folder::in_memory(), &options);
     let load = ["verify", "--transactions", "--rate", "600", "--duration", "600"];
     let mut verify = Load(broker.command(&load).spawn().unwrap());
     for is_killed in [true, false, true] {

@@ -4,15 +4,15 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
+use millstream_testing::command::{binary, finish, millstream};
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, finish};
 
 /// Options that keep a run short.
 const SHORT: [&str; 8] =
     ["--warm-up", "0", "--duration", "1", "--producers", "2", "--partitions", "3"];
 
-fn measure(broker: &Broker, arguments: &[&str]) -> Value {
+fn measure(broker: &Node, arguments: &[&str]) -> Value {
     let arguments = [&["bench", "--json"], &SHORT[..], arguments].concat();
     serde_json::from_slice(&broker.run(&arguments)).unwrap()
 }
@@ -34,7 +34,7 @@ fn is_whole(part: &Value, groups: u64) {
 
 #[test]
 fn a_run_without_options_measures_throughput_and_then_latency() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let result = measure(&broker, &[]);
     let parts = result["parts"].as_array().unwrap();
     assert_eq!(parts.len(), 2);
@@ -52,14 +52,14 @@ fn a_run_without_options_measures_throughput_and_then_latency() {
 #[test]
 fn a_broker_is_reached_at_the_second_address_of_its_name() {
     assert!(rustix::process::geteuid().is_root(), "this test mounts a file: run it as root");
-    let mut broker = Broker::start();
-    let address = broker.address().replace("127.0.0.1", "localhost");
+    let mut broker = Node::start();
+    let address = broker.bootstrap().replace("127.0.0.1", "localhost");
     broker.restart_with(&["--set", &format!("advertised.listeners=PLAINTEXT://{address}")]);
     let hosts = broker.data().with_file_name("hosts");
     fs::write(&hosts, "127.0.0.1 localhost\n::1 localhost\n").unwrap();
     let mut command = std::process::Command::new("unshare");
     command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
-    command.arg(hosts).arg(env!("CARGO_BIN_EXE_millstream"));
+    command.arg(hosts).arg(binary());
     command.args(["bench", "--json", "--rate", "100", "--bootstrap", &address]).args(SHORT);
     let result: Value = serde_json::from_slice(&finish(command, b"").stdout).unwrap();
     is_whole(&result["parts"][0], 1);
@@ -67,7 +67,7 @@ fn a_broker_is_reached_at_the_second_address_of_its_name() {
 
 #[test]
 fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let rate = ["--rate", "2000", "--groups", "2", "--consumers", "2"];
     for options in [
         &["--keys", "zipf:100", "--record-size", "0..3k", "--arrivals", "poisson"][..],
@@ -81,7 +81,7 @@ fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
 
 #[test]
 fn an_objective_decides_the_exit_code() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let run = |objective| {
         let arguments = [&["bench", "--rate", "500", "--slo", objective], &SHORT[..]].concat();
         let output = finish(broker.command(&arguments), b"");
@@ -97,14 +97,14 @@ fn an_objective_decides_the_exit_code() {
 
 #[test]
 fn results_are_compared() {
-    let broker = Broker::start();
-    let files = ["before", "after"].map(|name| broker.scratch.0.join(format!("{name}.json")));
+    let broker = Node::start();
+    let files = ["before", "after"].map(|name| broker.folder.path().join(format!("{name}.json")));
     for (file, linger) in files.iter().zip(["0", "200"]) {
         let options = ["--rate", "100", "--repeat", "2", "--linger", linger];
         fs::write(file, measure(&broker, &options).to_string()).unwrap();
     }
     let files = files.each_ref().map(|file| file.to_str().unwrap());
-    let output = finish(super::broker::millstream(&["bench", "compare", files[0], files[1]]), b"");
+    let output = finish(millstream(&["bench", "compare", files[0], files[1]]), b"");
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("linger"), "{text}");
     assert!(text.lines().any(|line| line.contains("ack p50 ms")), "{text}");
@@ -120,8 +120,7 @@ fn results_are_compared() {
             }
             fs::write(file, result.to_string()).unwrap();
         }
-        let compare =
-            super::broker::millstream(&["bench", "compare", "--json", files[0], files[1]]);
+        let compare = millstream(&["bench", "compare", "--json", files[0], files[1]]);
         let compared: Value = serde_json::from_slice(&finish(compare, b"").stdout).unwrap();
         let change = &compared["changes"][0];
         assert_eq!(change["measure"], "acknowledged MB/s");
@@ -132,7 +131,7 @@ fn results_are_compared() {
 
 #[test]
 fn a_killed_broker_costs_latency_and_no_record() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let arguments = ["bench", "--json", "--warm-up", "0", "--duration", "4", "--rate", "1000"];
     let run = broker.command(&arguments);
     let run = thread::spawn(move || finish(run, b""));

@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream, wait};
+use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
 use serde_json::{Value, json};
-
-use super::broker::{Broker, PATIENCE, Scratch, failure, finish, millstream, wait};
 
 const SMALL: &str = "--set offsets.topic.num.partitions=3 --set group.initial.rebalance.delay.ms=0";
 
@@ -17,7 +18,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn run(node: &Broker, line: &str) -> String {
+fn run(node: &Node, line: &str) -> String {
     String::from_utf8(node.run(&words(line))).unwrap()
 }
 
@@ -41,7 +42,7 @@ fn until<T: std::fmt::Debug>(mut look: impl FnMut() -> T, holds: impl Fn(&T) -> 
 }
 
 #[track_caller]
-fn status(node: &Broker, holds: impl Fn(&Value) -> bool) -> Value {
+fn status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
     let output = || finish(node.command(&words("cluster status --json")), b"").stdout;
     until(|| serde_json::from_slice(&output()).unwrap_or_default(), holds)
 }
@@ -51,7 +52,7 @@ fn column(status: &Value, field: &str) -> Value {
 }
 
 #[track_caller]
-fn await_sum(nodes: &[Broker], metric: &str, expected: u32) {
+fn await_sum(nodes: &[Node], metric: &str, expected: u32) {
     let sum = || nodes.iter().filter_map(|node| node.metrics().remove(metric)).sum::<f64>();
     until(sum, |sum| *sum == f64::from(expected));
 }
@@ -65,7 +66,7 @@ fn free_ports(from: u16) -> u16 {
 
 #[test]
 fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
-    let mut first = Broker::start_with(&words(SMALL));
+    let mut first = Node::start_with(&words(SMALL));
     run(&first, "topics create t --partitions 6");
     let records: String = (0..600).map(|number| format!("{number},{number:0999}\n")).collect();
     first.produce(&words("t --key-separator ,"), records.as_bytes());
@@ -78,7 +79,7 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     let listen = |node: u16| format!("{SMALL} --controller-listen 127.0.0.1:{}", base + node - 1);
     first.restart_with(&words(&format!("--cluster {}", listen(1))));
     let join = |node| format!("--node-id {node} --join 127.0.0.1:{base} {}", listen(node));
-    let [second, third] = [2, 3].map(|node| Broker::start_with(&words(&join(node))));
+    let [second, third] = [2, 3].map(|node| Node::start_with(&words(&join(node))));
     let mut nodes = [first, second, third];
     replicate(&nodes);
     watch(&nodes);
@@ -90,7 +91,7 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     lose_the_majority(&mut nodes);
 }
 
-fn replicate(nodes: &[Broker; 3]) {
+fn replicate(nodes: &[Node; 3]) {
     let node = &nodes[0];
     // The internal topic gains replicas automatically.
     let before = status(node, |it| {
@@ -113,7 +114,7 @@ fn replicate(nodes: &[Broker; 3]) {
 }
 
 /// Summed over all nodes, metrics count each partition once.
-fn watch(nodes: &[Broker; 3]) {
+fn watch(nodes: &[Node; 3]) {
     for (metric, expected) in [
         ("millstream_partitions", 9),
         ("millstream_follower_partitions", 18),
@@ -130,14 +131,14 @@ fn watch(nodes: &[Broker; 3]) {
         || nodes.iter().flat_map(|it| it.metrics().into_keys()).filter(is_age).count(),
         |n| *n == 6,
     );
-    let admins = nodes.each_ref().map(Broker::admin_address).join(",");
+    let admins = nodes.each_ref().map(Node::admin_address).join(",");
     let top = finish(millstream(&words(&format!("top -n 1 -i 0.1 --admin {admins}"))), b"");
     let top = String::from_utf8(top.stdout).unwrap();
     assert_eq!(top.matches(" %").count(), 3, "{top}");
     assert_eq!(run(&nodes[2], "log-dirs describe --topic t").lines().count(), 1 + 18);
 }
 
-fn throttle_and_cancel(node: &Broker) {
+fn throttle_and_cancel(node: &Node) {
     run(node, "topics create big --partitions 1");
     run(node, "topics reassign big --replicas 1 --execute");
     node.produce(&["big"], format!("{:0999}\n", 0).repeat(8000).as_bytes());
@@ -179,13 +180,13 @@ fn throttle_and_cancel(node: &Broker) {
 }
 
 /// The exit code and the JSON of `cluster health`.
-fn health(node: &Broker, options: &str) -> (Option<i32>, Value) {
+fn health(node: &Node, options: &str) -> (Option<i32>, Value) {
     let output = finish(node.command(&words(&format!("cluster health --json {options}"))), b"");
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap())
 }
 
 /// A throttle keeps a restarted node from catching up.
-fn gate_a_restart(nodes: &mut [Broker; 3]) {
+fn gate_a_restart(nodes: &mut [Node; 3]) {
     let [node, _, third] = nodes;
     run(node, "topics create slow -p 1 -r 3 --set follower.replication.throttled.replicas=*");
     run(node, "configs set --all-brokers follower.replication.throttled.rate=1kB/s");
@@ -219,11 +220,11 @@ fn gate_a_restart(nodes: &mut [Broker; 3]) {
 
 /// The node that dies is the controller, and the only bootstrap address that the running command
 /// has.
-fn fail_over(nodes: &mut [Broker; 3]) {
+fn fail_over(nodes: &mut [Node; 3]) {
     let mut verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 80 --json"));
     let mut verify = verify.stdout(Stdio::piped()).spawn().unwrap();
     let written =
-        |node: &Broker| node.metrics().remove("millstream_topic_high_watermarks{topic=\"v\"}");
+        |node: &Node| node.metrics().remove("millstream_topic_high_watermarks{topic=\"v\"}");
     until(|| written(&nodes[1]), |records| *records > Some(20.0));
     nodes[0].kill();
     let down = status(&nodes[1], |it| {
@@ -249,7 +250,7 @@ fn fail_over(nodes: &mut [Broker; 3]) {
     has(&run(&nodes[0], "cluster elect-leaders t"), "elected 2 leaders");
 }
 
-fn shrink([node, _, third]: &mut [Broker; 3]) {
+fn shrink([node, _, third]: &mut [Node; 3]) {
     has(&run(node, "cluster remove-voter 3"), "the quorum has 2 voters");
     status(node, |it| it["quorum"]["observers"][0]["node"] == 3);
     has(&run(node, "cluster add-voter 3"), "of which 1 may fail");
@@ -281,7 +282,7 @@ fn shrink([node, _, third]: &mut [Broker; 3]) {
 }
 
 /// The third node was drained while it was down.
-fn stay_cordoned(node: &Broker, third: &mut Broker) {
+fn stay_cordoned(node: &Node, third: &mut Node) {
     node.refuse(&words("topics create wide -r 3"));
     third.restart();
     has(&run(third, "cluster status"), "cluster uncordon 3");
@@ -301,7 +302,7 @@ fn stay_cordoned(node: &Broker, third: &mut Broker) {
 }
 
 /// Without a controller, the metadata still lists the dead node as a leader and as in sync.
-fn lose_the_majority([node, second, _]: &mut [Broker; 3]) {
+fn lose_the_majority([node, second, _]: &mut [Node; 3]) {
     let led =
         status(node, |it| it["nodes"][1]["leaders"].as_u64() > Some(0))["nodes"][1]["leaders"]
             .clone();
@@ -314,11 +315,11 @@ fn lose_the_majority([node, second, _]: &mut [Broker; 3]) {
 
 #[test]
 fn a_development_cluster_starts_and_ends_with_one_signal() {
-    let (scratch, port) = (Scratch::new(), free_ports(16_000));
-    let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.0.display());
+    let (scratch, port) = (Folder::temporary(), free_ports(16_000));
+    let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.path().display());
     // `timeout` forwards signals, and stops the cluster if this test fails.
     let mut dev = Command::new("timeout");
-    dev.args(["--foreground", "90", env!("CARGO_BIN_EXE_millstream")]).args(words(&line));
+    dev.args(["--foreground", "90"]).arg(binary()).args(words(&line));
     let mut dev = dev.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.starts_with("Ctrl-C")));

@@ -6,8 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use millstream::record::Batches;
+use millstream_testing::command::PATIENCE;
+use millstream_testing::node::Node;
 
-use super::broker::{Broker, PATIENCE};
 use super::inspect::inspect;
 
 const PACKAGES: usize = 600;
@@ -22,7 +23,7 @@ fn index(version: usize) -> String {
     (0..PACKAGES).map(paragraph).collect()
 }
 
-fn segments(broker: &Broker) -> Vec<PathBuf> {
+fn segments(broker: &Node) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(broker.data().join("packages-0")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let mut logs: Vec<_> =
@@ -32,7 +33,7 @@ fn segments(broker: &Broker) -> Vec<PathBuf> {
 }
 
 /// How often each key occurs in the sealed segments.
-fn sealed_keys(broker: &Broker) -> BTreeMap<Vec<u8>, usize> {
+fn sealed_keys(broker: &Node) -> BTreeMap<Vec<u8>, usize> {
     let (mut keys, mut scratch) = (BTreeMap::new(), Vec::new());
     let segments = segments(broker);
     for path in &segments[..segments.len() - 1] {
@@ -48,7 +49,7 @@ fn sealed_keys(broker: &Broker) -> BTreeMap<Vec<u8>, usize> {
 }
 
 /// Creates a compacted topic with these additional settings, and fills it.
-fn fill(broker: &Broker, settings: &[&str]) {
+fn fill(broker: &Node, settings: &[&str]) {
     let usual = ["cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0"];
     let mut create = vec!["topics", "create", "packages", "--partitions", "1"];
     usual.iter().chain(settings).for_each(|setting| create.extend(["--set", setting]));
@@ -67,7 +68,7 @@ fn fill(broker: &Broker, settings: &[&str]) {
     }
 }
 
-fn wait_until_compacted(broker: &Broker) {
+fn wait_until_compacted(broker: &Node) {
     let start = Instant::now();
     loop {
         let keys = sealed_keys(broker);
@@ -81,7 +82,7 @@ fn wait_until_compacted(broker: &Broker) {
 }
 
 /// Waits until a compaction has finished, and checks that the metrics report it.
-fn wait_until_told(broker: &Broker) {
+fn wait_until_told(broker: &Node) {
     let start = Instant::now();
     let mut metrics = broker.metrics();
     while metrics["millstream_compaction_seconds_count"] == 0.0 {
@@ -97,7 +98,7 @@ fn wait_until_told(broker: &Broker) {
 
 #[test]
 fn only_the_last_record_of_each_key_is_left_before_the_active_segment() {
-    let mut broker = Broker::start_with(&["--set", "log.cleaner.backoff.ms=50"]);
+    let mut broker = Node::start_with(&["--set", "log.cleaner.backoff.ms=50"]);
     fill(&broker, &[]);
     wait_until_compacted(&broker);
     wait_until_told(&broker);
@@ -120,7 +121,7 @@ fn only_the_last_record_of_each_key_is_left_before_the_active_segment() {
 }
 
 /// The first dirty offset, clean bytes and dirty bytes that `inspect` reports for a stopped broker.
-fn inspected(broker: &Broker) -> [u64; 3] {
+fn inspected(broker: &Node) -> [u64; 3] {
     let (report, _) = inspect(&broker.data(), &["--topic", "packages"]);
     let compaction = &report["partitions"][0]["compaction"];
     let names = ["first_dirty_offset", "clean_bytes", "dirty_bytes"];
@@ -130,7 +131,7 @@ fn inspected(broker: &Broker) -> [u64; 3] {
 /// The age of segments found at startup is unknown until they are read.
 #[test]
 fn segments_of_an_earlier_life_are_compacted_when_they_are_old_enough() {
-    let mut broker = Broker::start_with(&["--set", "log.cleaner.enable=false"]);
+    let mut broker = Node::start_with(&["--set", "log.cleaner.enable=false"]);
     fill(&broker, &["min.compaction.lag.ms=1"]);
     broker.stop();
     let [first_dirty, clean, dirty] = inspected(&broker);

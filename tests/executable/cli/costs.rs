@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::broker::Broker;
+use millstream_testing::node::Node;
 
 const PAGE_BYTES: f64 = 4096.0;
 
@@ -14,7 +14,7 @@ struct Counts {
     page_faults: f64,
 }
 
-fn counts(broker: &Broker) -> Counts {
+fn counts(broker: &Node) -> Counts {
     let metrics = broker.metrics();
     let sum = |name: &str| {
         let samples = metrics.iter().filter(|(sample, _)| sample.starts_with(name));
@@ -31,7 +31,7 @@ fn counts(broker: &Broker) -> Counts {
 }
 
 /// Produces batches of a megabyte until the broker has received `bytes` since startup.
-fn produce_until(broker: &Broker, bytes: f64) -> Counts {
+fn produce_until(broker: &Node, bytes: f64) -> Counts {
     let load =
         "bench --topic t --rate 150MB --groups 0 --producers 2 --batch-bytes 1MB --linger 500";
     let load = format!("{load} --warm-up 0 --duration 2");
@@ -47,7 +47,7 @@ fn produce_until(broker: &Broker, bytes: f64) -> Counts {
 
 #[test]
 fn large_batches_are_written_once_from_memory_that_is_kept() {
-    let broker = Broker::start_with(&["--set", "memory.bytes=128MiB"]);
+    let broker = Node::start_with(&["--set", "memory.bytes=128MiB"]);
     broker.run(&["topics", "create", "t", "--partitions", "4"]);
     let before = produce_until(&broker, 200e6);
     let after = produce_until(&broker, before.received_bytes + 500e6);

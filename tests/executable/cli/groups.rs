@@ -9,9 +9,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use millstream::client::Cluster;
 use millstream::client::groups::commit;
 use millstream::types::Offset;
+use millstream_testing::command::{PATIENCE, finish, wait};
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, PATIENCE, finish, wait};
 
 fn json(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).unwrap()
@@ -19,7 +19,7 @@ fn json(bytes: &[u8]) -> Value {
 
 #[test]
 fn the_lag_is_the_same_for_people_and_for_prometheus() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "2"]);
     for record in ["one\n", "two\n", "three\n"] {
         broker.produce(&["t", "--partition", "1"], record.as_bytes());
@@ -60,7 +60,7 @@ fn the_lag_is_the_same_for_people_and_for_prometheus() {
 /// end.
 #[test]
 fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "1"]);
     broker.produce(&["t"], b"1\n2\n3\n4\n5\n");
     broker.run(&["groups", "reset-offsets", "g", "--topic", "t", "--to", "1", "--execute"]);
@@ -75,7 +75,7 @@ fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
 
     // `reset-offsets` stays within the log, but other clients may commit beyond it.
     let beyond = [(("t".to_owned(), 0), Offset::new(8))].into();
-    commit(&mut Cluster::new(&broker.address()).unwrap(), "g", None, &beyond).unwrap();
+    commit(&mut Cluster::new(&broker.bootstrap()).unwrap(), "g", None, &beyond).unwrap();
     assert!(String::from_utf8(broker.run(&["groups", "describe", "g"])).unwrap().contains(" -3 "));
     for command in [["groups", "describe", "--all-groups"], ["groups", "list", "--lag"]] {
         let said = String::from_utf8(finish(broker.command(&command), b"").stderr).unwrap();
@@ -85,7 +85,7 @@ fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
 
 #[test]
 fn a_group_is_moved_to_a_time_by_steps_and_to_what_a_file_says() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t", "--partitions", "1"]);
     // A time at least a millisecond away from the records before and after it.
     let moment = || {
@@ -98,7 +98,7 @@ fn a_group_is_moved_to_a_time_by_steps_and_to_what_a_file_says() {
     let between = moment();
     broker.produce(&["t"], b"2\n3\n4\n");
     let behind = moment();
-    let file = broker.scratch.0.join("offsets.csv");
+    let file = broker.folder.path().join("offsets.csv");
     std::fs::write(&file, "t,0,2\n").unwrap();
     let of_topic = ["--topic", "t"];
     for (place, offset) in [
@@ -129,7 +129,7 @@ const AT_ONCE: [&str; 2] = ["--set", "group.initial.rebalance.delay.ms=0"];
 
 #[test]
 fn a_group_goes_on_where_its_last_member_stopped() {
-    let broker = Broker::start_with(&AT_ONCE);
+    let broker = Node::start_with(&AT_ONCE);
     broker.run(&["topics", "create", "t", "--partitions", "1"]);
     broker.produce(&["t"], b"1\n2\n3\n4\n5\n6\n");
     let consume = |more: &[&str]| {
@@ -160,7 +160,7 @@ struct Follower {
 }
 
 impl Follower {
-    fn new(broker: &Broker) -> Self {
+    fn new(broker: &Node) -> Self {
         let mut command = broker.command(&["consume", "t", "--group", "g", "--follow"]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
@@ -200,9 +200,9 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 
 #[test]
 fn members_share_a_topic_and_outlive_each_other_and_the_broker() {
-    let mut broker = Broker::start_with(&AT_ONCE);
+    let mut broker = Node::start_with(&AT_ONCE);
     broker.run(&["topics", "create", "t", "--partitions", "2"]);
-    let owners = |broker: &Broker| {
+    let owners = |broker: &Node| {
         // The group does not exist until a member has joined.
         let described = finish(broker.command(&["groups", "describe", "g", "--json"]), b"");
         let described = serde_json::from_slice(&described.stdout).unwrap_or(Value::Null);
@@ -210,7 +210,7 @@ fn members_share_a_topic_and_outlive_each_other_and_the_broker() {
         offsets.iter().filter_map(|it| it["member"].as_str().map(str::to_owned)).collect::<Vec<_>>()
     };
     let mut produced = Vec::new();
-    let mut produce = |broker: &Broker, name: &str| {
+    let mut produce = |broker: &Node, name: &str| {
         for partition in ["0", "1"] {
             let record = format!("{name}{partition}");
             broker.produce(&["t", "--partition", partition], record.as_bytes());

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use millstream_testing::command::{failure, finish, millstream};
+use millstream_testing::folder::content;
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, content, failure, finish, millstream};
 
 pub fn inspect(data: &Path, options: &[&str]) -> (Value, String) {
     let arguments = [&["inspect", data.to_str().unwrap(), "--json"], options].concat();
@@ -17,7 +18,7 @@ pub fn inspect(data: &Path, options: &[&str]) -> (Value, String) {
 
 #[test]
 fn a_living_a_stopped_and_a_killed_directory_are_read_and_left_alone() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["t", "--key-separator", ":"], b"a:1\nb:2\nc:3\n");
     let (_, warnings) = inspect(&data, &[]);
@@ -57,7 +58,7 @@ fn a_living_a_stopped_and_a_killed_directory_are_read_and_left_alone() {
 
 #[test]
 fn damage_is_named() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["t"], b"one\ntwo\n");
     broker.stop();
@@ -77,7 +78,7 @@ fn damage_is_named() {
 
 #[test]
 fn a_rotten_commit_that_a_checkpoint_relies_on_is_named() {
-    let mut broker = Broker::start_with(&["--set", "checkpoint.interval.ms=100"]);
+    let mut broker = Node::start_with(&["--set", "checkpoint.interval.ms=100"]);
     let (data, value) = (broker.data(), b"acknowledged");
     broker.produce(&["t"], value);
     let recovery = || {
@@ -101,7 +102,7 @@ fn a_rotten_commit_that_a_checkpoint_relies_on_is_named() {
 /// Corrupting any byte of any small file must give an error message, never a panic.
 #[test]
 fn no_damage_makes_it_panic() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["t"], b"one\ntwo\n");
     broker.kill();
@@ -126,8 +127,8 @@ fn no_damage_makes_it_panic() {
 
 #[test]
 fn what_is_no_data_directory_is_refused() {
-    let broker = Broker::start();
-    let root = broker.scratch.0.to_str().unwrap();
+    let broker = Node::start();
+    let root = broker.folder.path().to_str().unwrap();
     let message = failure(millstream(&["inspect", root]));
     assert!(message.contains("it is not the data directory of a broker"), "{message}");
     let message = failure(millstream(&["inspect", &format!("{root}/nothing")]));

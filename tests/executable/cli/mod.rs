@@ -3,7 +3,6 @@
 mod administration;
 mod balancing;
 mod bench;
-mod broker;
 mod cluster;
 mod compaction;
 mod costs;

@@ -6,9 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use millstream::record::murmur2;
+use millstream_testing::command::{binary, finish, wait};
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, wait};
 
 /// Lines of varying length that contain every byte except newline.
 fn lines(count: usize) -> Vec<u8> {
@@ -30,7 +30,7 @@ fn json(bytes: &[u8]) -> Vec<Value> {
 
 #[test]
 fn what_is_produced_is_consumed_byte_for_byte() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let input = lines(20_000);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let arguments = [codec, "--compression", codec, "--batch-bytes", "30000"];
@@ -51,7 +51,7 @@ fn what_is_produced_is_consumed_byte_for_byte() {
         }
     }
     assert!(consumed == input);
-    let file = broker.scratch.0.join("input");
+    let file = broker.folder.path().join("input");
     std::fs::write(&file, &input).unwrap();
     broker.produce(&["file", "--file", file.to_str().unwrap()], b"");
     assert!(broker.run(&["consume", "file"]) == input);
@@ -61,7 +61,7 @@ fn what_is_produced_is_consumed_byte_for_byte() {
 
 #[test]
 fn keys_choose_the_partition_that_kafka_chooses() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "keyed", "--partitions", "7"]);
     let input: String = (0..500).map(|number| format!("key{number}=>value{number}\n")).collect();
     broker.produce(&["keyed", "--key-separator", "=>", "--header", "a=b=c"], input.as_bytes());
@@ -87,9 +87,9 @@ fn keys_choose_the_partition_that_kafka_chooses() {
 
 #[test]
 fn a_record_without_the_key_that_was_asked_for_is_an_error() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let command = broker.command(&["produce", "keyed", "--key-separator", ":"]);
-    let output = super::broker::finish(command, b"a:1\nb:2\nc\n");
+    let output = finish(command, b"a:1\nb:2\nc\n");
     let message = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success());
     assert!(message.contains("record 3 of the input has no key separator"), "{message}");
@@ -97,7 +97,7 @@ fn a_record_without_the_key_that_was_asked_for_is_an_error() {
 
 #[test]
 fn reading_begins_and_ends_where_told() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.produce(&["t"], b"0\n1\n2\n");
     // Give the two batches different timestamps.
     thread::sleep(Duration::from_millis(5));
@@ -128,7 +128,7 @@ fn reading_begins_and_ends_where_told() {
 
 #[test]
 fn values_that_are_no_text_are_marked() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.produce(&["t"], b"\xff\xfe\nplain\n");
     let records = json(&broker.run(&["consume", "t", "--format", "json"]));
     assert_eq!(records[0]["value_base64"], "//4=");
@@ -140,10 +140,10 @@ fn values_that_are_no_text_are_marked() {
 /// Each row is an input, and the records that it becomes without and with `--read-as text`.
 #[test]
 fn text_of_windows_is_reported_and_read_on_request() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let produce = |options: &[&str], input: &[u8]| {
         let arguments = [&["produce", "t"], options].concat();
-        let output = super::broker::finish(broker.command(&arguments), input);
+        let output = finish(broker.command(&arguments), input);
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     };
     let consumed = || {
@@ -185,7 +185,7 @@ fn text_of_windows_is_reported_and_read_on_request() {
 
 #[test]
 fn several_topics_are_read_at_once_alone_and_as_a_group() {
-    let broker = Broker::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
+    let broker = Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
     for topic in ["visits-de", "visits-fr", "clicks"] {
         broker.run(&["topics", "create", topic, "--partitions", "2"]);
         broker.produce(&["-t", topic, "--key", "k", "--partition", "1"], b"1\n2\n");
@@ -209,7 +209,7 @@ fn several_topics_are_read_at_once_alone_and_as_a_group() {
 
 #[test]
 fn following_sees_what_is_produced_later() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.produce(&["t"], b"early\n");
     let mut command = broker.command(&["consume", "t", "--follow", "--max", "3"]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -225,7 +225,7 @@ fn following_sees_what_is_produced_later() {
 
 #[test]
 fn a_reader_that_goes_away_is_no_error() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.produce(&["t"], &lines(20_000));
     let mut command = broker.command(&["consume", "t"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -239,22 +239,22 @@ fn a_reader_that_goes_away_is_no_error() {
 /// The quickstart's example with a package index of three packages, typed into a shell.
 #[test]
 fn the_package_index_is_produced_by_one_line() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let stanzas = "Package: 0ad\nVersion: 1\nDescription: a game\n of war\n\n\
                    Package: zsh\nVersion: 2\n\nPackage: apt\nVersion: 3\n\n";
-    let index = broker.scratch.0.join("index");
+    let index = broker.folder.path().join("index");
     std::fs::write(&index, stanzas).unwrap();
     let line = format!(
         "cat {} | millstream produce packages --separator '\\n\\n' --key-prefix 'Package: ' \
          --bootstrap {}",
         index.display(),
-        broker.address()
+        broker.bootstrap()
     );
-    let binary = std::path::Path::new(env!("CARGO_BIN_EXE_millstream")).parent().unwrap();
-    let path = format!("{}:{}", binary.display(), std::env::var("PATH").unwrap());
+    let binary = binary();
+    let path = format!("{}:{}", binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
     let mut command = std::process::Command::new("sh");
     command.args(["-c", &line]).env("PATH", path);
-    let output = super::broker::finish(command, b"");
+    let output = finish(command, b"");
     let summary = String::from_utf8(output.stderr).unwrap();
     assert!(summary.starts_with("produced 3 records, "), "{summary}");
     let keys = broker.run(&["consume", "packages", "--format", "%k\n"]);
@@ -267,7 +267,7 @@ fn the_package_index_is_produced_by_one_line() {
 #[test]
 fn a_killed_broker_costs_no_record_and_doubles_none() {
     const RECORDS: usize = 60_000;
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.run(&["topics", "create", "t"]);
     let mut command = broker.command(&["produce", "t", "--batch-bytes", "20000"]);
     let command = command.stdin(Stdio::piped()).stderr(Stdio::piped());

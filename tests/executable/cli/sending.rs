@@ -2,13 +2,16 @@
 
 use std::time::Instant;
 
+use millstream_testing::command::PATIENCE;
+use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
+
 use super::balancing::Load;
-use super::broker::{Broker, PATIENCE, Scratch};
 
 const RECORDS: usize = 2000;
 
 /// Fills the topic `large` with 16 MB of distinct records, and returns them as `consume` prints them.
-fn fill(broker: &Broker) -> Vec<u8> {
+fn fill(broker: &Node) -> Vec<u8> {
     let line = |index| format!("{index:08}").repeat(1000) + "\n";
     let lines = (0..RECORDS).map(line).collect::<String>().into_bytes();
     broker.run(&["topics", "create", "large", "--partitions", "1"]);
@@ -16,13 +19,13 @@ fn fill(broker: &Broker) -> Vec<u8> {
     lines
 }
 
-fn consume(broker: &Broker) -> Vec<u8> {
+fn consume(broker: &Node) -> Vec<u8> {
     broker.run(&["consume", "large", "--from-beginning", "-n", &RECORDS.to_string()])
 }
 
 #[test]
 fn a_connection_sends_without_a_copy_until_the_kernel_reports_that_it_copied() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let lines = fill(&broker);
     assert!(consume(&broker) == lines);
     let metrics = broker.metrics();
@@ -34,14 +37,14 @@ fn a_connection_sends_without_a_copy_until_the_kernel_reports_that_it_copied() {
 
 #[test]
 fn sends_without_a_copy_can_be_turned_off() {
-    let broker = Broker::start_with(&["--set", "socket.send.zero.copy.enable=false"]);
+    let broker = Node::start_with(&["--set", "socket.send.zero.copy.enable=false"]);
     let lines = fill(&broker);
     assert!(consume(&broker) == lines);
     assert_eq!(broker.metrics()["millstream_zero_copy_sent_bytes_total"], 0.0);
 }
 
 /// Reads `large` from the device beside a producer. Returns how often reads have yielded since the start.
-fn read_cold(broker: &Broker, lines: &[u8]) -> f64 {
+fn read_cold(broker: &Node, lines: &[u8]) -> f64 {
     let load = ["bench", "--rate", "2k", "--linger", "0", "--groups", "0", "--duration", "600"];
     let commits = || broker.metrics()["millstream_wal_commit_seconds_count"];
     let (before, start) = (commits(), Instant::now());
@@ -58,7 +61,7 @@ fn read_cold(broker: &Broker, lines: &[u8]) -> f64 {
 
 #[test]
 fn reads_from_the_device_yield_to_commits_unless_that_is_turned_off() {
-    let mut broker = Broker::start_in(Scratch::on_disk(), &[]);
+    let mut broker = Node::start_in(Folder::on_disk(), &[]);
     let lines = fill(&broker);
     broker.stop();
     broker.restart();

@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use super::broker::{Broker, content, finish, millstream};
+use millstream_testing::command::{finish, millstream};
+use millstream_testing::folder::content;
+use millstream_testing::node::Node;
+
 use super::inspect::inspect;
 
 const FIRST: &str = "t-0/00000000000000000000.log";
@@ -23,7 +26,7 @@ fn names(data: &Path) -> Vec<String> {
 
 #[test]
 fn a_deleted_topics_directory_is_not_the_next_topics_and_a_foreign_one_is_kept() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["again"], b"old 1\nold 2\nold 3\n");
     broker.stop();
@@ -52,7 +55,7 @@ fn a_deleted_topics_directory_is_not_the_next_topics_and_a_foreign_one_is_kept()
 
 /// A segment from another broker's partition.
 fn foreign_segment() -> Vec<u8> {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.produce(&["t"], &b"precious\n".repeat(5000));
     broker.stop();
     fs::read(broker.data().join(FIRST)).unwrap()
@@ -65,7 +68,7 @@ fn kept_in_strays(data: &Path, bytes: &[u8]) -> usize {
 
 /// Asserts that two startups are refused and change nothing, as `inspect` predicts. Returns the
 /// error message.
-fn refusal(broker: &Broker) -> String {
+fn refusal(broker: &Node) -> String {
     let data = broker.data();
     // A kill may interrupt the removal of an old write-ahead log; every startup finishes it.
     let is_waste = |path: &Path| {
@@ -76,7 +79,7 @@ fn refusal(broker: &Broker) -> String {
     let before: Vec<_> = kept().collect();
     let [message, _] = [(); 2].map(|()| {
         let mut command = millstream(&["serve", "--cores", "1", "--set", "admin.listen="]);
-        command.args(["--listen", &broker.address(), "--data"]).arg(&data);
+        command.args(["--listen", &broker.bootstrap(), "--data"]).arg(&data);
         let output = finish(command, b"");
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
@@ -91,7 +94,7 @@ fn refusal(broker: &Broker) -> String {
 #[test]
 fn segments_that_the_broker_did_not_write_are_set_aside() {
     let foreign = foreign_segment();
-    let mut broker = Broker::start_with(&["--set", "checkpoint.interval.ms=600000"]);
+    let mut broker = Node::start_with(&["--set", "checkpoint.interval.ms=600000"]);
     let data = broker.data();
     broker.produce(&["t"], b"own\n");
     broker.run(&["topics", "create", "empty"]);
@@ -123,7 +126,7 @@ fn segments_that_the_broker_did_not_write_are_set_aside() {
 #[test]
 fn a_replaced_or_extended_segment_ends_the_start_until_the_partition_is_given_up() {
     let foreign = foreign_segment();
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["t"], b"own\n");
     broker.produce(&["other"], b"stays\n");
@@ -153,7 +156,7 @@ fn a_replaced_or_extended_segment_ends_the_start_until_the_partition_is_given_up
 
 #[test]
 fn what_kafka_has_written_and_what_no_log_knows_ends_the_start() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let data = broker.data();
     broker.produce(&["t"], b"own\n");
     broker.stop();
@@ -179,9 +182,9 @@ fn what_kafka_has_written_and_what_no_log_knows_ends_the_start() {
 
 #[test]
 fn recovered_records_do_not_count_as_appended_bytes() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     let appended =
-        |broker: &Broker| broker.metrics()["millstream_topic_appended_bytes_total{topic=\"t\"}"];
+        |broker: &Node| broker.metrics()["millstream_topic_appended_bytes_total{topic=\"t\"}"];
     broker.produce(&["t"], b"one\n");
     let first = appended(&broker);
     broker.restart();

@@ -3,12 +3,13 @@
 use std::io::Read as _;
 use std::process::{Command, Stdio};
 
-use super::broker::{Broker, finish, millstream, wait};
+use millstream_testing::command::{binary, failure, finish, millstream, wait};
+use millstream_testing::node::Node;
 
 /// Runs a command with `keys` as input. Returns whether it succeeded, and the terminal's output.
-fn typed(broker: &Broker, line: &str, keys: &str) -> (bool, String) {
-    let binary = env!("CARGO_BIN_EXE_millstream");
-    let line = format!("{binary} {line} --bootstrap-server {}", broker.address());
+fn typed(broker: &Node, line: &str, keys: &str) -> (bool, String) {
+    let binary = binary().display().to_string();
+    let line = format!("{binary} {line} --bootstrap-server {}", broker.bootstrap());
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]);
     let output = finish(script, keys.as_bytes());
@@ -17,7 +18,7 @@ fn typed(broker: &Broker, line: &str, keys: &str) -> (bool, String) {
 
 #[test]
 fn a_deletion_asks_unless_the_command_has_the_answer() {
-    let broker = Broker::start();
+    let broker = Node::start();
     for (line, keys, asks, deletes) in [
         ("topics delete t", "\n", true, false),
         ("topics delete t", "no\n", true, false),
@@ -42,14 +43,14 @@ fn a_deletion_asks_unless_the_command_has_the_answer() {
 
 #[test]
 fn the_live_view_of_bench_is_redrawn() {
-    let (succeeded, screen) = typed(&Broker::start(), "bench --warm-up 0 -d 4 --rate 100", "");
+    let (succeeded, screen) = typed(&Node::start(), "bench --warm-up 0 -d 4 --rate 100", "");
     let moves_up = regex::Regex::new(r"\x1b\[\d+A").unwrap();
     assert!(succeeded && moves_up.is_match(&screen), "{screen:?}");
 }
 
 #[test]
 fn a_mistyped_group_is_named_before_it_is_created() {
-    let broker = Broker::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
+    let broker = Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
     broker.produce(&["t"], b"record\n");
     let said = |group: &str| {
         let (succeeded, screen) = typed(&broker, &format!("consume t --group {group}"), "");
@@ -63,24 +64,24 @@ fn a_mistyped_group_is_named_before_it_is_created() {
 
 #[test]
 fn a_refused_connection_is_named_while_it_is_retried() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.produce(&["t"], b"record\n");
-    let line = ["consume", "t", "--follow", "--timeout", "3", "--brokers", &broker.address()];
+    let line = ["consume", "t", "--follow", "--timeout", "3", "--brokers", &broker.bootstrap()];
     let mut consume = millstream(&line);
     let mut child = consume.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdout.as_mut().unwrap().read_exact(&mut [0; 7]).unwrap();
     broker.kill();
     wait(&mut child);
     let message = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
-    let said = format!("{} refuses connections; trying for", broker.address());
+    let said = format!("{} refuses connections; trying for", broker.bootstrap());
     assert!(message.contains(&said), "{message}");
 }
 
 #[test]
 fn a_given_timeout_waits_for_a_broker_that_does_not_listen_yet() {
-    let mut broker = Broker::start();
+    let mut broker = Node::start();
     broker.stop();
-    let line = ["consume", "t", "--timeout", "3", "--brokers", &broker.address()];
-    let message = super::broker::failure(millstream(&line));
+    let line = ["consume", "t", "--timeout", "3", "--brokers", &broker.bootstrap()];
+    let message = failure(millstream(&line));
     assert!(message.contains("refuses connections; trying for"), "{message}");
 }

@@ -2,9 +2,9 @@
 
 use std::net::TcpListener;
 
+use millstream_testing::command::{failure, millstream};
+use millstream_testing::node::Node;
 use serde_json::{Value, json};
-
-use super::broker::{Broker, failure, millstream};
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
@@ -12,7 +12,7 @@ fn text(bytes: Vec<u8>) -> String {
 
 #[test]
 fn a_topic_is_created_listed_described_and_deleted() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let create = ["topics", "create", "visits", "--partitions", "3", "--replication-factor", "1"];
     assert_eq!(text(broker.run(&create)), "created topic visits\n");
     assert_eq!(text(broker.run(&["topics", "create", "b"])), "created topic b\n");
@@ -43,7 +43,7 @@ fn a_topic_is_created_listed_described_and_deleted() {
 
 #[test]
 fn several_topics_are_created_and_deleted_at_once() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let created = text(broker.run(&["topics", "create", "a", "b", "-t", "c"]));
     assert_eq!(created, "created topic a\ncreated topic b\ncreated topic c\n");
     assert!(broker.refuse(&["topics", "delete", "a", "typo"]).contains("typo"));
@@ -53,7 +53,7 @@ fn several_topics_are_created_and_deleted_at_once() {
 
 #[test]
 fn errors_say_what_to_do() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t"]);
     for (arguments, expected) in [
         (&["topics", "create", "t"][..], "`millstream topics describe t`"),
@@ -74,7 +74,7 @@ fn errors_say_what_to_do() {
 
 #[test]
 fn what_the_brokers_keep_is_deleted_only_when_that_is_meant() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.run(&["topics", "create", "t"]);
     let commit = ["groups", "reset-offsets", "g", "--topic", "t", "--to", "0", "--execute"];
     broker.run(&commit);
@@ -147,7 +147,7 @@ fn something_else_that_listens_is_no_broker() {
 
 #[test]
 fn a_place_beyond_the_end_deletes_and_skips_nothing() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
     broker.run(&words("topics create t --partitions 2 --set retention.ms=7d"));
     let described = broker.run(&words("topics describe t"));
@@ -155,7 +155,7 @@ fn a_place_beyond_the_end_deletes_and_skips_nothing() {
     broker.produce(&words("t --partition 0"), b"1\n2\n3\n");
     broker.produce(&words("t --partition 1"), b"4\n");
     broker.run(&words("groups reset-offsets g -t t --to 0 --execute"));
-    let file = broker.scratch.0.join("offsets.csv");
+    let file = broker.folder.path().join("offsets.csv");
     std::fs::write(&file, "t,0,1\nt,1,2\n").unwrap();
     let (trim, reset) = ("topics trim t --execute --before", "groups reset-offsets g --execute");
     for (command, place, expected) in [

@@ -12,26 +12,27 @@ use millstream::protocol::messages::produce::{
 use millstream::protocol::{Array, Records};
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
+use millstream_testing::command::{PATIENCE, finish, millstream, wait};
+use millstream_testing::node::Node;
 use serde_json::{Value, json};
 
-use super::broker::{Broker, PATIENCE, finish, millstream, wait};
 use super::inspect::inspect;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn start(setting: &str) -> Broker {
+fn start(setting: &str) -> Node {
     let options = format!(
         "--set group.initial.rebalance.delay.ms=0 --set transaction.state.log.num.partitions=1 \
          --set transaction.abort.timed.out.transaction.cleanup.interval.ms=100{setting}"
     );
-    let broker = Broker::start_with(&words(&options));
+    let broker = Node::start_with(&words(&options));
     broker.run(&words("topics create t --partitions 1 --set segment.bytes=1048576"));
     broker
 }
 
-fn ask(broker: &Broker, line: &str) -> Value {
+fn ask(broker: &Node, line: &str) -> Value {
     serde_json::from_slice(&broker.run(&words(&format!("{line} --json")))).unwrap()
 }
 
@@ -44,18 +45,18 @@ fn eventually(mut holds: impl FnMut() -> bool) {
     }
 }
 
-fn end(broker: &Broker, isolation: &str) -> Value {
+fn end(broker: &Node, isolation: &str) -> Value {
     ask(broker, &format!("offsets list t --isolation {isolation}"))[0]["end"].clone()
 }
 
 /// The committed values, read once all markers are written.
-fn committed(broker: &Broker) -> String {
+fn committed(broker: &Node) -> String {
     eventually(|| end(broker, "read_committed") == end(broker, "read_uncommitted"));
     String::from_utf8(broker.run(&words("consume t --isolation read_committed"))).unwrap()
 }
 
 /// Starts a producer that has written one record in an open transaction and waits for more input.
-fn open(broker: &Broker, options: &str, value: &str) -> Child {
+fn open(broker: &Node, options: &str, value: &str) -> Child {
     let mut command = broker.command(&words(&format!("produce t --transactional-id {options}")));
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let line = format!("{value}\n");
@@ -100,7 +101,7 @@ fn an_open_transaction_is_shown_and_holds_readers_back_across_a_kill() {
     let refusal = broker.refuse(&words("transactions abort -t t --partition 0 --start-offset 1"));
     assert!(refusal.contains("`millstream transactions abort import`"), "{refusal}");
     let mut complete = millstream(&words("-- millstream transactions abort im"));
-    complete.env("MILLSTREAM_COMPLETE", "fish").env("MILLSTREAM_BOOTSTRAP", broker.address());
+    complete.env("MILLSTREAM_COMPLETE", "fish").env("MILLSTREAM_BOOTSTRAP", broker.bootstrap());
     assert_eq!(finish(complete, b"").stdout, b"import\n");
 
     close(producer, 0);
@@ -147,7 +148,7 @@ fn markers_and_aborted_records_have_no_lag_time() {
     assert_eq!(committed(&broker), "read\n");
     broker.run(&words("groups reset-offsets g -t t --to 1 --execute"));
     // Whether the command, its `read_committed` variant and the metric each show a lag time.
-    let lags = |broker: &Broker| {
+    let lags = |broker: &Node| {
         let described =
             |of: &str| ask(broker, &format!("groups describe {of}"))["offsets"][0].clone();
         let [all, stable] = ["g", "g --isolation read_committed"].map(described);
@@ -188,7 +189,7 @@ fn mistakes_are_explained() {
 }
 
 /// Writes a transactional batch that no coordinator knows about.
-fn hang(broker: &Broker) {
+fn hang(broker: &Node) {
     let producer =
         Producer { id: ProducerId::new(77), epoch: ProducerEpoch::new(3), base_sequence: 0 };
     let options = BatchOptions { producer, transactional: true, ..BatchOptions::default() };
@@ -201,7 +202,7 @@ fn hang(broker: &Broker) {
     let topics = [TopicProduceData { name: "t", partition_data, ..Default::default() }];
     let (transactional_id, topic_data) = (Some("stray"), Array::new(&topics));
     let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data };
-    Connection::open(&broker.address(), PATIENCE).unwrap().call_at_most(11, &request).unwrap();
+    Connection::open(&broker.bootstrap(), PATIENCE).unwrap().call_at_most(11, &request).unwrap();
 }
 
 #[test]
@@ -255,7 +256,7 @@ fn inspect_compares_the_transaction_index_with_the_markers() {
 
 /// Runs a command that writes to the topic, and calls `disturb` three times, each after the command
 /// has made progress.
-fn disturbed(broker: &mut Broker, line: &str, disturb: fn(&mut Broker)) -> Value {
+fn disturbed(broker: &mut Node, line: &str, disturb: fn(&mut Node)) -> Value {
     let command = broker.command(&words(line));
     let running = thread::spawn(move || finish(command, b""));
     for _ in 0..3 {
@@ -271,7 +272,7 @@ fn disturbed(broker: &mut Broker, line: &str, disturb: fn(&mut Broker)) -> Value
 }
 
 /// Fences all producers by taking over their transactional ids.
-fn fence_all(broker: &mut Broker) {
+fn fence_all(broker: &mut Node) {
     for listed in ask(broker, "transactions list").as_array().unwrap() {
         let id = listed["transactional_id"].as_str().unwrap();
         broker.produce(&["t", "--transactional-id", id], b"");
@@ -283,7 +284,7 @@ fn verify_finds_transactions_whole_after_kills() {
     let mut broker = start("");
     broker.run(&words("topics alter t --partitions 3"));
     let line = "verify --transactions --topic t --duration 4 --producers 4 -s 100 --json";
-    let result = disturbed(&mut broker, line, Broker::restart);
+    let result = disturbed(&mut broker, line, Node::restart);
     let acknowledged = result["acknowledged"].as_u64().unwrap();
     assert!(acknowledged > 0);
     assert_eq!(result["verdicts"][2]["records"], acknowledged);
@@ -293,7 +294,7 @@ fn verify_finds_transactions_whole_after_kills() {
 fn verify_checks_a_run_that_died_with_its_broker() {
     let mut broker = start("");
     broker.run(&words("topics alter t --partitions 3"));
-    let journal = broker.scratch.0.join("journal").display().to_string();
+    let journal = broker.folder.path().join("journal").display().to_string();
     let line = format!("verify --transactions -t t -d 60 --members 0 -s 100 --journal {journal}");
     let mut verify = broker.command(&words(&line)).spawn().unwrap();
     eventually(|| {
@@ -315,7 +316,7 @@ fn bench_commits_every_record_in_both_protocols_while_the_broker_is_killed() {
              --transaction-version {version}"
         );
         let mut broker = start("");
-        let part = &disturbed(&mut broker, &line, Broker::restart)["parts"][0];
+        let part = &disturbed(&mut broker, &line, Node::restart)["parts"][0];
         assert_eq!(part["ack"]["count"], 1500, "{}", part["errors"]);
         // Each producer has 37 full transactions and a last one of ten records.
         eventually(|| end(&broker, "read_committed").as_i64() >= Some(1500 + 2 * 38));

@@ -3,9 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
+use millstream_testing::command::finish;
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, finish};
 
 /// Options that keep a run short.
 const SHORT: [&str; 8] =
@@ -13,7 +13,7 @@ const SHORT: [&str; 8] =
 
 #[test]
 fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
-    let mut broker = Broker::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
+    let mut broker = Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
     let verify = broker.command(&["verify", "--json", "--duration", "5", "--record-size", "300"]);
     let verify = thread::spawn(move || finish(verify, b""));
     for _ in 0..4 {
@@ -35,8 +35,8 @@ fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
 
 #[test]
 fn what_is_lost_later_is_named() {
-    let broker = Broker::start();
-    let journal = broker.scratch.0.join("journal");
+    let broker = Node::start();
+    let journal = broker.folder.path().join("journal");
     let journal = journal.to_str().unwrap();
     let write = ["verify", "--members", "0", "--topic", "kept", "--journal", journal];
     broker.run(&[&write[..], &SHORT].concat());
@@ -55,9 +55,9 @@ fn what_is_lost_later_is_named() {
 
 #[test]
 fn a_journal_takes_the_place_of_nothing() {
-    let broker = Broker::start();
+    let broker = Node::start();
     // A rename would replace a link to a device just like the device itself.
-    let journal = broker.scratch.0.join("null");
+    let journal = broker.folder.path().join("null");
     std::os::unix::fs::symlink("/dev/null", &journal).unwrap();
     let arguments = [&["verify", "--journal", journal.to_str().unwrap()], &SHORT[..]].concat();
     assert!(broker.refuse(&arguments).contains("exists already"));

@@ -4,9 +4,10 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
 
+use millstream_testing::command::{binary, failure, finish, millstream, wait};
+use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
 use serde_json::Value;
-
-use super::broker::{Broker, Scratch, failure, finish, millstream, wait};
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
@@ -14,7 +15,7 @@ fn text(bytes: Vec<u8>) -> String {
 
 #[test]
 fn the_slowest_requests_say_what_they_waited_for() {
-    let broker = Broker::start();
+    let broker = Node::start();
     broker.produce(&["t"], b"one\n");
     broker.run(&["consume", "t"]);
     let slowest = broker.watch(&["slowlog", "--api", "produce", "--json"]);
@@ -34,7 +35,7 @@ fn the_slowest_requests_say_what_they_waited_for() {
 #[test]
 fn requests_that_waited_during_a_checkpoint_say_so() {
     let named = |interval: &str| {
-        let broker = Broker::start_with(&["--set", &format!("checkpoint.interval.ms={interval}")]);
+        let broker = Node::start_with(&["--set", &format!("checkpoint.interval.ms={interval}")]);
         let checkpoints = || broker.metrics()["millstream_checkpoint_seconds_count"];
         let has_started = (0..3000).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(10));
@@ -55,7 +56,7 @@ fn requests_that_waited_during_a_checkpoint_say_so() {
 
 #[test]
 fn top_shows_what_happened_between_two_looks() {
-    let broker = Broker::start();
+    let broker = Node::start();
     let views = broker.watch(&["top", "--count", "2", "--interval", "0.2"]);
     assert_eq!(views.matches("Millstream ").count(), 2, "{views}");
     for words in ["partitions: 0", "CORE  BUSY", " %", "REQUESTS", "commits to disk"] {
@@ -67,8 +68,8 @@ fn top_shows_what_happened_between_two_looks() {
 /// Runs on a terminal that `script` provides.
 #[test]
 fn top_waits_for_a_broker_that_restarts_and_ends_with_a_key() {
-    let mut broker = Broker::start();
-    let binary = env!("CARGO_BIN_EXE_millstream");
+    let mut broker = Node::start();
+    let binary = binary().display().to_string();
     let line = format!("{binary} top --interval 0.1 --admin {}", broker.admin_address());
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -105,15 +106,15 @@ fn who_asks_nobody_learns_where_to_ask() {
     let message = failure(millstream(&["top", "--admin", "127.0.0.1:1"]));
     assert!(message.contains("Is a broker running?") && message.contains("--admin"), "{message}");
     assert!(!message.contains("  ") && !message.contains('\\'), "{message}");
-    let broker = Broker::start();
-    let message = failure(millstream(&["slowlog", "--admin", &broker.address()]));
+    let broker = Node::start();
+    let message = failure(millstream(&["slowlog", "--admin", &broker.bootstrap()]));
     assert!(message.contains("is not an admin port: it does not speak HTTP"), "{message}");
 }
 
 #[test]
 fn a_machine_is_checked_and_left_as_it_was() {
-    let scratch = Scratch::new();
-    let data = scratch.0.join("data/not/there");
+    let scratch = Folder::temporary();
+    let data = scratch.path().join("data/not/there");
     let data = data.to_str().unwrap();
     let output = finish(millstream(&["check", "--data", data, "--json"]), b"");
     let checked: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -132,7 +133,7 @@ fn a_machine_is_checked_and_left_as_it_was() {
     assert!(findings.iter().all(remedied), "{checked}");
     assert!(checked["disk"]["write_bytes_per_second"].as_u64().unwrap() > 0);
     assert!(checked["disk"]["durable_write"]["p99_seconds"].as_f64().unwrap() > 0.0);
-    assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
     let quick = text(finish(millstream(&["check", "--data", data, "--quick"]), b"").stdout);
     assert!(quick.contains("io_uring") && !quick.contains("durable writes"), "{quick}");
     let message = failure(millstream(&["check", "--data", "/proc"]));

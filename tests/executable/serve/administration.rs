@@ -1,7 +1,7 @@
 //! Changes to a running broker take effect on every shard at once, and survive a restart.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use millstream::metadata::Image;
 use millstream::protocol::messages::alter_client_quotas::{
@@ -30,11 +30,11 @@ use millstream::protocol::messages::produce::{
 use millstream::protocol::{Array, ErrorCode, Records};
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
+use millstream_testing::client::{Client, ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, delete_topics, metadata, setting};
 
-use super::process::{Folder, started};
-use super::wire::{
-    ask, connect, create_topic, decode, delete_topics, metadata, receive, send, setting,
-};
+use super::starting::started;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -87,12 +87,12 @@ pub fn produce_to(
     bytes: usize,
     producer: Option<(ProducerId, ProducerEpoch)>,
 ) -> i16 {
-    produce_over(&mut connect(address), name, index, bytes, producer).0
+    produce_over(&mut Client::connect(address), name, index, bytes, producer).0
 }
 
 /// Produces over an open connection. Returns the error code and the throttle time in milliseconds.
 pub fn produce_over(
-    stream: &mut TcpStream,
+    client: &mut Client,
     name: &str,
     index: i32,
     bytes: usize,
@@ -100,13 +100,13 @@ pub fn produce_over(
 ) -> (i16, i32) {
     let producer =
         producer.map_or(Producer::NONE, |(id, epoch)| Producer { id, epoch, base_sequence: 0 });
-    produce_record(stream, (name, index), (None, bytes), producer)
+    produce_record(client, (name, index), (None, bytes), producer)
 }
 
 /// Produces one record with this key and value size to a partition. Returns the error code and the
 /// throttle time in milliseconds.
 fn produce_record(
-    stream: &mut TcpStream,
+    client: &mut Client,
     (name, index): (&str, i32),
     (key, bytes): (Option<&[u8]>, usize),
     producer: Producer,
@@ -123,8 +123,8 @@ fn produce_record(
     let topics = [TopicProduceData { name, partition_data, ..Default::default() }];
     let topic_data = Array::new(&topics);
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() };
-    send(stream, 9, &request);
-    let frame = receive(stream);
+    client.submit(9, &request).unwrap();
+    let frame = client.frame();
     let response: ProduceResponse<'_> = decode(&frame, 9);
     let topic = response.responses.iter().next().unwrap();
     let code = topic.partition_responses.iter().next().unwrap().error_code;
@@ -133,9 +133,9 @@ fn produce_record(
 
 #[test]
 fn settings_of_a_topic_change_on_every_shard_and_stay() {
-    let folder = Folder::new("alter-topic");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 4, &[]).unwrap();
     assert_eq!(produce(address, "t", 4, 1000), [0; 4]);
     let topic = (TOPIC, "t");
@@ -159,7 +159,7 @@ fn settings_of_a_topic_change_on_every_shard_and_stay() {
     assert_eq!(told.matches("flush.ms: accepted, no effect: ").count(), 1, "{told}");
 
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(produce(address, "t", 4, 1000), [too_large; 4]);
     assert_eq!(setting(address, TOPIC, "t", "segment.bytes"), ("1048576".to_owned(), 1));
     // AlterConfigs resets omitted settings to their defaults.
@@ -182,10 +182,10 @@ fn settings_of_a_topic_change_on_every_shard_and_stay() {
 
 #[test]
 fn settings_of_brokers_change_what_topics_inherit() {
-    let folder = Folder::new("alter-broker");
+    let folder = Folder::on_disk();
     let file = ["--cores", "2", "--set", "log.roll.hours=9"];
     let broker = started(&folder, &file);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 4, &[]).unwrap();
     set(address, (BROKER, ""), "message.max.bytes", "500");
     let too_large = ErrorCode::MessageTooLarge.code();
@@ -207,7 +207,7 @@ fn settings_of_brokers_change_what_topics_inherit() {
     broker.stop_cleanly();
 
     let broker = started(&folder, &file);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(setting(address, TOPIC, "t", "segment.ms"), ("7000".to_owned(), 2));
     assert_eq!(alter(address, (BROKER, "1"), &[(1, "message.max.bytes", None)]).0, 0);
     assert_eq!(produce(address, "t", 4, 1001), [too_large; 4]);
@@ -220,7 +220,7 @@ fn settings_of_brokers_change_what_topics_inherit() {
     broker.stop_cleanly();
     let contradiction = ["--set", "log.cleaner.max.compaction.lag.ms=1000"];
     let broker = started(&folder, &contradiction);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(setting(address, TOPIC, "t", "min.compaction.lag.ms"), ("0".to_owned(), 5));
     assert_eq!(setting(address, TOPIC, "t", "max.compaction.lag.ms"), ("1000".to_owned(), 4));
     assert_eq!(setting(address, TOPIC, "t", "retention.ms"), ("-1".to_owned(), 3));
@@ -237,10 +237,10 @@ fn stored_bytes(address: SocketAddr) -> i64 {
 
 #[test]
 fn the_cleaner_s_settings_take_effect_while_it_waits() {
-    let folder = Folder::new("alter-cleaner");
+    let folder = Folder::on_disk();
     let file = ["--cores", "1", "--set", "log.cleaner.backoff.ms=86400000"];
     let broker = started(&folder, &file);
-    let address = broker.address();
+    let address = broker.address;
     let settings = [
         ("cleanup.policy", "compact"),
         ("segment.bytes", "1048576"),
@@ -249,8 +249,8 @@ fn the_cleaner_s_settings_take_effect_while_it_waits() {
     create_topic(address, "t", 1, &settings).unwrap();
     for _ in 0..30 {
         let record = (Some(&b"key"[..]), 100_000);
-        let stream = &mut connect(address);
-        assert_eq!(produce_record(stream, ("t", 0), record, Producer::NONE).0, 0);
+        let client = &mut Client::connect(address);
+        assert_eq!(produce_record(client, ("t", 0), record, Producer::NONE).0, 0);
     }
     assert!(stored_bytes(address) > 3_000_000);
     set(address, (BROKER, ""), "log.cleaner.backoff.ms", "100");
@@ -272,29 +272,29 @@ fn removed_topics(folder: &Folder) -> usize {
 
 #[test]
 fn topics_that_nothing_is_left_of_are_forgotten() {
-    let folder = Folder::new("forgotten");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     for name in ["a", "b", "c"] {
         create_topic(address, name, 2, &[]).unwrap();
         assert_eq!(produce(address, name, 2, 100), [0; 2]);
     }
-    assert_eq!(delete_topics(address, &["a", "b"]), [0; 2]);
+    assert_eq!(delete_topics(address, &["a", "b"]).unwrap(), [0; 2]);
     broker.stop_cleanly();
     assert_eq!(removed_topics(&folder), 2);
     // The first startup may still find their entries in the write-ahead logs; the second does not.
     (0..2).for_each(|_| drop(started(&folder, &TWO_CORES).stop_cleanly()));
     assert_eq!(removed_topics(&folder), 0);
     let broker = started(&folder, &TWO_CORES);
-    assert_eq!(produce(broker.address(), "c", 2, 100), [0; 2]);
+    assert_eq!(produce(broker.address, "c", 2, 100), [0; 2]);
     broker.stop_cleanly();
 }
 
 #[test]
 fn groups_have_settings_of_their_own() {
-    let folder = Folder::new("alter-group");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let (address, name) = (broker.address(), "consumer.session.timeout.ms");
+    let (address, name) = (broker.address, "consumer.session.timeout.ms");
     set(address, (GROUP, "g"), name, "50000");
     assert_eq!(setting(address, GROUP, "g", name), ("50000".to_owned(), 8));
     let (code, message) = alter(address, (GROUP, "g"), &[(0, name, Some("5"))]);
@@ -305,9 +305,9 @@ fn groups_have_settings_of_their_own() {
 
 #[test]
 fn new_partitions_take_records_at_once() {
-    let folder = Folder::new("partitions");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 1, &[]).unwrap();
     let grow = |address, count, brokers: Option<&[i32]>, validate_only| {
         let brokers =
@@ -335,8 +335,8 @@ fn new_partitions_take_records_at_once() {
     assert_eq!(code, ErrorCode::InvalidReplicaAssignment.code());
     broker.stop_cleanly();
     let broker = started(&folder, &["--cores", "1"]);
-    assert_eq!(count(broker.address()), 5);
-    assert_eq!(produce_to(broker.address(), "t", 4, 100, None), 0);
+    assert_eq!(count(broker.address), 5);
+    assert_eq!(produce_to(broker.address, "t", 4, 100, None), 0);
     broker.stop_cleanly();
 }
 
@@ -399,41 +399,41 @@ pub fn alter_quota(
 /// until then. Other clients are served meanwhile.
 #[test]
 fn a_client_above_its_quota_is_answered_and_then_not_read_from() {
-    let folder = Folder::new("throttled");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(create_topic(address, "limited", 1, &[]), Ok(1));
     let everyone = [("client-id", None)];
     assert_eq!(alter_quota(address, &everyone, "producer_byte_rate", 1000.0), 0);
-    let mut stream = connect(address);
+    let mut client = Client::connect(address);
     // Twice the quota of ten seconds, so the client must wait ten more.
-    let (code, throttle_ms) = produce_over(&mut stream, "limited", 0, 20_000, None);
+    let (code, throttle_ms) = produce_over(&mut client, "limited", 0, 20_000, None);
     assert!(code == 0 && throttle_ms > 0, "{code}, {throttle_ms}");
-    send(&mut stream, 12, &MetadataRequest::default());
+    client.submit(12, &MetadataRequest::default()).unwrap();
     (0..3).for_each(|_| assert_eq!(metadata(address).brokers.len(), 1));
-    stream.set_nonblocking(true).unwrap();
-    let early = stream.peek(&mut [0]).unwrap_err();
+    client.stream.set_nonblocking(true).unwrap();
+    let early = client.stream.peek(&mut [0]).unwrap_err();
     assert_eq!(early.kind(), ErrorKind::WouldBlock, "it was read from");
-    stream.set_nonblocking(false).unwrap();
-    receive(&mut stream);
+    client.stream.set_nonblocking(false).unwrap();
+    client.frame();
     broker.stop_cleanly();
 }
 
 #[test]
 fn quotas_are_kept_and_found_by_filters() {
-    let folder = Folder::new("quotas");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
     let alter = |address, parts: &[(&str, Option<&str>)], value: f64| {
         alter_quota(address, parts, "producer_byte_rate", value)
     };
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(alter(address, &[("user", Some("u"))], 1000.0), 0);
     assert_eq!(alter(address, &[("user", None)], 500.0), 0);
     assert_eq!(alter(address, &[("user", Some("u")), ("client-id", Some("c"))], 7.0), 0);
     assert_eq!(alter(address, &[("user", Some("u"))], 0.5), ErrorCode::InvalidRequest.code());
     broker.stop_cleanly();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     let of_user = "user=u: producer_byte_rate=1000".to_owned();
     let of_all = "user=*: producer_byte_rate=500".to_owned();
     let of_both = "client-id=c,user=u: producer_byte_rate=7".to_owned();

@@ -57,10 +57,12 @@ use millstream::protocol::messages::update_features::{
 };
 use millstream::protocol::{Array, ErrorCode};
 use millstream::types::{ProducerEpoch, ProducerId, Uuid};
+use millstream_testing::client::{Client, ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 
 use super::administration::{produce, produce_to, set};
-use super::process::{Folder, started};
-use super::wire::{ask, connect, create_topic, decode, receive, send};
+use super::starting::started;
 
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 
@@ -95,10 +97,10 @@ fn page(
 
 #[test]
 fn topics_are_described_page_by_page() {
-    let folder = Folder::new("pages");
+    let folder = Folder::on_disk();
     let file = ["--cores", "2", "--set", "max.request.partition.size.limit=3"];
     let broker = started(&folder, &file);
-    let address = broker.address();
+    let address = broker.address;
     for (name, partitions) in [("a", 1), ("b", 5), ("c", 1)] {
         create_topic(address, name, partitions, &[]).unwrap();
     }
@@ -118,9 +120,9 @@ fn topics_are_described_page_by_page() {
 
 #[test]
 fn directories_tell_what_is_in_them() {
-    let folder = Folder::new("directories");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 4, &[]).unwrap();
     create_topic(address, "empty", 1, &[]).unwrap();
     assert_eq!(produce(address, "t", 4, 5000), [0; 4]);
@@ -151,9 +153,9 @@ fn directories_tell_what_is_in_them() {
 
 #[test]
 fn producers_of_a_partition_are_named() {
-    let folder = Folder::new("producers");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 2, &[]).unwrap();
     let producer = |id| Some((ProducerId::new(id), ProducerEpoch::new(3)));
     for (partition, id) in [(0, 8), (0, 7), (1, 9)] {
@@ -179,9 +181,9 @@ fn producers_of_a_partition_are_named() {
 
 #[test]
 fn one_replica_always_leads_and_never_moves() {
-    let folder = Folder::new("replicas");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 1, &[]).unwrap();
     let topics = [TopicPartitions { topic: "t", partitions: Array::new(&[0, 5]) }];
     for (election_type, named, whole, codes) in [
@@ -223,9 +225,9 @@ fn one_replica_always_leads_and_never_moves() {
 
 #[test]
 fn one_voter_has_the_metadata_log_and_the_levels_of_features() {
-    let folder = Folder::new("quorum");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let partitions = [PartitionData { partition_index: 0 }];
     let topic = |topic_name| TopicData { topic_name, partitions: Array::new(&partitions) };
     let topics = [topic("__cluster_metadata"), topic("t")];
@@ -279,9 +281,9 @@ fn one_voter_has_the_metadata_log_and_the_levels_of_features() {
 
 #[test]
 fn resources_with_settings_are_listed() {
-    let folder = Folder::new("resources");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 1, &[]).unwrap();
     set(address, (32, "g"), "consumer.session.timeout.ms", "50000");
     set(address, (16, "m"), "metrics", "a.,b.");
@@ -303,9 +305,9 @@ fn resources_with_settings_are_listed() {
 
 #[test]
 fn clients_are_told_which_metrics_are_wanted() {
-    let folder = Folder::new("telemetry");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "1", "--set", "telemetry.max.bytes=10"]);
-    let address = broker.address();
+    let address = broker.address;
     let wanted = |client_instance_id| {
         let frame = ask(address, 0, &GetTelemetrySubscriptionsRequest { client_instance_id });
         let response: GetTelemetrySubscriptionsResponse<'_> = decode(&frame, 0);
@@ -344,19 +346,19 @@ fn clients_are_told_which_metrics_are_wanted() {
 
 #[test]
 fn clients_are_chosen_by_what_they_run_and_where_they_are() {
-    let folder = Folder::new("chosen");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "1"]);
-    let address = broker.address();
+    let address = broker.address;
     set(address, (16, "m"), "metrics", "a.");
-    let [mut known, mut unknown] = [connect(address), connect(address)];
+    let [mut known, mut unknown] = [Client::connect(address), Client::connect(address)];
     let request = ApiVersionsRequest {
         client_software_name: "lib",
         client_software_version: "2.1",
         ..Default::default()
     };
-    send(&mut known, 3, &request);
-    receive(&mut known);
-    let port = known.local_addr().unwrap().port();
+    known.submit(3, &request).unwrap();
+    known.frame();
+    let port = known.stream.local_addr().unwrap().port();
     for (pattern, expected) in [
         ("client_software_name=l.b", [true, false]),
         ("client_software_name=unknown", [false, true]),
@@ -367,9 +369,9 @@ fn clients_are_chosen_by_what_they_run_and_where_they_are() {
         (&format!("client_software_name=lib,client_source_port=1{port}"), [false, false]),
     ] {
         set(address, (16, "m"), "match", pattern);
-        let chosen = [&mut known, &mut unknown].map(|stream| {
-            send(stream, 0, &GetTelemetrySubscriptionsRequest::default());
-            let frame = receive(stream);
+        let chosen = [&mut known, &mut unknown].map(|client| {
+            client.submit(0, &GetTelemetrySubscriptionsRequest::default()).unwrap();
+            let frame = client.frame();
             let response: GetTelemetrySubscriptionsResponse<'_> = decode(&frame, 0);
             response.requested_metrics.iter().eq(["a."])
         });
@@ -380,9 +382,9 @@ fn clients_are_chosen_by_what_they_run_and_where_they_are() {
 
 #[test]
 fn what_is_not_there_has_kafkas_codes() {
-    let folder = Folder::new("absent");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let frame = ask(address, 3, &DescribeAclsRequest::default());
     let response: DescribeAclsResponse<'_> = decode(&frame, 3);
     let disabled = ErrorCode::SecurityDisabled.code();

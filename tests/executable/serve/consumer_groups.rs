@@ -1,7 +1,6 @@
 //! Groups of the consumer protocol over the wire, after a kill, and as the command line shows them.
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -17,11 +16,14 @@ use millstream::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse,
 };
 use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::client::{ask, decode};
+use millstream_testing::command::millstream;
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, delete_topics};
 
 use super::administration::set;
 use super::groups::{find_coordinator, loaded};
-use super::process::{Folder, started};
-use super::wire::{ask, create_topic, decode, delete_topics};
+use super::starting::started;
 
 const TOPIC: &str = "t";
 
@@ -74,19 +76,19 @@ fn describe(address: SocketAddr, version: i16, group: &str) -> (i16, (String, Ve
 
 #[test]
 fn members_live_in_both_versions_and_are_there_after_a_kill() {
-    let folder = Folder::new("consumers");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "2"]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 3, &[]).unwrap();
     find_coordinator(address, "old");
     let (code, (made, epoch, assigned)) = join(address, 0, "old", "");
     assert_eq!((code, made.len(), epoch, assigned), (0, 22, 2, Some(3)));
     assert_eq!(join(address, 1, "new", "mine"), (0, ("mine".to_owned(), 2, Some(3))));
     assert_eq!(join(address, 1, "new", "").0, ErrorCode::InvalidRequest.code());
-    assert_eq!(broker.stop(Signal::KILL).code, None);
+    assert_eq!(broker.end_by(Signal::KILL).code, None);
 
     let broker = started(&folder, &["--cores", "1"]);
-    let address = broker.address();
+    let address = broker.address;
     let stable = |kind| (0, ("Stable".to_owned(), vec![(3, kind)]));
     assert_eq!(loaded(|| describe(address, 0, "old")), stable(-1), "version 0 does not say");
     assert_eq!(loaded(|| describe(address, 1, "new")), stable(1));
@@ -100,8 +102,7 @@ fn members_live_in_both_versions_and_are_there_after_a_kill() {
 
     let shown = |arguments: &[&str]| {
         let bootstrap = address.to_string();
-        let command = Command::new(env!("CARGO_BIN_EXE_millstream"))
-            .args(["groups"])
+        let command = millstream(&["groups"])
             .args(arguments)
             .args(["--bootstrap", &bootstrap])
             .output()
@@ -116,9 +117,9 @@ fn members_live_in_both_versions_and_are_there_after_a_kill() {
 
 #[test]
 fn groups_have_settings_and_a_cluster_may_be_without_the_protocol() {
-    let folder = Folder::new("consumer-settings");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "2"]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[]).unwrap();
     find_coordinator(address, "g");
     let interval = || {
@@ -151,16 +152,16 @@ fn groups_have_settings_and_a_cluster_may_be_without_the_protocol() {
     let classic = "group.coordinator.rebalance.protocols=classic";
     let broker = started(&folder, &["--set", classic]);
     let unsupported = ErrorCode::UnsupportedVersion.code();
-    assert_eq!(join(broker.address(), 1, "g", "m").0, unsupported);
-    assert_eq!(describe(broker.address(), 1, "g").0, unsupported);
+    assert_eq!(join(broker.address, 1, "g", "m").0, unsupported);
+    assert_eq!(describe(broker.address, 1, "g").0, unsupported);
     broker.stop_cleanly();
 }
 
 #[test]
 fn odd_requests_get_the_codes_that_clients_act_on() {
-    let folder = Folder::new("consumer-codes");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "2"]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 3, &[]).unwrap();
     find_coordinator(address, "g");
     assert_eq!(join(address, 1, "g", "m"), (0, ("m".to_owned(), 2, Some(3))));
@@ -190,7 +191,7 @@ fn odd_requests_get_the_codes_that_clients_act_on() {
     assert_eq!(beat(address, 1, &joining).0, ErrorCode::UnsupportedAssignor.code());
 
     // The member's partitions of a deleted topic are revoked.
-    assert_eq!(delete_topics(address, &[TOPIC]), [0]);
+    assert_eq!(delete_topics(address, &[TOPIC]).unwrap(), [0]);
     let member = ConsumerGroupHeartbeatRequest {
         group_id: "g",
         member_id: "m",

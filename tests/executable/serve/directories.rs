@@ -13,12 +13,14 @@ use millstream::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponsePartition,
 };
 
+use millstream_testing::client::{ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::Signal;
 
 use super::administration::produce;
-use super::process::{Folder, refused, started};
-use super::wire::{ask, create_topic, decode};
+use super::starting::{refused, started};
 
 const ALL: &str = "log.dirs=a,b,c";
 
@@ -55,18 +57,18 @@ fn counts(address: SocketAddr) -> Vec<usize> {
 
 #[test]
 fn partitions_go_where_the_fewest_are_and_stay_there() {
-    let folder = Folder::new("directories");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
     for name in ["a, ", "b, ", "c\n"] {
         assert!(broker.greeting.contains(&format!("/{name}")), "{}", broker.greeting);
     }
-    assert_eq!(create_topic(broker.address(), "t", 7, &[]), Ok(7));
-    let before = directories(broker.address());
-    assert_eq!(counts(broker.address()).iter().sum::<usize>(), 7);
-    assert!(counts(broker.address()).iter().all(|count| (2..=3).contains(count)), "{before:?}");
-    assert_eq!(create_topic(broker.address(), "u", 2, &[]), Ok(2));
-    assert_eq!(counts(broker.address()), [3, 3, 3]);
-    let before = directories(broker.address());
+    assert_eq!(create_topic(broker.address, "t", 7, &[]), Ok(7));
+    let before = directories(broker.address);
+    assert_eq!(counts(broker.address).iter().sum::<usize>(), 7);
+    assert!(counts(broker.address).iter().all(|count| (2..=3).contains(count)), "{before:?}");
+    assert_eq!(create_topic(broker.address, "u", 2, &[]), Ok(2));
+    assert_eq!(counts(broker.address), [3, 3, 3]);
+    let before = directories(broker.address);
     assert_eq!(broker.stop_cleanly(), "");
     let ids = ["a", "b", "c"].map(|name| folder.read(&format!("{name}/meta.properties")));
     assert!(ids[0] != ids[1] && ids[1] != ids[2]);
@@ -74,8 +76,8 @@ fn partitions_go_where_the_fewest_are_and_stay_there() {
     // Reorder the directories, add one, and cordon two.
     let arguments = ["--set", "log.dirs=c,new/d,a,b", "--set", "cordoned.log.dirs=new/d,b"];
     let broker = started(&folder, &arguments);
-    assert_eq!(create_topic(broker.address(), "v", 2, &[]), Ok(2));
-    let mut after = directories(broker.address());
+    assert_eq!(create_topic(broker.address, "v", 2, &[]), Ok(2));
+    let mut after = directories(broker.address);
     assert_eq!(after.remove("d!"), Some(Vec::new()));
     assert_eq!(after.remove("b!").as_ref(), Some(&before["b"]));
     for name in ["a", "c"] {
@@ -88,15 +90,15 @@ fn partitions_go_where_the_fewest_are_and_stay_there() {
     assert_eq!(ids, ["a", "b", "c"].map(|name| folder.read(&format!("{name}/meta.properties"))));
 
     let broker = started(&folder, &["--set", ALL, "--set", "cordoned.log.dirs=*"]);
-    let (code, words) = create_topic(broker.address(), "w", 1, &[]).unwrap_err();
+    let (code, words) = create_topic(broker.address, "w", 1, &[]).unwrap_err();
     assert!(code == 38 && words.contains("cordoned.log.dirs"), "{code} {words}");
 }
 
 #[test]
 fn a_start_says_what_is_wrong_with_its_directories_and_makes_none_anew() {
-    let folder = Folder::new("wrong-directories");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
-    assert_eq!(create_topic(broker.address(), "t", 3, &[]), Ok(3));
+    assert_eq!(create_topic(broker.address, "t", 3, &[]), Ok(3));
     broker.stop_cleanly();
     let path = |name: &str| folder.path().join(name);
     let lock = File::open(path("b/.lock")).unwrap();
@@ -152,10 +154,10 @@ fn codes(address: SocketAddr, topic: &str) -> Vec<(i16, Vec<i32>)> {
 
 #[test]
 fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
-    let folder = Folder::new("missing-directory");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
-    assert_eq!(create_topic(broker.address(), "t", 3, &[]), Ok(3));
-    let before = directories(broker.address());
+    assert_eq!(create_topic(broker.address, "t", 3, &[]), Ok(3));
+    let before = directories(broker.address);
     let lost: usize = before["b"][0].strip_prefix("t-").unwrap().parse().unwrap();
     broker.stop_cleanly();
     let (path, aside) = (folder.path().join("b"), folder.path().join("aside"));
@@ -163,12 +165,12 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
     // In the second round the mount point exists but is empty.
     for round in 1..3 {
         let broker = started(&folder, &["--set", ALL]);
-        assert_eq!(counts(broker.address()), [round, round]);
-        for (partition, (code, offline)) in codes(broker.address(), "t").into_iter().enumerate() {
+        assert_eq!(counts(broker.address), [round, round]);
+        for (partition, (code, offline)) in codes(broker.address, "t").into_iter().enumerate() {
             let expected = if partition == lost { LEADER_NOT_AVAILABLE } else { 0 };
             assert_eq!((code, offline.len()), (expected, usize::from(partition == lost)));
         }
-        assert_eq!(create_topic(broker.address(), &format!("u{round}"), 2, &[]), Ok(2));
+        assert_eq!(create_topic(broker.address, &format!("u{round}"), 2, &[]), Ok(2));
         let errors = broker.stop_cleanly();
         assert!(errors.contains("/b/replaced") && errors.contains("mount its disk"), "{errors}");
         assert!(!folder.has("b/meta.properties"));
@@ -177,25 +179,25 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
     fs::remove_dir(&path).unwrap();
     fs::rename(&aside, &path).unwrap();
     let broker = started(&folder, &["--set", ALL]);
-    let mut after = directories(broker.address());
+    let mut after = directories(broker.address);
     after.values_mut().for_each(|names| names.retain(|name| name.starts_with("t-")));
     assert_eq!(after, before);
-    assert!(codes(broker.address(), "t").iter().all(|(code, _)| *code == 0));
+    assert!(codes(broker.address, "t").iter().all(|(code, _)| *code == 0));
     assert_eq!(broker.stop_cleanly(), "");
 }
 
 #[test]
 fn a_new_disk_takes_the_place_of_a_lost_one_with_one_start() {
-    let folder = Folder::new("replaced-directory");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
-    assert_eq!(create_topic(broker.address(), "t", 3, &[]), Ok(3));
-    assert_eq!(produce(broker.address(), "t", 3, 100), [0; 3]);
-    let before = directories(broker.address());
+    assert_eq!(create_topic(broker.address, "t", 3, &[]), Ok(3));
+    assert_eq!(produce(broker.address, "t", 3, 100), [0; 3]);
+    let before = directories(broker.address);
     broker.stop_cleanly();
     fs::rename(folder.path().join("b"), folder.path().join("old")).unwrap();
     // The offline directory is listed with its path.
     let broker = started(&folder, &["--set", ALL]);
-    let frame = ask(broker.address(), 5, &DescribeLogDirsRequest { topics: None });
+    let frame = ask(broker.address, 5, &DescribeLogDirsRequest { topics: None });
     let response: DescribeLogDirsResponse<'_> = decode(&frame, 5);
     let offline = response.results.iter().filter(|it| it.error_code == STORAGE_ERROR);
     assert_eq!(offline.map(|it| it.log_dir.ends_with("/b")).collect::<Vec<_>>(), [true]);
@@ -203,21 +205,21 @@ fn a_new_disk_takes_the_place_of_a_lost_one_with_one_start() {
 
     folder.write("b/replaced", "");
     let broker = started(&folder, &["--set", ALL]);
-    assert_eq!(directories(broker.address()), before);
-    assert_eq!(produce(broker.address(), "t", 3, 100), [0; 3]);
+    assert_eq!(directories(broker.address), before);
+    assert_eq!(produce(broker.address, "t", 3, 100), [0; 3]);
     assert!(!folder.has("b/replaced"));
-    assert!(broker.stop(Signal::KILL).errors.contains("log directory replaced"));
+    assert!(broker.end_by(Signal::KILL).errors.contains("log directory replaced"));
 
     // The old disk has the only copy of its records.
     let broker = started(&folder, &["--set", "log.dirs=a,b,c,old"]);
-    assert!(codes(broker.address(), "t").iter().all(|(code, _)| *code == 0));
+    assert!(codes(broker.address, "t").iter().all(|(code, _)| *code == 0));
     let errors = broker.stop_cleanly();
     assert!(errors.contains("/old/t-") && errors.contains("-stray"), "{errors}");
 }
 
 #[test]
 fn kafkas_partitions_and_metadata_log_in_other_directories_end_the_start() {
-    let folder = Folder::new("kafka-directories");
+    let folder = Folder::on_disk();
     for (name, id) in [("a", 'A'), ("b", 'Q'), ("meta", 'g')] {
         let id = format!("directory.id=MkU3OEVBNTcwNTJENDM2Q{id}");
         let text = format!("version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n{id}\n");

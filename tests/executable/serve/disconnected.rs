@@ -6,10 +6,12 @@ use std::net::SocketAddr;
 
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use millstream::protocol::{ApiKey, Array};
+use millstream_testing::admin::{page, samples};
+use millstream_testing::client::{Client, ask};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 
-use super::process::{Folder, started};
-use super::watched::{page, samples};
-use super::wire::{ask, connect, create_topic};
+use super::starting::started;
 
 /// Encodes a request: its length, a version 1 header, and its body.
 fn request(api: ApiKey, version: i16, client_id: &str, body: &[u8]) -> Vec<u8> {
@@ -24,7 +26,7 @@ fn request(api: ApiKey, version: i16, client_id: &str, body: &[u8]) -> Vec<u8> {
 /// Sends bytes on a new connection, and waits until the broker closes it. Returns the client's
 /// address.
 fn is_disconnected(address: SocketAddr, bytes: &[u8]) -> String {
-    let mut stream = connect(address);
+    let mut stream = Client::connect(address).stream;
     stream.write_all(bytes).unwrap();
     let mut answer = Vec::new();
     // The broker may close the connection before it has read everything.
@@ -35,9 +37,9 @@ fn is_disconnected(address: SocketAddr, bytes: &[u8]) -> String {
 
 #[test]
 fn clients_that_are_disconnected_are_named_with_the_reason() {
-    let folder = Folder::new("disconnected");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     // An acks=0 produce to a topic that does not exist.
     let unacknowledged = [
         &[0xff, 0xff, 0, 0, 0, 0, 0x75, 0x30, 0, 0, 0, 1, 0, 4][..],
@@ -100,9 +102,9 @@ fn clients_that_are_disconnected_are_named_with_the_reason() {
 
 #[test]
 fn a_topic_that_is_not_created_on_demand_is_named_with_the_reason() {
-    let folder = Folder::new("on-demand");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "a.b", 1, &[]).unwrap();
     for name in ["a_b", "fine", "a_b"] {
         let topics = [MetadataRequestTopic { name: Some(name), ..Default::default() }];

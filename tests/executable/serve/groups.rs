@@ -28,9 +28,11 @@ use millstream::protocol::messages::sync_group::{
 };
 use millstream::protocol::{Array, ErrorCode};
 use millstream::types::Uuid;
+use millstream_testing::client::{ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, delete_topics, metadata};
 
-use super::process::{Folder, started};
-use super::wire::{ask, create_topic, decode, delete_topics, metadata};
+use super::starting::started;
 
 const AT_ONCE: [&str; 4] = ["--cores", "2", "--set", "group.initial.rebalance.delay.ms=0"];
 const TOPIC: &str = "t";
@@ -221,9 +223,9 @@ fn live(address: SocketAddr, version: i16, topic_id: Uuid) {
 
 #[test]
 fn members_live_in_every_version_and_what_they_commit_outlives_a_kill() {
-    let folder = Folder::new("groups");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[]).unwrap();
     // There is no coordinator until the first FindCoordinator request.
     let nobody = ErrorCode::NotCoordinator.code();
@@ -232,10 +234,10 @@ fn members_live_in_every_version_and_what_they_commit_outlives_a_kill() {
     find_coordinator(address, "group1");
     let topic_id = metadata(address).topics[TOPIC].0;
     (0..=10).for_each(|version| live(address, version, topic_id));
-    assert_eq!(broker.stop(Signal::KILL).code, None);
+    assert_eq!(broker.end_by(Signal::KILL).code, None);
 
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     for version in 0..=10 {
         let group = format!("group{version}");
         let fetched = loaded(|| fetch(address, 1.max(version), &group, topic_id));
@@ -246,9 +248,9 @@ fn members_live_in_every_version_and_what_they_commit_outlives_a_kill() {
 
 #[test]
 fn what_a_version_does_not_know_is_said_in_its_words() {
-    let folder = Folder::new("group-errors");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[]).unwrap();
     find_coordinator(address, "g");
     let topic_id = metadata(address).topics[TOPIC].0;
@@ -281,34 +283,34 @@ fn what_a_version_does_not_know_is_said_in_its_words() {
 /// that there is no coordinator. Our response also gives the reason.
 #[test]
 fn groups_have_no_coordinator_while_too_few_brokers_could_hold_them() {
-    let folder = Folder::new("group-replicas");
+    let folder = Folder::on_disk();
     let three = ["--set", "offsets.topic.replication.factor=3"];
     let broker = started(&folder, &three);
     let unavailable = ErrorCode::CoordinatorNotAvailable.code();
     let why = Some("3 replicas are not possible: 1 broker(s) are registered");
     let request = FindCoordinatorRequest { key: "g", ..Default::default() };
-    let frame = ask(broker.address(), 3, &request);
+    let frame = ask(broker.address, 3, &request);
     let found: FindCoordinatorResponse<'_> = decode(&frame, 3);
     assert_eq!((found.error_code, found.node_id, found.error_message), (unavailable, -1, why));
     let coordinator_keys = Array::new(&["g"]);
     let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
-    let frame = ask(broker.address(), 4, &request);
+    let frame = ask(broker.address, 4, &request);
     let found: FindCoordinatorResponse<'_> = decode(&frame, 4);
     let found = found.coordinators.iter().next().unwrap();
     assert_eq!((found.error_code, found.node_id, found.error_message), (unavailable, -1, why));
-    assert!(metadata(broker.address()).topics.is_empty());
+    assert!(metadata(broker.address).topics.is_empty());
     broker.stop_cleanly();
     let broker = started(&folder, &[]);
-    find_coordinator(broker.address(), "g");
+    find_coordinator(broker.address, "g");
     broker.stop_cleanly();
 }
 
 /// The offsets topic can be deleted like any other, as in Kafka.
 #[test]
 fn groups_begin_anew_when_their_topic_is_deleted() {
-    let folder = Folder::new("group-topic");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[]).unwrap();
     let topic_id = metadata(address).topics[TOPIC].0;
     for offset in [7, 8] {
@@ -317,14 +319,14 @@ fn groups_begin_anew_when_their_topic_is_deleted() {
         assert_eq!(commit(address, 9, "g", (-1, ""), (topic_id, 0, offset)), 0);
         assert_eq!(fetch(address, 9, "g", topic_id), (0, Some((0, offset))));
         if offset == 7 {
-            assert_eq!(delete_topics(address, &["__consumer_offsets"]), [0]);
+            assert_eq!(delete_topics(address, &["__consumer_offsets"]).unwrap(), [0]);
             let nobody = ErrorCode::NotCoordinator.code();
             assert_eq!(fetch(address, 2, "g", topic_id).0, nobody);
         }
     }
-    assert_eq!(broker.stop(Signal::KILL).code, None);
+    assert_eq!(broker.end_by(Signal::KILL).code, None);
     let broker = started(&folder, &AT_ONCE);
-    let fetched = loaded(|| fetch(broker.address(), 9, "g", topic_id));
+    let fetched = loaded(|| fetch(broker.address, 9, "g", topic_id));
     assert_eq!(fetched, (0, Some((0, 8))));
     broker.stop_cleanly();
 }

@@ -2,17 +2,17 @@
 //! new metrics follow the naming rules of Prometheus. The files in `promised` only ever grow.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
 
 use millstream::types::Uuid;
+use millstream_testing::admin::{get, page, samples};
+use millstream_testing::broker::Broker;
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 use serde_json::Value;
 
 use super::administration::produce;
 use super::groups::{commit, find_coordinator, loaded};
-use super::process::{Folder, started};
-use super::watched::{page, samples};
-use super::wire::create_topic;
+use super::starting::started;
 
 /// One metric per line: its name, its type and its labels.
 const METRICS: &str = include_str!("../../serve/promised/metrics.txt");
@@ -32,9 +32,9 @@ const MISNAMED: [&str; 2] =
 
 /// A broker with one partition of three records. One group has committed offset 2, and another
 /// offset 5.
-fn used(folder: &Folder) -> super::process::Running {
+fn used(folder: &Folder) -> Broker {
     let broker = started(folder, &["--cores", "2"]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 1, &[]).unwrap();
     (0..3).for_each(|_| assert_eq!(produce(address, "t", 1, 10), [0]));
     for (group, offset) in [("behind", 2), ("beyond", 5)] {
@@ -116,7 +116,7 @@ fn complaints(page: &str) -> Vec<String> {
 
 #[test]
 fn metrics_keep_their_names_types_and_labels() {
-    let folder = Folder::new("promised-metrics");
+    let folder = Folder::on_disk();
     let broker = used(&folder);
     let (_, text) = page(broker.admin_address(), "/metrics");
     let found = families(&text);
@@ -139,7 +139,7 @@ fn metrics_keep_their_names_types_and_labels() {
 
 #[test]
 fn new_metrics_follow_the_rules_of_prometheus() {
-    let folder = Folder::new("lint");
+    let folder = Folder::on_disk();
     let broker = used(&folder);
     let (_, text) = page(broker.admin_address(), "/metrics");
     let is_allowed = |complaint: &&String| {
@@ -188,11 +188,11 @@ fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
 
 #[test]
 fn routes_and_fields_of_the_admin_port_stay() {
-    let folder = Folder::new("promised-status");
+    let folder = Folder::on_disk();
     let broker = used(&folder);
     let admin = broker.admin_address();
     for (path, media_type) in ROUTES {
-        let answer = answer(admin, path);
+        let answer = get(admin, path).unwrap();
         assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
         assert!(answer.contains(&format!("content-type: {media_type}\r\n")), "{path}: {answer}");
     }
@@ -206,22 +206,13 @@ fn routes_and_fields_of_the_admin_port_stay() {
     broker.stop_cleanly();
 }
 
-fn answer(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: here\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
-}
-
 #[test]
 fn dashboards_for_kafka_exporter_find_their_metrics() {
-    let folder = Folder::new("kafka-exporter");
+    let folder = Folder::on_disk();
     let broker = used(&folder);
     let (_, text) = page(broker.admin_address(), "/metrics");
     let found = samples(&text);
-    let address = broker.address();
+    let address = broker.address;
     let broker_info = format!("kafka_broker_info{{id=\"1\",address=\"{address}\"}}");
     for (name, value) in [
         ("kafka_brokers", 1.0),
@@ -255,7 +246,7 @@ fn dashboards_for_kafka_exporter_find_their_metrics() {
 /// Such a group is not caught up: its consumers will reset according to `auto.offset.reset`.
 #[test]
 fn a_committed_offset_beyond_the_end_is_reported() {
-    let folder = Folder::new("beyond-end");
+    let folder = Folder::on_disk();
     let broker = used(&folder);
     let (_, text) = page(broker.admin_address(), "/metrics");
     let found = samples(&text);

@@ -2,7 +2,7 @@
 //! it.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use millstream::protocol::messages::create_topics::{
@@ -15,6 +15,10 @@ use millstream::protocol::messages::metadata::{MetadataRequest, MetadataResponse
 use millstream::protocol::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
 use millstream::protocol::{Array, ErrorCode};
 use millstream::types::Uuid;
+use millstream_testing::admin::{page, samples};
+use millstream_testing::client::{CLIENT_ID, Client, ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 use opentelemetry_proto::tonic::metrics::v1::{
     Gauge, Metric, MetricsData, NumberDataPoint, ResourceMetrics, ScopeMetrics, metric,
     number_data_point,
@@ -22,9 +26,7 @@ use opentelemetry_proto::tonic::metrics::v1::{
 use prost::Message as _;
 
 use super::administration::{alter_quota, set};
-use super::process::{Folder, started};
-use super::watched::{page, samples};
-use super::wire::{ask, connect, create_topic, decode, receive, send};
+use super::starting::started;
 
 const ALL_BROKERS: (i8, &str) = (4, "");
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
@@ -33,29 +35,30 @@ const MOMENT: Duration = Duration::from_millis(300);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Connects and sends a request, without reading the response.
-fn asking(address: SocketAddr) -> TcpStream {
-    let mut stream = connect(address);
-    send(&mut stream, 12, &MetadataRequest::default());
-    stream
+fn asking(address: SocketAddr) -> Client {
+    let mut client = Client::connect(address);
+    client.submit(12, &MetadataRequest::default()).unwrap();
+    client
 }
 
-fn is_answered(stream: &mut TcpStream) -> bool {
-    let frame = receive(stream);
+fn is_answered(client: &mut Client) -> bool {
+    let frame = client.frame();
     let response: MetadataResponse<'_> = decode(&frame, 12);
     !response.brokers.is_empty()
 }
 
 /// Whether nothing arrives for `MOMENT`.
-fn waits(stream: &TcpStream) -> bool {
-    stream.set_read_timeout(Some(MOMENT)).unwrap();
-    let waits = stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+fn waits(client: &Client) -> bool {
+    client.stream.set_read_timeout(Some(MOMENT)).unwrap();
+    let waits =
+        client.stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+    client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
     waits
 }
 
 /// Whether the broker closed the connection without a response.
-fn is_refused(stream: &TcpStream) -> bool {
-    match stream.peek(&mut [0]) {
+fn is_refused(client: &Client) -> bool {
+    match client.stream.peek(&mut [0]) {
         Ok(bytes) => bytes == 0,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,
     }
@@ -63,13 +66,13 @@ fn is_refused(stream: &TcpStream) -> bool {
 
 /// Connects until a connection is served; the broker may not have noticed yet that others have
 /// closed.
-fn served(address: SocketAddr) -> TcpStream {
+fn served(address: SocketAddr) -> Client {
     let until = Instant::now() + PATIENCE;
     loop {
-        let mut stream = asking(address);
-        if !is_refused(&stream) {
-            assert!(is_answered(&mut stream));
-            return stream;
+        let mut client = asking(address);
+        if !is_refused(&client) {
+            assert!(is_answered(&mut client));
+            return client;
         }
         assert!(Instant::now() < until, "nobody is served");
     }
@@ -77,25 +80,25 @@ fn served(address: SocketAddr) -> TcpStream {
 
 /// Removes and returns the connection that is served next. With two cores, that need not be the
 /// oldest.
-fn next_served(waiting: &mut Vec<TcpStream>) -> TcpStream {
+fn next_served(waiting: &mut Vec<Client>) -> Client {
     let until = Instant::now() + PATIENCE;
     loop {
         assert!(Instant::now() < until, "nobody is served");
-        if let Some(at) = waiting.iter().position(|stream| !waits(stream)) {
-            let mut stream = waiting.remove(at);
-            assert!(is_answered(&mut stream));
-            return stream;
+        if let Some(at) = waiting.iter().position(|client| !waits(client)) {
+            let mut client = waiting.remove(at);
+            assert!(is_answered(&mut client));
+            return client;
         }
     }
 }
 
 #[test]
 fn who_connects_to_a_full_broker_waits_for_a_place() {
-    let folder = Folder::new("full");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[&TWO_CORES[..], &["--set", "max.connections=2"]].concat());
-    let address = broker.address();
+    let address = broker.address;
     let mut open = vec![served(address), served(address)];
-    let mut waiting: Vec<TcpStream> = (0..3).map(|_| asking(address)).collect();
+    let mut waiting: Vec<Client> = (0..3).map(|_| asking(address)).collect();
     assert!(waiting.iter().all(waits));
     let name = "millstream_connections_waiting";
     let text = page(broker.admin_address(), "/metrics").1;
@@ -105,7 +108,7 @@ fn who_connects_to_a_full_broker_waits_for_a_place() {
     open.push(next_served(&mut waiting));
     assert!(waiting.iter().all(waits));
     // Existing connections keep working.
-    send(&mut open[0], 12, &MetadataRequest::default());
+    open[0].submit(12, &MetadataRequest::default()).unwrap();
     assert!(is_answered(&mut open[0]));
     drop(open);
     open = vec![next_served(&mut waiting), next_served(&mut waiting)];
@@ -117,9 +120,9 @@ fn who_connects_to_a_full_broker_waits_for_a_place() {
 
 #[test]
 fn an_address_has_as_many_connections_as_it_may() {
-    let folder = Folder::new("per-ip");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     // This connection counts although it was opened before there was a limit.
     let mut first = served(address);
     set(address, ALL_BROKERS, "max.connections.per.ip", "2");
@@ -127,7 +130,7 @@ fn an_address_has_as_many_connections_as_it_may() {
     assert!(is_refused(&asking(address)));
     drop(second);
     let second = served(address);
-    send(&mut first, 12, &MetadataRequest::default());
+    first.submit(12, &MetadataRequest::default()).unwrap();
     assert!(is_answered(&mut first));
     drop((first, second));
     drop(served(address));
@@ -143,14 +146,14 @@ fn an_address_has_as_many_connections_as_it_may() {
 
 #[test]
 fn connections_are_served_as_fast_as_they_may_be() {
-    let folder = Folder::new("rate");
+    let folder = Folder::on_disk();
     let rate = ["--set", "max.connection.creation.rate=1"];
     let broker = started(&folder, &[&TWO_CORES[..], &rate].concat());
-    let address = broker.address();
+    let address = broker.address;
     let mut control = asking(address);
     assert!(is_answered(&mut control));
     // The rate is measured over ten seconds: ten connections pass at once, and the rest wait.
-    let mut crowd: Vec<TcpStream> = (0..25).map(|_| asking(address)).collect();
+    let mut crowd: Vec<Client> = (0..25).map(|_| asking(address)).collect();
     assert!(crowd.iter().any(waits));
     let (name, value) = ("max.connection.creation.rate", Some("1000"));
     let configs = [AlterableConfig { name, config_operation: 0, value }];
@@ -158,8 +161,8 @@ fn connections_are_served_as_fast_as_they_may_be() {
     let configs = Array::new(&configs);
     let resources = [AlterConfigsResource { resource_type, resource_name, configs }];
     let resources = Array::new(&resources);
-    send(&mut control, 1, &IncrementalAlterConfigsRequest { resources, ..Default::default() });
-    receive(&mut control);
+    control.submit(1, &IncrementalAlterConfigsRequest { resources, ..Default::default() }).unwrap();
+    control.frame();
     assert!(crowd.iter_mut().all(is_answered));
     broker.stop_cleanly();
 }
@@ -179,10 +182,10 @@ fn create(address: SocketAddr, version: i16, name: &str, num_partitions: i32) ->
 
 #[test]
 fn a_client_that_has_created_too_much_is_refused_more() {
-    let folder = Folder::new("mutations");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
-    let client = [("client-id", Some("serve"))];
+    let address = broker.address;
+    let client = [("client-id", Some(CLIENT_ID))];
     assert_eq!(alter_quota(address, &client, "controller_mutation_rate", 1.0), 0);
     assert_eq!(create(address, 7, "many", 40), (0, 0), "what is begun is done");
     let (code, wait) = create(address, 7, "more", 1);
@@ -198,7 +201,7 @@ fn a_client_that_has_created_too_much_is_refused_more() {
 
 #[test]
 fn what_clients_tell_of_themselves_is_among_the_metrics() {
-    let folder = Folder::new("client-metrics");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
     let value = Some(number_data_point::Value::AsDouble(0.5));
     let data_points = vec![NumberDataPoint { value, ..Default::default() }];
@@ -218,13 +221,13 @@ fn what_clients_tell_of_themselves_is_among_the_metrics() {
             metrics: &bytes,
             ..Default::default()
         };
-        let frame = ask(broker.address(), 0, &request);
+        let frame = ask(broker.address, 0, &request);
         let response: PushTelemetryResponse = decode(&frame, 0);
         assert_eq!(response.error_code, 0);
     };
     let name = format!(
         "org_apache_kafka_consumer_poll_idle_ratio_avg\
-         {{client_id=\"serve\",client_instance_id=\"{client_instance_id}\"}}"
+         {{client_id=\"{CLIENT_ID}\",client_instance_id=\"{client_instance_id}\"}}"
     );
     let seen = || samples(&page(broker.admin_address(), "/metrics").1).get(name.as_str()).copied();
     push(false);

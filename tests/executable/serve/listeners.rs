@@ -1,6 +1,6 @@
 //! Several listeners: each client gets the addresses of the listener that it uses.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use millstream::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -16,9 +16,11 @@ use millstream::protocol::messages::find_coordinator::{
 };
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::client::{Client, ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, metadata};
 
-use super::process::{Folder, begun_after, refused, serve};
-use super::wire::{ask, connect, create_topic, decode, metadata, receive, send};
+use super::starting::{begun_after, refused, serve};
 
 /// A typical file for Compose or Kubernetes, with one listener that is not advertised.
 const FILE: &str = "\
@@ -67,7 +69,7 @@ fn told(address: SocketAddr) -> Vec<(String, i32)> {
 
 #[test]
 fn each_client_is_told_the_address_of_its_own_listener() {
-    let folder = Folder::new("listeners");
+    let folder = Folder::on_disk();
     // Earlier releases did not open the controller's port, so a single node must start without it.
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port_taken = taken.local_addr().unwrap().port().to_string();
@@ -109,12 +111,12 @@ fn each_client_is_told_the_address_of_its_own_listener() {
 
 #[test]
 fn an_address_on_the_command_line_replaces_the_listeners_of_the_file() {
-    let folder = Folder::new("replaced");
+    let folder = Folder::on_disk();
     folder.write("server.properties", FILE);
     let arguments = [&FROM_FILE[..], &["--listen", "127.0.0.1:0"]].concat();
     let broker = serve(&folder, &arguments).unwrap();
-    let port = i32::from(broker.address().port());
-    assert_eq!(metadata(broker.address()).brokers, [(1, "127.0.0.1".to_owned(), port)]);
+    let port = i32::from(broker.address.port());
+    assert_eq!(metadata(broker.address).brokers, [(1, "127.0.0.1".to_owned(), port)]);
     let errors = broker.stop_cleanly();
     let words = "advertised listener INTERNAL://broker:1234: accepted, no effect: \
                  the command line has other listeners";
@@ -123,20 +125,20 @@ fn an_address_on_the_command_line_replaces_the_listeners_of_the_file() {
 
 #[test]
 fn connections_are_limited_together_not_by_core() {
-    let folder = Folder::new("descriptors");
+    let folder = Folder::on_disk();
     let broker = begun_after(&folder, "ulimit -n 200", &["--cores", "2"]).greeted().unwrap();
     // Three quarters of the descriptors are for connections; leave one for a closing connection.
-    let mut open: Vec<TcpStream> = (0..149).map(|_| connect(broker.address())).collect();
-    for stream in &mut open {
-        send(stream, 12, &MetadataRequest::default());
-        receive(stream);
+    let mut open: Vec<Client> = (0..149).map(|_| Client::connect(broker.address)).collect();
+    for client in &mut open {
+        client.submit(12, &MetadataRequest::default()).unwrap();
+        client.frame();
     }
     broker.stop_cleanly();
 }
 
 #[test]
 fn too_few_descriptors_are_named() {
-    let folder = Folder::new("few-descriptors");
+    let folder = Folder::on_disk();
     let ended = begun_after(&folder, "ulimit -n 12", &["--cores", "8"]).greeted();
     let errors = ended.err().unwrap().errors;
     assert!(errors.contains("too many open files: `ulimit -n` is 12"), "{errors}");
@@ -145,7 +147,7 @@ fn too_few_descriptors_are_named() {
 
 #[test]
 fn a_host_that_is_not_here_is_refused() {
-    let folder = Folder::new("elsewhere");
+    let folder = Folder::on_disk();
     // This address is reserved for documentation, so no machine has it.
     let errors = refused(&folder, &["--listen", "192.0.2.1:9092"]);
     assert!(errors.contains("the address is not this machine's"), "{errors}");

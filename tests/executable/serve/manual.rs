@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use super::process::{Folder, started};
-use super::watched::page;
+use millstream_testing::admin::page;
+use millstream_testing::folder::Folder;
+
+use super::starting::started;
 
 const MONITORING: &str = "docs/monitoring.md";
 
 #[test]
 fn the_manual_has_every_metric() {
-    let folder = Folder::new("manual-metrics");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
     let (_, metrics) = page(broker.admin_address(), "/metrics");
     let types = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));

@@ -14,23 +14,22 @@ mod manual;
 mod moves;
 mod offsets;
 mod pipelined;
-mod process;
 mod settings;
 mod signals;
+mod starting;
 mod streams_groups;
-pub mod transactional;
 mod transactions;
 mod versions;
 mod watched;
-pub mod wire;
 
 use std::fs;
-use std::process::Command;
 
+use millstream_testing::command::millstream;
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, metadata, setting};
 use rustix::process::Signal;
 
-use process::{Folder, refused, serve, started};
-use wire::{create_topic, metadata, setting};
+use starting::{refused, serve, started};
 
 const MARKER: &str = "millstream-data/clean-shutdown";
 const META: &str = "millstream-data/meta.properties";
@@ -40,7 +39,7 @@ const TOPIC: i8 = 2;
 
 #[test]
 fn nothing_at_all_is_enough() {
-    let folder = Folder::new("nothing");
+    let folder = Folder::on_disk();
     // The default port is fixed, so if another process has it, the error must say so.
     match serve(&folder, &[]) {
         Ok(broker) => {
@@ -59,9 +58,9 @@ fn nothing_at_all_is_enough() {
 
 #[test]
 fn it_says_where_it_is_what_a_write_means_and_what_to_try() {
-    let folder = Folder::new("says");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     assert_ne!(address.port(), 0);
     let directory = fs::canonicalize(folder.path()).unwrap().join("millstream-data");
     for words in [
@@ -88,20 +87,20 @@ fn it_says_where_it_is_what_a_write_means_and_what_to_try() {
 
 #[test]
 fn signals_stop_it_cleanly_and_the_next_start_knows() {
-    let folder = Folder::new("signals");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
     assert!(!folder.has(MARKER));
-    let epoch = setting(broker.address(), BROKER, "1", "node.id");
+    let epoch = setting(broker.address, BROKER, "1", "node.id");
     assert_eq!(epoch.0, "1");
-    let ended = broker.stop(Signal::TERM);
+    let ended = broker.end_by(Signal::TERM);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.output.ends_with("Stopped: everything is on disk.\n"), "{ended:?}");
     assert!(folder.has(MARKER));
     let broker = started(&folder, &[]);
     assert!(!folder.has(MARKER), "the marker goes before anything is written");
-    assert_eq!(broker.stop(Signal::INT).code, Some(0));
+    assert_eq!(broker.end_by(Signal::INT).code, Some(0));
     assert!(folder.has(MARKER));
-    let killed = started(&folder, &[]).stop(Signal::KILL);
+    let killed = started(&folder, &[]).end_by(Signal::KILL);
     assert_eq!(killed.code, None);
     assert!(!folder.has(MARKER));
     started(&folder, &[]).stop_cleanly();
@@ -109,22 +108,22 @@ fn signals_stop_it_cleanly_and_the_next_start_knows() {
 
 #[test]
 fn a_second_broker_is_refused() {
-    let folder = Folder::new("second");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
     let errors = refused(&folder, &[]);
     let pid = format!("is in use by another broker, process {}", broker.pid());
     assert!(errors.contains(&pid) && errors.contains("--data DIR"), "{errors}");
-    let address = broker.address().to_string();
+    let address = broker.address.to_string();
     let errors = refused(&folder, &["--data", "other", "--listen", &address]);
     let words = format!("cannot listen on {address}: another process listens there");
     assert!(errors.contains(&words) && errors.contains("--listen HOST:PORT"), "{errors}");
-    assert_eq!(metadata(broker.address()).brokers.len(), 1);
+    assert_eq!(metadata(broker.address).brokers.len(), 1);
     broker.stop_cleanly();
 }
 
 #[test]
 fn the_file_that_kafka_ships_starts() {
-    let folder = Folder::new("shipped");
+    let folder = Folder::on_disk();
     folder.write("server.properties", include_str!("../../config/server.properties"));
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0";
     let advertised = "advertised.listeners=PLAINTEXT://localhost:0";
@@ -134,10 +133,10 @@ fn the_file_that_kafka_ships_starts() {
         arguments.extend(["--set", set]);
     }
     let broker = serve(&folder, &arguments).unwrap();
-    let port = i32::from(broker.address().port());
-    assert_eq!(metadata(broker.address()).brokers, [(1, "localhost".to_owned(), port)]);
+    let port = i32::from(broker.address.port());
+    assert_eq!(metadata(broker.address).brokers, [(1, "localhost".to_owned(), port)]);
     assert!(folder.has("kraft-combined-logs/meta.properties"));
-    let (hours, source) = setting(broker.address(), BROKER, "1", "log.retention.hours");
+    let (hours, source) = setting(broker.address, BROKER, "1", "log.retention.hours");
     assert_eq!((hours.as_str(), source), ("168", 4));
     let errors = broker.stop_cleanly();
     for words in ["this broker runs standalone", ": num.io.threads: accepted, no effect: "] {
@@ -149,7 +148,7 @@ fn the_file_that_kafka_ships_starts() {
 
 #[test]
 fn standalone_data_starts_with_cluster_settings_that_earlier_releases_ignored() {
-    let folder = Folder::new("ignored");
+    let folder = Folder::on_disk();
     let stays = [
         "process.roles=broker\ncontroller.quorum.voters=7@127.0.0.1:1",
         "controller.quorum.voters=7@127.0.0.1:1,8@127.0.0.1:2",
@@ -171,7 +170,7 @@ fn standalone_data_starts_with_cluster_settings_that_earlier_releases_ignored() 
 
 #[test]
 fn wrong_lines_of_the_file_are_named() {
-    let folder = Folder::new("lines");
+    let folder = Folder::on_disk();
     let refused_with = |text: &str, arguments: &[&str]| {
         folder.write("broker.properties", text);
         let mut all = vec!["--config", "broker.properties"];
@@ -211,24 +210,24 @@ fn wrong_lines_of_the_file_are_named() {
 
 #[test]
 fn the_command_line_wins_over_the_file() {
-    let folder = Folder::new("wins");
+    let folder = Folder::on_disk();
     folder.write("broker.properties", "num.partitions=3\nbroker.rack=north\nnode.id=7\n");
     let file = ["--config", "broker.properties"];
     let broker = started(&folder, &file);
-    assert_eq!(create_topic(broker.address(), "three", -1, &[]), Ok(3));
+    assert_eq!(create_topic(broker.address, "three", -1, &[]), Ok(3));
     broker.stop_cleanly();
     let broker = started(&folder, &[&file[..], &["--set", "num.partitions=5"]].concat());
-    assert_eq!(create_topic(broker.address(), "five", -1, &[]), Ok(5));
-    assert_eq!(metadata(broker.address()).brokers[0].0, 7);
-    assert_eq!(setting(broker.address(), BROKER, "7", "broker.rack"), ("north".to_owned(), 4));
+    assert_eq!(create_topic(broker.address, "five", -1, &[]), Ok(5));
+    assert_eq!(metadata(broker.address).brokers[0].0, 7);
+    assert_eq!(setting(broker.address, BROKER, "7", "broker.rack"), ("north".to_owned(), 4));
     broker.stop_cleanly();
 }
 
 #[test]
 fn settings_of_topics_are_checked_and_described() {
-    let folder = Folder::new("topics");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let create = |name: &str, setting: (&str, &str)| create_topic(address, name, 1, &[setting]);
     let (code, message) = create("a", ("segment.bytes", "5")).unwrap_err();
     assert_eq!(code, 40);
@@ -244,7 +243,7 @@ fn settings_of_topics_are_checked_and_described() {
 
 #[test]
 fn directories_that_are_not_its_own_are_refused() {
-    let folder = Folder::new("foreign");
+    let folder = Folder::on_disk();
     started(&folder, &[]).stop_cleanly();
     let errors = refused(&folder, &["--set", "node.id=2"]);
     assert!(errors.contains("belongs to node.id 1, this broker has node.id 2"), "{errors}");
@@ -269,7 +268,7 @@ fn directories_that_are_not_its_own_are_refused() {
 
 #[test]
 fn directories_that_cannot_be_written_are_refused() {
-    let folder = Folder::new("unwritable");
+    let folder = Folder::on_disk();
     folder.write("occupied", "a file");
     // Not even root can create directories at these paths.
     for data in ["occupied", "occupied/below", "/proc/millstream-data"] {
@@ -282,7 +281,7 @@ fn directories_that_cannot_be_written_are_refused() {
 
 #[test]
 fn foreign_files_beside_the_data_are_left_alone() {
-    let folder = Folder::new("beside");
+    let folder = Folder::on_disk();
     folder.write("millstream-data/notes.txt", "mine");
     folder.write("millstream-data/lost+found/piece", "found");
     for _ in 0..2 {
@@ -294,19 +293,19 @@ fn foreign_files_beside_the_data_are_left_alone() {
 
 #[test]
 fn any_number_of_cores_opens_the_same_directory() {
-    let folder = Folder::new("cores");
+    let folder = Folder::on_disk();
     let mut before = None;
     for cores in ["1", "2", "4", "1"] {
         let broker = started(&folder, &["--cores", cores]);
-        let mut seen = metadata(broker.address());
+        let mut seen = metadata(broker.address);
         seen.brokers.clear();
         if let Some(before) = &before {
             assert_eq!(&seen, before, "with {cores} cores");
         }
         let topics = seen.topics.len();
         let name = format!("topic-{topics}");
-        assert_eq!(create_topic(broker.address(), &name, 6, &[]), Ok(6));
-        let mut seen = metadata(broker.address());
+        assert_eq!(create_topic(broker.address, &name, 6, &[]), Ok(6));
+        let mut seen = metadata(broker.address);
         seen.brokers.clear();
         assert_eq!(seen.topics.len(), topics + 1);
         before = Some(seen);
@@ -316,7 +315,7 @@ fn any_number_of_cores_opens_the_same_directory() {
 
 #[test]
 fn the_version_is_that_of_the_package() {
-    let output = Command::new(env!("CARGO_BIN_EXE_millstream")).arg("--version").output().unwrap();
+    let output = millstream(&["--version"]).output().unwrap();
     assert!(output.status.success());
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(text, format!("millstream {}\n", env!("CARGO_PKG_VERSION")));

@@ -15,10 +15,13 @@ use millstream::protocol::messages::alter_replica_log_dirs::{
 use millstream::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
+use millstream_testing::client::{ask, decode};
+use millstream_testing::command::millstream;
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 
 use super::administration::produce_to;
-use super::process::{Folder, started};
-use super::wire::{ask, create_topic, decode};
+use super::starting::started;
 
 const ALL: &str = "log.dirs=a,b,c";
 /// Timeout that fails a hanging test; far above any normal duration here.
@@ -26,8 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command for the broker at `address`.
 fn command(folder: &Folder, address: SocketAddr, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-    command.args(arguments).args(["--bootstrap", &address.to_string()]);
+    let mut command = millstream(arguments);
+    command.args(["--bootstrap", &address.to_string()]);
     command.current_dir(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -74,11 +77,11 @@ fn alter(folder: &Folder, address: SocketAddr, directory: &str) -> Vec<i16> {
 
 #[test]
 fn a_copy_is_shown_while_it_goes_on_and_another_wish_takes_its_place() {
-    let folder = Folder::new("copies");
+    let folder = Folder::on_disk();
     // So slow that a megabyte takes seconds.
     let slow = "replica.alter.log.dirs.io.max.bytes.per.second=100000";
     let broker = started(&folder, &["--set", ALL, "--set", slow]);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, "t", 1, &[("segment.bytes", "1048576")]).unwrap();
     for _ in 0..10 {
         assert_eq!(produce_to(address, "t", 0, 500_000, None), 0);
@@ -95,7 +98,7 @@ fn a_copy_is_shown_while_it_goes_on_and_another_wish_takes_its_place() {
     // The move continues after a restart.
     broker.stop_cleanly();
     let broker = started(&folder, &["--set", ALL, "--set", slow]);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(home(address), (first.clone(), Some(others[1].to_owned())));
     assert_eq!(alter(&folder, address, &first), [0, 3], "the current one ends it");
     assert_eq!(home(address), (first.clone(), None));
@@ -108,14 +111,14 @@ fn a_copy_is_shown_while_it_goes_on_and_another_wish_takes_its_place() {
         let left: Vec<String> = left.filter(|name| name.starts_with("t-")).collect();
         assert!(left.iter().all(|name| name.ends_with("-delete")), "{left:?}");
     }
-    assert_eq!(produce_to(broker.address(), "t", 0, 10, None), 0);
+    assert_eq!(produce_to(broker.address, "t", 0, 10, None), 0);
 }
 
 #[test]
 fn partitions_move_under_load_and_nothing_is_lost_or_doubled() {
-    let folder = Folder::new("moves");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
-    let address = broker.address();
+    let address = broker.address;
     // At full speed, the number of moves would depend on how much faster the disk is than the producers.
     let write =
         ["verify", "--topic", "t", "--partitions", "3", "--duration", "6", "--rate", "5000"];
@@ -145,13 +148,13 @@ fn partitions_move_under_load_and_nothing_is_lost_or_doubled() {
     let before = replicas(address);
     broker.stop_cleanly();
     let broker = started(&folder, &["--set", ALL]);
-    assert_eq!(replicas(broker.address()), before);
-    let again = command(&folder, broker.address(), &["verify", "--again", "journal"]).output();
+    assert_eq!(replicas(broker.address), before);
+    let again = command(&folder, broker.address, &["verify", "--again", "journal"]).output();
     let again = again.unwrap();
     assert!(again.status.success(), "{}", told(&again));
 
     let refused = |arguments: &[&str], words: &str| {
-        let output = command(&folder, broker.address(), arguments).output().unwrap();
+        let output = command(&folder, broker.address, arguments).output().unwrap();
         assert!(!output.status.success() && told(&output).contains(words), "{}", told(&output));
     };
     refused(&["log-dirs", "move", "t", "/elsewhere"], "has no data directory /elsewhere");

@@ -23,10 +23,12 @@ use millstream::protocol::messages::produce::{
 use millstream::protocol::{Array, ErrorCode, Records};
 use millstream::record::{BatchBuilder, BatchOptions, Batches, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
+use millstream_testing::client::{ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 use rustix::process::Signal;
 
-use super::process::{Folder, started};
-use super::wire::{ask, create_topic, decode};
+use super::starting::started;
 
 const ONE_CORE: [&str; 2] = ["--cores", "1"];
 const TOPIC: &str = "t";
@@ -111,16 +113,16 @@ fn read(address: SocketAddr, fetch_offset: i64) -> Vec<i64> {
 
 #[test]
 fn offsets_are_found_by_time_and_epoch_and_never_go_back() {
-    let folder = Folder::new("offsets");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
-    create_topic(broker.address(), TOPIC, 1, &[]).unwrap();
+    create_topic(broker.address, TOPIC, 1, &[]).unwrap();
     for number in 0..3 {
-        assert_eq!(produce(broker.address(), number, 10), (0, i64::from(number)));
+        assert_eq!(produce(broker.address, number, 10), (0, i64::from(number)));
     }
-    let (_, first_epoch) = list(broker.address(), LATEST, 0, -1).unwrap();
-    broker.stop(Signal::KILL);
+    let (_, first_epoch) = list(broker.address, LATEST, 0, -1).unwrap();
+    broker.end_by(Signal::KILL);
     let broker = started(&folder, &ONE_CORE);
-    let address = broker.address();
+    let address = broker.address;
     // Without transactions, both isolation levels give the same offsets.
     for isolation_level in [0, 1] {
         let offset = |timestamp| list(address, timestamp, isolation_level, -1).unwrap().0;
@@ -145,14 +147,14 @@ fn offsets_are_found_by_time_and_epoch_and_never_go_back() {
 /// Kafka's.
 #[test]
 fn a_consumer_with_other_records_is_told_where_the_logs_part() {
-    let folder = Folder::new("diverging");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
-    create_topic(broker.address(), TOPIC, 1, &[]).unwrap();
-    (0..2).for_each(|number| assert_eq!(produce(broker.address(), number, 10).0, 0));
-    let (_, first) = list(broker.address(), LATEST, 0, -1).unwrap();
-    broker.stop(Signal::KILL);
+    create_topic(broker.address, TOPIC, 1, &[]).unwrap();
+    (0..2).for_each(|number| assert_eq!(produce(broker.address, number, 10).0, 0));
+    let (_, first) = list(broker.address, LATEST, 0, -1).unwrap();
+    broker.end_by(Signal::KILL);
     let broker = started(&folder, &ONE_CORE);
-    let address = broker.address();
+    let address = broker.address;
     (2..4).for_each(|number| assert_eq!(produce(address, number, 10).0, 0));
     let (_, second) = list(address, LATEST, 0, -1).unwrap();
     let out_of_range = ErrorCode::OffsetOutOfRange.code();
@@ -193,9 +195,9 @@ fn a_consumer_with_other_records_is_told_where_the_logs_part() {
 
 #[test]
 fn a_retry_of_what_is_deleted_by_now_is_no_error() {
-    let folder = Folder::new("late-retry");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[("segment.bytes", "1048576")]).unwrap();
     for number in 0..4 {
         assert_eq!(produce(address, number, 600_000), (0, i64::from(number)));
@@ -211,17 +213,17 @@ fn a_retry_of_what_is_deleted_by_now_is_no_error() {
     broker.stop_cleanly();
     // After a restart, those batches are known only from the checkpoint.
     let broker = started(&folder, &ONE_CORE);
-    assert_eq!(produce(broker.address(), 1, 600_000), (0, 1));
-    assert_eq!(produce(broker.address(), 4, 10), (0, 4));
-    assert_eq!(read(broker.address(), 4), [4]);
+    assert_eq!(produce(broker.address, 1, 600_000), (0, 1));
+    assert_eq!(produce(broker.address, 4, 10), (0, 4));
+    assert_eq!(read(broker.address, 4), [4]);
     broker.stop_cleanly();
 }
 
 #[test]
 fn a_session_tells_that_an_error_has_gone() {
-    let folder = Folder::new("session");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
-    create_topic(broker.address(), TOPIC, 1, &[]).unwrap();
+    create_topic(broker.address, TOPIC, 1, &[]).unwrap();
     let fetch = |session_id, session_epoch, fetch_offset| {
         let partitions =
             [FetchPartition { fetch_offset, partition_max_bytes: 1, ..Default::default() }];
@@ -231,7 +233,7 @@ fn a_session_tells_that_an_error_has_gone() {
         let replica_id = -1;
         let request =
             FetchRequest { replica_id, session_id, session_epoch, topics, ..Default::default() };
-        let frame = ask(broker.address(), 12, &request);
+        let frame = ask(broker.address, 12, &request);
         let response: FetchResponse<'_> = decode(&frame, 12);
         let partitions = response.responses.iter().flat_map(|topic| topic.partitions.iter());
         (response.session_id, partitions.map(|it| it.error_code).collect::<Vec<_>>())
@@ -248,7 +250,7 @@ fn a_session_tells_that_an_error_has_gone() {
 /// After some errors a producer bumps its own epoch, which works only below the maximum.
 #[test]
 fn a_producer_at_the_last_epoch_gets_another_id() {
-    let folder = Folder::new("last-epoch");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
     let begin = |producer_id, producer_epoch| {
         let request = InitProducerIdRequest {
@@ -257,7 +259,7 @@ fn a_producer_at_the_last_epoch_gets_another_id() {
             producer_epoch,
             ..Default::default()
         };
-        let frame = ask(broker.address(), 4, &request);
+        let frame = ask(broker.address, 4, &request);
         let response: InitProducerIdResponse = decode(&frame, 4);
         (response.error_code, response.producer_id, response.producer_epoch)
     };
@@ -291,12 +293,12 @@ fn overlap(segment: &Path) {
 
 #[test]
 fn index_files_of_other_content_and_segments_that_overlap_change_nothing() {
-    let folder = Folder::new("indexes");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &ONE_CORE);
-    create_topic(broker.address(), TOPIC, 1, &[("segment.bytes", "1048576")]).unwrap();
+    create_topic(broker.address, TOPIC, 1, &[("segment.bytes", "1048576")]).unwrap();
     let count = 80;
     for number in 0..count {
-        assert_eq!(produce(broker.address(), number, 100_000).0, 0);
+        assert_eq!(produce(broker.address, number, 100_000).0, 0);
     }
     broker.stop_cleanly();
     overlap(&files(&folder, "log")[5]);
@@ -315,7 +317,7 @@ fn index_files_of_other_content_and_segments_that_overlap_change_nothing() {
         fs::write(paths.last().unwrap(), [0xa5; 120]).unwrap();
     }
     let broker = started(&folder, &ONE_CORE);
-    let address = broker.address();
+    let address = broker.address;
     for offset in 0..i64::from(count) {
         assert_eq!(read(address, offset), [offset]);
         assert_eq!(list(address, START + offset * 1000, 0, -1).unwrap().0, offset);

@@ -2,7 +2,6 @@
 //! sees all writes of an earlier one.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::net::SocketAddr;
 
 use millstream::protocol::messages::alter_client_quotas::{
@@ -61,10 +60,13 @@ use millstream::record::{
     BatchBuilder, BatchOptions, Batches, NewRecord, Producer, SECTION_BYTES_MAX,
 };
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp, Uuid};
+use millstream_testing::broker::Broker;
+use millstream_testing::client::{Client, decode, frame, together};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 
 use super::groups::{find_coordinator, loaded};
-use super::process::{Folder, Running, started};
-use super::wire::{connect, create_topic, decode, frame, receive, together};
+use super::starting::started;
 
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 const TOPIC: &str = "t";
@@ -75,9 +77,9 @@ const LARGE_BYTES: usize = 400_000;
 
 /// Pipelines two requests, and returns the frame of the second response.
 fn second(address: SocketAddr, first: Vec<u8>, second: Vec<u8>) -> Vec<u8> {
-    let mut stream = together(address, &[first, second]);
-    receive(&mut stream);
-    receive(&mut stream)
+    let mut client = together(address, &[first, second]);
+    client.frame();
+    client.frame()
 }
 
 /// A batch of one record, whose value is `number` followed by `bytes` bytes of padding.
@@ -146,11 +148,11 @@ fn fetched(response: &[u8]) -> (Vec<u32>, i64) {
 
 /// The numbers of the first `count` records of a partition.
 fn read_all(address: SocketAddr, index: i32, count: usize) -> Vec<u32> {
-    let (mut numbers, mut stream) = (Vec::new(), connect(address));
+    let (mut numbers, mut client) = (Vec::new(), Client::connect(address));
     let mut offset = 0;
     while numbers.len() < count {
-        stream.write_all(&fetch(index, offset)).unwrap();
-        let (more, next) = fetched(&receive(&mut stream));
+        client.send(&fetch(index, offset));
+        let (more, next) = fetched(&client.frame());
         numbers.extend(more);
         offset = offset.max(next);
     }
@@ -176,9 +178,9 @@ fn listed(response: &[u8]) -> i64 {
 #[test]
 fn records_of_a_connection_keep_their_order_whatever_has_to_be_compressed() {
     const COUNT: u32 = 40;
-    let folder = Folder::new("compressed-order");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 2, &[("compression.type", "gzip")]).unwrap();
     let size = |number: u32| if number.is_multiple_of(4) { LARGE_BYTES } else { 10 };
     for (index, id) in [(0, -1), (1, 7)] {
@@ -188,9 +190,9 @@ fn records_of_a_connection_keep_their_order_whatever_has_to_be_compressed() {
             let producer = Producer { id: ProducerId::new(id), epoch, base_sequence };
             produce(-1, index, number, size(number), producer)
         };
-        let mut stream = together(address, &(0..COUNT).map(request).collect::<Vec<_>>());
+        let mut client = together(address, &(0..COUNT).map(request).collect::<Vec<_>>());
         for number in 0..COUNT {
-            let response = receive(&mut stream);
+            let response = client.frame();
             let response: ProduceResponse<'_> = decode(&response, 9);
             let topic = response.responses.iter().next().unwrap();
             let partition = topic.partition_responses.iter().next().unwrap();
@@ -205,17 +207,17 @@ fn records_of_a_connection_keep_their_order_whatever_has_to_be_compressed() {
 /// An invalid batch neither delays nor rejects the batches after it.
 #[test]
 fn batches_of_one_request_keep_their_order_and_an_invalid_one_is_passed_over() {
-    let folder = Folder::new("request-order");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 2, &[("compression.type", "gzip")]).unwrap();
     for index in 0..2 {
         let of = |number, bytes| batch(number, bytes, Producer::NONE);
         let mut invalid = of(9, LARGE_BYTES);
         *invalid.last_mut().unwrap() ^= 1;
         let batches = [of(0, LARGE_BYTES), of(1, 10), invalid, of(2, LARGE_BYTES), of(3, 10)];
-        let mut stream = together(address, &[produce_all(-1, index, &batches)]);
-        let response = receive(&mut stream);
+        let mut client = together(address, &[produce_all(-1, index, &batches)]);
+        let response = client.frame();
         let response: ProduceResponse<'_> = decode(&response, 9);
         let topic = response.responses.iter().next().unwrap();
         let answers = topic.partition_responses.iter();
@@ -230,9 +232,9 @@ fn batches_of_one_request_keep_their_order_and_an_invalid_one_is_passed_over() {
 #[test]
 fn what_was_sent_without_acknowledgements_is_kept_in_order_when_its_client_leaves() {
     const COUNT: u32 = 20;
-    let folder = Folder::new("silent-order");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 2, &[("compression.type", "gzip")]).unwrap();
     for index in 0..2 {
         let size = |number: u32| if number.is_multiple_of(3) { LARGE_BYTES } else { 10 };
@@ -245,9 +247,9 @@ fn what_was_sent_without_acknowledgements_is_kept_in_order_when_its_client_leave
 
 #[test]
 fn records_are_found_by_the_next_request() {
-    let folder = Folder::new("read-records");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     create_topic(address, TOPIC, 1, &[]).unwrap();
     let mut end = 0;
     let size_of = |response: &[u8]| {
@@ -260,11 +262,11 @@ fn records_are_found_by_the_next_request() {
     for acks in [-1, 1, 0].repeat(5) {
         // With acks=0, only the second request gets a response.
         let next = |question: Vec<u8>| {
-            let mut stream = together(address, &[one_record(acks), question]);
+            let mut client = together(address, &[one_record(acks), question]);
             if acks != 0 {
-                receive(&mut stream);
+                client.frame();
             }
-            receive(&mut stream)
+            client.frame()
         };
         end += 1;
         assert_eq!(listed(&next(list(LATEST))), end, "acks={acks}");
@@ -277,9 +279,9 @@ fn records_are_found_by_the_next_request() {
     let partitions = [DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = [DeleteRecordsTopic { name: TOPIC, partitions: Array::new(&partitions) }];
     let delete = frame(2, &DeleteRecordsRequest { topics: Array::new(&topics), timeout_ms: 9000 });
-    let mut stream = together(address, &[one_record(1), delete, list(EARLIEST)]);
-    (0..2).for_each(|_| drop(receive(&mut stream)));
-    assert_eq!(listed(&receive(&mut stream)), end + 1, "all of them are deleted");
+    let mut client = together(address, &[one_record(1), delete, list(EARLIEST)]);
+    (0..2).for_each(|_| drop(client.frame()));
+    assert_eq!(listed(&client.frame()), end + 1, "all of them are deleted");
     broker.stop_cleanly();
 }
 
@@ -302,9 +304,9 @@ fn partitions(response: &[u8]) -> Result<usize, i16> {
 
 #[test]
 fn changes_of_the_cluster_are_found_by_the_next_request() {
-    let folder = Folder::new("read-changes");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
-    let address = broker.address();
+    let address = broker.address;
     let topics = [MetadataRequestTopic { name: Some(TOPIC), topic_id: Uuid::ZERO }];
     let topics = Some(Array::new(&topics));
     let metadata = frame(
@@ -340,9 +342,9 @@ fn changes_of_the_cluster_are_found_by_the_next_request() {
     let resources = [DescribeConfigsResource { resource_type, resource_name, configuration_keys }];
     let resources = Array::new(&resources);
     let describe = DescribeConfigsRequest { resources, ..Default::default() };
-    let mut stream = together(address, &[create(TOPIC), frame(1, &alter), frame(4, &describe)]);
-    (0..2).for_each(|_| drop(receive(&mut stream)));
-    let response = receive(&mut stream);
+    let mut client = together(address, &[create(TOPIC), frame(1, &alter), frame(4, &describe)]);
+    (0..2).for_each(|_| drop(client.frame()));
+    let response = client.frame();
     let response: DescribeConfigsResponse<'_> = decode(&response, 4);
     let result = response.results.iter().next().unwrap();
     assert_eq!(result.configs.iter().next().unwrap().value, Some("123456"));
@@ -351,7 +353,7 @@ fn changes_of_the_cluster_are_found_by_the_next_request() {
 
 #[test]
 fn quotas_are_found_by_the_next_request() {
-    let folder = Folder::new("read-quotas");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &TWO_CORES);
     let entity =
         [alter_client_quotas::EntityData { entity_type: "client-id", entity_name: Some("x") }];
@@ -362,11 +364,11 @@ fn quotas_are_found_by_the_next_request() {
         let entries = Array::new(&entries);
         let alter = frame(1, &AlterClientQuotasRequest { entries, validate_only: false });
         let describe = DescribeClientQuotasRequest { components: Array::EMPTY, strict: false };
-        let mut stream = together(broker.address(), &[alter, frame(1, &describe)]);
-        let altered = receive(&mut stream);
+        let mut client = together(broker.address, &[alter, frame(1, &describe)]);
+        let altered = client.frame();
         let altered: AlterClientQuotasResponse<'_> = decode(&altered, 1);
         assert_eq!(altered.entries.iter().next().unwrap().error_code, 0);
-        let described = receive(&mut stream);
+        let described = client.frame();
         let described: DescribeClientQuotasResponse<'_> = decode(&described, 1);
         let entry = described.entries.unwrap().iter().next().unwrap();
         assert_eq!(entry.values.iter().next().unwrap().value, value);
@@ -401,13 +403,13 @@ fn offset_of(response: &[u8]) -> i64 {
 }
 
 /// A broker whose groups are loaded.
-fn with_groups(folder: &Folder, groups: &[&str]) -> Running {
+fn with_groups(folder: &Folder, groups: &[&str]) -> Broker {
     let broker = started(folder, &TWO_CORES);
-    create_topic(broker.address(), TOPIC, 1, &[]).unwrap();
+    create_topic(broker.address, TOPIC, 1, &[]).unwrap();
     for group in groups {
-        find_coordinator(broker.address(), group);
+        find_coordinator(broker.address, group);
         loaded(|| {
-            let response = receive(&mut together(broker.address(), &[commit(group, 1)]));
+            let response = together(broker.address, &[commit(group, 1)]).frame();
             let response: OffsetCommitResponse<'_> = decode(&response, 8);
             let topic = response.topics.iter().next().unwrap();
             (topic.partitions.iter().next().unwrap().error_code, ())
@@ -418,10 +420,10 @@ fn with_groups(folder: &Folder, groups: &[&str]) -> Running {
 
 #[test]
 fn offsets_are_found_by_the_next_request() {
-    let folder = Folder::new("read-offsets");
+    let folder = Folder::on_disk();
     let groups = ["a", "b", "c"];
     let broker = with_groups(&folder, &groups);
-    let address = broker.address();
+    let address = broker.address;
     let partitions = [OffsetDeleteRequestPartition { partition_index: 0 }];
     let topics = [OffsetDeleteRequestTopic { name: TOPIC, partitions: Array::new(&partitions) }];
     for group in groups {
@@ -438,9 +440,9 @@ fn offsets_are_found_by_the_next_request() {
 
 #[test]
 fn groups_are_found_and_missed_by_the_next_request() {
-    let folder = Folder::new("read-groups");
+    let folder = Folder::on_disk();
     let broker = with_groups(&folder, &["a", "b"]);
-    let address = broker.address();
+    let address = broker.address;
     let list = frame(4, &ListGroupsRequest::default());
     let listed = |response: &[u8]| {
         let response: ListGroupsResponse<'_> = decode(response, 4);
@@ -457,14 +459,14 @@ fn groups_are_found_and_missed_by_the_next_request() {
             assert!(found.contains(group), "{found:?}");
             // Each deletion removes the commit before it, but not the one after it.
             let requests = [delete.clone(), commit(group, 2), delete.clone(), commit(group, 3)];
-            let mut stream = together(address, &[&requests[..], &[committed(group)]].concat());
+            let mut client = together(address, &[&requests[..], &[committed(group)]].concat());
             for _ in 0..2 {
-                let deleted = receive(&mut stream);
+                let deleted = client.frame();
                 let deleted: DeleteGroupsResponse<'_> = decode(&deleted, 2);
                 assert_eq!(deleted.results.iter().next().unwrap().error_code, 0);
-                receive(&mut stream);
+                client.frame();
             }
-            assert_eq!(offset_of(&receive(&mut stream)), 3);
+            assert_eq!(offset_of(&client.frame()), 3);
         }
     }
     broker.stop_cleanly();
@@ -473,7 +475,7 @@ fn groups_are_found_and_missed_by_the_next_request() {
 /// In the consumer protocol, joins and leaves are written as records.
 #[test]
 fn members_are_found_and_missed_by_the_next_request() {
-    let folder = Folder::new("read-members");
+    let folder = Folder::on_disk();
     let broker = with_groups(&folder, &["a"]);
     let beat = |member_epoch| {
         let topics = [TOPIC];
@@ -498,13 +500,13 @@ fn members_are_found_and_missed_by_the_next_request() {
     };
     // This group's partition of the offsets topic may load slightly later than the other.
     loaded(|| {
-        let response = receive(&mut together(broker.address(), std::slice::from_ref(&describe)));
+        let response = together(broker.address, std::slice::from_ref(&describe)).frame();
         let response: ConsumerGroupDescribeResponse<'_> = decode(&response, 1);
         (response.groups.iter().next().unwrap().error_code, ())
     });
     for _ in 0..10 {
-        assert_eq!(members(&second(broker.address(), beat(0), describe.clone())), 1);
-        assert_eq!(members(&second(broker.address(), beat(-1), describe.clone())), 0);
+        assert_eq!(members(&second(broker.address, beat(0), describe.clone())), 1);
+        assert_eq!(members(&second(broker.address, beat(-1), describe.clone())), 0);
     }
     broker.stop_cleanly();
 }

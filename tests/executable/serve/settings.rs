@@ -4,16 +4,19 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use millstream_testing::broker::{Broker, free_address};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, metadata, setting};
+
 use super::administration::{produce, set};
-use super::process::{Folder, Running, begun, refused, serve, started};
-use super::wire::{create_topic, metadata, setting};
+use super::starting::{begun, refused, serve, started};
 use super::{BROKER, TOPIC};
 
 const FILE: [&str; 2] = ["--config", "server.properties"];
 
 #[test]
 fn values_come_from_the_environment_and_from_files() {
-    let folder = Folder::new("provided");
+    let folder = Folder::on_disk();
     let path = folder.path().display();
     folder.write("secrets.properties", "password=geheim\n");
     folder.write("numbers/partitions", "3\n");
@@ -35,7 +38,7 @@ fn values_come_from_the_environment_and_from_files() {
     let volume = folder.path().join("volume");
     let broker = begun(&folder, &FILE, &[("DATA", volume.to_str().unwrap())]).greeted().unwrap();
     assert!(folder.has("volume/kafka/meta.properties"));
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(setting(address, BROKER, "1", "num.partitions").0, "3");
     assert_eq!(setting(address, BROKER, "1", "ssl.keystore.password").0, "");
     let greeting = broker.greeting.clone();
@@ -51,7 +54,7 @@ fn values_come_from_the_environment_and_from_files() {
 
 #[test]
 fn an_authorizer_is_not_passed_over() {
-    let folder = Folder::new("authorizer");
+    let folder = Folder::on_disk();
     folder.write(
         "server.properties",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
@@ -67,9 +70,9 @@ fn an_authorizer_is_not_passed_over() {
 
 #[test]
 fn one_replica_is_not_taken_for_two() {
-    let folder = Folder::new("in-sync");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     assert!(create_topic(address, "t", 1, &[]).is_ok());
     for (replicas, code) in [("2", 19), ("1", 0)] {
         set(address, (TOPIC, "t"), "min.insync.replicas", replicas);
@@ -80,7 +83,7 @@ fn one_replica_is_not_taken_for_two() {
 
 #[test]
 fn a_new_node_with_settings_for_a_cluster_does_not_serve_alone() {
-    let folder = Folder::new("not-alone");
+    let folder = Folder::on_disk();
     started(&folder, &["--data", "standalone"]).stop_cleanly();
     started(&folder, &["--data", "one-node", "--cluster"]).stop_cleanly();
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
@@ -103,7 +106,7 @@ fn a_new_node_with_settings_for_a_cluster_does_not_serve_alone() {
 
 #[test]
 fn a_second_node_does_not_serve_alone_when_its_controller_port_is_taken() {
-    let folder = Folder::new("port-taken");
+    let folder = Folder::on_disk();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}");
@@ -122,7 +125,7 @@ fn unit_options() -> Vec<&'static str> {
 
 #[test]
 fn the_service_obeys_the_file_unless_its_own_directory_has_data() {
-    let folder = Folder::new("service");
+    let folder = Folder::on_disk();
     let run = |lines: &str| {
         folder.write("server.properties", &format!("log.format=text\n{lines}"));
         started(&folder, &unit_options()).stop_cleanly()
@@ -141,7 +144,7 @@ fn the_service_obeys_the_file_unless_its_own_directory_has_data() {
 }
 
 /// The options of the command that the startup message recommends for adding a node.
-fn recommended(node: &Running, id: &str) -> Vec<String> {
+fn recommended(node: &Broker, id: &str) -> Vec<String> {
     let command = node.greeting.split("add a node with `millstream serve ").nth(1).unwrap();
     let words = command.split('`').next().unwrap().split(' ');
     words.map(|word| if word == "N" { id } else { word }.to_owned()).collect()
@@ -149,7 +152,7 @@ fn recommended(node: &Running, id: &str) -> Vec<String> {
 
 #[test]
 fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
-    let folder = Folder::new("recommended");
+    let folder = Folder::on_disk();
     folder.write(
         "server.properties",
         "listeners=INSIDE://127.0.0.1:0,OUTSIDE://127.0.0.1:0,QUORUM://127.0.0.1:0\n\
@@ -161,7 +164,7 @@ fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
     let second = started(&folder, &options.iter().map(String::as_str).collect::<Vec<_>>());
     // One of these addresses belongs to INSIDE, and the other to OUTSIDE.
     let until = Instant::now() + Duration::from_secs(60);
-    while [&first, &second].iter().any(|node| metadata(node.address()).brokers.len() < 2) {
+    while [&first, &second].iter().any(|node| metadata(node.address).brokers.len() < 2) {
         assert!(Instant::now() < until, "a listener lacks a broker: {}", second.greeting);
         thread::sleep(Duration::from_millis(20));
     }
@@ -170,9 +173,8 @@ fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
 
 #[test]
 fn a_node_takes_its_id_from_its_directory() {
-    let folder = Folder::new("stored-id");
-    let free =
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let folder = Folder::on_disk();
+    let free = free_address().to_string();
     for id in ["1", "7"] {
         let node = ["--data", id, "--controller-listen", &free];
         started(&folder, &[&node[..], &["--cluster", "--node-id", id]].concat()).stop_cleanly();
@@ -186,11 +188,11 @@ fn a_node_takes_its_id_from_its_directory() {
 
 #[test]
 fn the_command_line_takes_units() {
-    let folder = Folder::new("units");
+    let folder = Folder::on_disk();
     let set = ["--set", "log.retention.ms=7d", "--set", "socket.request.max.bytes=200MiB"];
     let broker = started(&folder, &set);
-    assert_eq!(setting(broker.address(), BROKER, "1", "log.retention.ms").0, "604800000");
-    assert_eq!(setting(broker.address(), BROKER, "1", "socket.request.max.bytes").0, "209715200");
+    assert_eq!(setting(broker.address, BROKER, "1", "log.retention.ms").0, "604800000");
+    assert_eq!(setting(broker.address, BROKER, "1", "socket.request.max.bytes").0, "209715200");
     broker.stop_cleanly();
     let errors = refused(&folder, &["--set", "log.retention.ms=7MiB"]);
     assert!(errors.contains("--set log.retention.ms=7MiB: "), "{errors}");

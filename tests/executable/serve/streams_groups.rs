@@ -14,11 +14,13 @@ use millstream::protocol::messages::streams_group_heartbeat::{
     Topology,
 };
 use millstream::protocol::{Array, ErrorCode};
+use millstream_testing::client::{ask, decode};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, metadata, setting};
 
 use super::administration::set;
 use super::groups::{find_coordinator, loaded};
-use super::process::{Folder, started};
-use super::wire::{ask, create_topic, decode, metadata, setting};
+use super::starting::started;
 
 const AT_ONCE: [&str; 6] = [
     "--cores",
@@ -116,9 +118,9 @@ fn describe(address: SocketAddr, group: &str) -> (i16, (String, Vec<i32>, Vec<us
 
 #[test]
 fn an_application_gets_its_topics_and_its_tasks_and_has_them_after_a_kill() {
-    let folder = Folder::new("streams");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     find_coordinator(address, "g");
     let (code, (epoch, tasks, statuses)) = join(address, "g", "m", 0);
     assert_eq!((code, epoch, tasks), (0, 2, Some(Vec::new())));
@@ -138,9 +140,9 @@ fn an_application_gets_its_topics_and_its_tasks_and_has_them_after_a_kill() {
     let all = vec![("0".to_owned(), 3), ("1".to_owned(), 3)];
     assert_eq!(stay(address, "g", "m", 3), (0, (4, Some(all), Vec::new())));
 
-    broker.stop(Signal::KILL);
+    broker.end_by(Signal::KILL);
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     assert_eq!(stay(address, "g", "m", 4), (0, (4, None, Vec::new())));
     let all = (0, ("Stable".to_owned(), vec![3, 3], vec![6]));
     assert_eq!(describe(address, "g"), all);
@@ -167,16 +169,16 @@ fn an_application_gets_its_topics_and_its_tasks_and_has_them_after_a_kill() {
     let others = "group.coordinator.rebalance.protocols=classic,consumer";
     let broker = started(&folder, &["--set", others]);
     let unsupported = ErrorCode::UnsupportedVersion.code();
-    assert_eq!(join(broker.address(), "g", "m", 0).0, unsupported);
-    assert_eq!(describe(broker.address(), "g").0, unsupported);
+    assert_eq!(join(broker.address, "g", "m", 0).0, unsupported);
+    assert_eq!(describe(broker.address, "g").0, unsupported);
     broker.stop_cleanly();
 }
 
 #[test]
 fn odd_applications_are_told_what_is_wrong() {
-    let folder = Folder::new("streams-codes");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &AT_ONCE);
-    let address = broker.address();
+    let address = broker.address;
     find_coordinator(address, "g");
     create_topic(address, "t", 3, &[]).unwrap();
     // More replicas than there are brokers.

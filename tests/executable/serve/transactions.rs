@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::process::Command;
 
 use millstream::protocol::messages::end_txn::EndTxnResponse;
 use millstream::protocol::messages::fetch::{
@@ -17,23 +16,27 @@ use millstream::protocol::messages::offset_fetch::{
 };
 use millstream::protocol::{Array, ErrorCode};
 use millstream::record::{Batches, SECTION_BYTES_MAX};
+use millstream_testing::admin::{page, samples};
+use millstream_testing::broker::Broker;
+use millstream_testing::client::{ask, decode, frame, together};
+use millstream_testing::command::millstream;
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::create_topic;
 use rustix::process::Signal;
 
 use super::pipelined::one_record;
-use super::process::{Folder, Running, started};
-use super::transactional::{OK, WireProducer, code, listed, produced, retried, wait_for};
-use super::watched::{page, samples};
-use super::wire::{ask, create_topic, decode, frame, receive, together};
+use super::starting::started;
+use crate::transactional::{OK, WireProducer, code, listed, produced, retried, wait_for};
 
 const TOPIC: &str = "t";
 const UNSTABLE: Result<i64, ErrorCode> = Err(ErrorCode::UnstableOffsetCommit);
 
-fn start(folder: &Folder, settings: &[&str]) -> Running {
+fn start(folder: &Folder, settings: &[&str]) -> Broker {
     let few = ["transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=1"];
     let settings = few.iter().chain(settings).flat_map(|setting| ["--set", setting]);
     let broker = started(folder, &settings.chain(["--cores", "2"]).collect::<Vec<_>>());
     // After a restart, the topic already exists.
-    create_topic(broker.address(), TOPIC, 2, &[]).ok();
+    create_topic(broker.address, TOPIC, 2, &[]).ok();
     broker
 }
 
@@ -91,7 +94,7 @@ fn group_offset(address: SocketAddr, require_stable: bool) -> Result<i64, ErrorC
     if it.error_code == 0 { Ok(it.committed_offset) } else { Err(code(it.error_code)) }
 }
 
-fn metric(broker: &Running, name: &str) -> Option<f64> {
+fn metric(broker: &Broker, name: &str) -> Option<f64> {
     let (_, text) = page(broker.admin_address(), "/metrics");
     samples(&text).get(&*format!("millstream_{name}")).copied()
 }
@@ -104,9 +107,9 @@ fn write_all(producer: &WireProducer<'_>, number: u32) {
 
 #[test]
 fn records_and_offsets_appear_together_in_every_version_of_the_old_protocol() {
-    let folder = Folder::new("transactions-v1");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let mut producer = WireProducer::started(address, "old", TOPIC);
     let (mut visible, mut offset) = (Vec::new(), -1);
     for version in 0..5 {
@@ -136,23 +139,23 @@ fn records_and_offsets_appear_together_in_every_version_of_the_old_protocol() {
 
 #[test]
 fn open_and_decided_transactions_survive_restarts() {
-    let folder = Folder::new("transactions-restarts");
+    let folder = Folder::on_disk();
     let mut broker = start(&folder, &["ack.durability=memory"]);
-    let mut producer = WireProducer::started(broker.address(), "new", TOPIC);
+    let mut producer = WireProducer::started(broker.address, "new", TOPIC);
     for (number, signal) in [(1, Signal::KILL), (2, Signal::TERM)] {
         write_all(&producer, 100);
         assert_eq!(producer.end(5, false), OK);
         write_all(&producer, number);
-        broker.stop(signal);
+        broker.end_by(signal);
         broker = start(&folder, &[]);
-        producer.address = broker.address();
+        producer.address = broker.address;
         assert_eq!(group_offset(producer.address, true), UNSTABLE);
         assert!(committed(producer.address, 0).into_iter().eq(1..number));
         let before = producer;
         assert_eq!(producer.end(5, true), OK);
-        broker.stop(signal);
+        broker.end_by(signal);
         broker = start(&folder, &[]);
-        producer = WireProducer { address: broker.address(), ..before };
+        producer = WireProducer { address: broker.address, ..before };
         assert_eq!(producer.end(5, true), OK, "a retry of the commit");
         assert_eq!(producer.producer_epoch, before.producer_epoch + 1);
         assert_eq!(group_offset(producer.address, true), Ok(number.into()));
@@ -164,9 +167,9 @@ fn open_and_decided_transactions_survive_restarts() {
 /// Neither a plain batch nor EndTxn overtakes batches that wait for a job or for their verification.
 #[test]
 fn pipelined_requests_of_a_transaction_keep_their_order() {
-    let folder = Folder::new("transactions-order");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &["compression.type=lz4"]);
-    let producer = WireProducer::started(broker.address(), "pipelined", TOPIC);
+    let producer = WireProducer::started(broker.address, "pipelined", TOPIC);
     let mut requests = Vec::new();
     for (partition, sizes) in [(0, [4, 100_000, 4]), (1, [100_000, 4, 4])] {
         let batch = |(at, bytes)| producer.produce_frame(12, partition, at, (at as u32 + 1, bytes));
@@ -174,11 +177,11 @@ fn pipelined_requests_of_a_transaction_keep_their_order() {
     }
     requests.insert(1, one_record(-1));
     requests.push(producer.end_frame(5, true));
-    let mut stream = together(producer.address, &requests);
+    let mut client = together(producer.address, &requests);
     for version in [12, 9, 12, 12, 12, 12, 12] {
-        assert_eq!(produced(&receive(&mut stream), version), (0, String::new()));
+        assert_eq!(produced(&client.frame(), version), (0, String::new()));
     }
-    assert_eq!(decode::<EndTxnResponse>(&receive(&mut stream), 5).error_code, 0);
+    assert_eq!(decode::<EndTxnResponse>(&client.frame(), 5).error_code, 0);
     producer.await_state("CompleteCommit");
     assert_eq!(committed(producer.address, 0), [1, 0, 2, 3]);
     assert_eq!(committed(producer.address, 1), [1, 2, 3]);
@@ -187,9 +190,9 @@ fn pipelined_requests_of_a_transaction_keep_their_order() {
 
 #[test]
 fn an_abandoned_transaction_is_aborted_and_its_id_expires() {
-    let folder = Folder::new("transactions-abandoned");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &["transaction.abort.timed.out.transaction.cleanup.interval.ms=1"]);
-    let mut producer = WireProducer::started(broker.address(), "gone", TOPIC);
+    let mut producer = WireProducer::started(broker.address, "gone", TOPIC);
     assert_eq!(producer.init(5, 1), OK);
     assert_eq!(producer.add(3, &[0]), [OK]);
     producer.await_state("CompleteAbort");
@@ -201,7 +204,7 @@ fn an_abandoned_transaction_is_aborted_and_its_id_expires() {
         "transaction.remove.expired.transaction.cleanup.interval.ms=1",
     ];
     let broker = start(&folder, &expiry);
-    producer.address = broker.address();
+    producer.address = broker.address;
     producer.await_state("TRANSACTIONAL_ID_NOT_FOUND");
     assert_eq!(producer.add(3, &[0]), [ErrorCode::InvalidProducerIdMapping]);
     assert_eq!(metric(&broker, "transactional_ids_expired_total"), Some(1.0));
@@ -211,15 +214,14 @@ fn an_abandoned_transaction_is_aborted_and_its_id_expires() {
 
 #[test]
 fn old_ids_make_room_for_new_ones_and_the_status_says_so() {
-    let folder = Folder::new("transactions-shortage");
+    let folder = Folder::on_disk();
     // Each of the 50 partitions has room for eight ids of this length.
     let settings = ["transaction.state.log.num.partitions=50", "memory.bytes=64MiB"];
     let broker =
         start(&folder, &[&settings[..], &["transactional.id.expiration.min.ms=1"]].concat());
-    let address = broker.address();
+    let address = broker.address;
     let status = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-        command.args(["cluster", "status", "--bootstrap", &address.to_string()]);
+        let mut command = millstream(&["cluster", "status", "--bootstrap", &address.to_string()]);
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
     assert!(status().contains("controller") && !status().contains("transactional ids"));
@@ -237,9 +239,9 @@ fn old_ids_make_room_for_new_ones_and_the_status_says_so() {
 
 #[test]
 fn a_hanging_transaction_shows_in_the_metrics_and_a_marker_aborts_it() {
-    let folder = Folder::new("transactions-hanging");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &["transaction.partition.verification.enable=false"]);
-    let address = broker.address();
+    let address = broker.address;
     let hanging = WireProducer::started(address, "hanging", TOPIC);
     assert_eq!((hanging.produce(11, 0, 0, 1), hanging.commit_offset(4, 1)), (OK, OK));
     let mut other = WireProducer::started(address, "other", TOPIC);
@@ -261,9 +263,9 @@ fn a_hanging_transaction_shows_in_the_metrics_and_a_marker_aborts_it() {
 
 #[test]
 fn listings_apply_their_filters() {
-    let folder = Folder::new("transactions-listed");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let [open, idle, _] =
         ["a-1", "a-2", "b-\u{e9}"].map(|id| WireProducer::started(address, id, TOPIC));
     write_all(&open, 1);
@@ -310,9 +312,9 @@ fn listed_offset(
 
 #[test]
 fn read_committed_requests_stop_at_an_open_transaction_and_its_commit_wakes_them() {
-    let folder = Folder::new("transactions-stable");
+    let folder = Folder::on_disk();
     let broker = start(&folder, &[]);
-    let address = broker.address();
+    let address = broker.address;
     let mut producer = WireProducer::started(address, "a", TOPIC);
     write_all(&producer, 1);
     // The latest offset, the first one after 1970, and that of the largest timestamp.
@@ -334,13 +336,13 @@ fn read_committed_requests_stop_at_an_open_transaction_and_its_commit_wakes_them
             topics,
             ..Default::default()
         };
-        let stream = together(address, &[frame(12, &request)]);
+        let client = together(address, &[frame(12, &request)]);
         assert_eq!([0, 1].map(|level| offsets(partition, level)), [[1, 0, 0], [0, -1, -1]]);
-        (partition, stream)
+        (partition, client)
     });
     assert_eq!(producer.end(5, true), OK);
-    for (partition, mut stream) in waiting {
-        let frame = receive(&mut stream);
+    for (partition, mut client) in waiting {
+        let frame = client.frame();
         let response: FetchResponse<'_> = decode(&frame, 12);
         let data = response.responses.iter().flat_map(|it| it.partitions).next().unwrap();
         assert_eq!(Batches::new(data.records.unwrap().bytes()).count(), 2);

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 
 use millstream::protocol::ApiKey;
 use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use millstream_testing::client::{ask, decode};
+use millstream_testing::folder::Folder;
 
-use super::process::{Folder, started};
-use super::wire::{ask, decode};
+use super::starting::started;
 
 /// The released API versions: a line for each API with its key, name, lowest and highest version.
 const RELEASED: &str = include_str!("../../serve/released_versions.txt");
@@ -32,22 +33,22 @@ fn supported_features(address: SocketAddr, version: i16) -> Vec<(String, i16)> {
 /// Java clients 3.3 to 3.7 use version 3, and reject a response with a minimum level of 0.
 #[test]
 fn features_with_level_0_are_offered_from_version_4_on() {
-    let folder = Folder::new("level-0");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "1"]);
-    let of_version_4 = supported_features(broker.address(), 4);
+    let of_version_4 = supported_features(broker.address, 4);
     assert!(of_version_4.iter().any(|(_, least)| *least == 0), "{of_version_4:?}");
     let mut expected = of_version_4;
     expected.retain(|(_, least)| *least > 0);
     assert!(!expected.is_empty());
-    assert_eq!(supported_features(broker.address(), 3), expected);
+    assert_eq!(supported_features(broker.address, 3), expected);
     broker.stop_cleanly();
 }
 
 #[test]
 fn released_api_versions_stay_served() {
-    let folder = Folder::new("versions");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "1"]);
-    let frame = ask(broker.address(), 4, &request());
+    let frame = ask(broker.address, 4, &request());
     let response: ApiVersionsResponse<'_> = decode(&frame, 4);
     let served = response.api_keys.iter().map(|api| {
         let name = ApiKey::from_key(api.api_key).unwrap();

@@ -1,55 +1,32 @@
 //! Monitoring of a broker: its admin port, its log, and its service manager notifications.
 
-use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
+use millstream_testing::admin::{page, samples};
+use millstream_testing::folder::Folder;
+use millstream_testing::requests::{create_topic, metadata};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::process::{Folder, begun, started};
-use super::wire::{create_topic, metadata};
+use super::starting::{begun, started};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The status and the body of a page.
-pub fn page(address: SocketAddr, path: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: here\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
-}
-
-/// Every sample of a page by its name and labels.
-pub fn samples(page: &str) -> BTreeMap<&str, f64> {
-    let lines = page.lines().filter(|line| !line.starts_with('#'));
-    lines
-        .map(|line| {
-            let (name, value) = line.rsplit_once(' ').unwrap();
-            (name, value.parse().unwrap())
-        })
-        .collect()
-}
-
 #[test]
 fn the_admin_port_counts_what_clients_do() {
-    let folder = Folder::new("metrics");
+    let folder = Folder::on_disk();
     let broker = started(&folder, &[]);
     let admin = broker.admin_address();
     assert!(admin.ip().is_loopback());
     assert_eq!(page(admin, "/health"), (200, "healthy\n".to_owned()));
     assert_eq!(page(admin, "/ready"), (200, "ready\n".to_owned()));
     assert_eq!(page(admin, "/nothing").0, 404);
-    assert_eq!(create_topic(broker.address(), "counted", 3, &[]), Ok(3));
-    assert!(create_topic(broker.address(), "counted", 3, &[]).is_err());
+    assert_eq!(create_topic(broker.address, "counted", 3, &[]), Ok(3));
+    assert!(create_topic(broker.address, "counted", 3, &[]).is_err());
     for _ in 0..5 {
-        metadata(broker.address());
+        metadata(broker.address);
     }
     let (status, text) = page(admin, "/metrics");
     assert_eq!(status, 200);
@@ -85,7 +62,7 @@ fn the_admin_port_counts_what_clients_do() {
 
 #[test]
 fn a_taken_admin_port_never_stops_a_broker() {
-    let folder = Folder::new("admin-port");
+    let folder = Folder::on_disk();
     let one = started(&folder, &["--data", "one"]);
     let other = started(&folder, &["--data", "other"]);
     assert_ne!(one.admin_address(), other.admin_address());
@@ -102,12 +79,12 @@ fn a_taken_admin_port_never_stops_a_broker() {
 
 #[test]
 fn a_log_for_programs_is_one_object_for_each_event() {
-    let folder = Folder::new("json");
+    let folder = Folder::on_disk();
     let arguments = ["--set", "log.format=json", "--set", "num.io.threads=3"];
-    let broker = begun(&folder, &arguments, &[]);
+    let mut broker = begun(&folder, &arguments, &[]);
     let mut lines = Vec::new();
     loop {
-        let line: Value = serde_json::from_str(&broker.error_line()).unwrap();
+        let line: Value = serde_json::from_str(&broker.error_line(lines.len())).unwrap();
         let serving = line["message"] == "serving";
         lines.push(line);
         if serving {
@@ -117,19 +94,19 @@ fn a_log_for_programs_is_one_object_for_each_event() {
     assert!(lines[0]["message"].as_str().unwrap().contains("num.io.threads"), "{lines:?}");
     assert_eq!((&lines[0]["level"], &lines[1]["level"]), (&"WARN".into(), &"INFO".into()));
     assert_ne!(lines[1]["port"], 0);
-    let ended = broker.stop(Signal::TERM);
+    let ended = broker.end_by(Signal::TERM);
     let last: Value = serde_json::from_str(ended.errors.lines().last().unwrap()).unwrap();
     assert_eq!((ended.code, &last["message"]), (Some(0), &"stopped".into()));
     assert_eq!(ended.output, "", "no sentences");
-    let refused = begun(&folder, &["--set", "log.format=json", "--data", "/proc/none"], &[]);
-    let line: Value = serde_json::from_str(&refused.error_line()).unwrap();
+    let mut refused = begun(&folder, &["--set", "log.format=json", "--data", "/proc/none"], &[]);
+    let line: Value = serde_json::from_str(&refused.error_line(0)).unwrap();
     assert_eq!(line["level"], "ERROR");
     assert!(line["error"].as_str().unwrap().contains("--data DIR"), "{line}");
 }
 
 #[test]
 fn systemd_hears_ready_only_from_a_broker_that_serves() {
-    let folder = Folder::new("notify");
+    let folder = Folder::on_disk();
     let path = folder.path().join("notify.socket");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -144,9 +121,9 @@ fn systemd_hears_ready_only_from_a_broker_that_serves() {
     assert_eq!(heard(), "READY=1");
     let broker = broker.greeted().unwrap_or_else(|ended| panic!("{ended:?}"));
     // After READY, the broker must serve requests.
-    assert_eq!(metadata(broker.address()).brokers.len(), 1);
+    assert_eq!(metadata(broker.address).brokers.len(), 1);
     assert_eq!((heard(), heard()), ("WATCHDOG=1".to_owned(), "WATCHDOG=1".to_owned()));
-    assert_eq!(broker.stop(Signal::TERM).code, Some(0));
+    assert_eq!(broker.end_by(Signal::TERM).code, Some(0));
     while heard() != "STOPPING=1" {}
 
     // A broker that cannot serve never sends READY.

@@ -1,4 +1,4 @@
-//! A transactional producer that sends single requests, for `tests/serve` and `tests/bad_input`.
+//! A transactional producer that sends single requests.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,8 +11,7 @@ use millstream::protocol::messages::{
 use millstream::protocol::{Array, ErrorCode, Records};
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
-
-use super::wire::{ask, decode, exchange, frame};
+use millstream_testing::client::{ask, decode, exchange, frame};
 
 pub const OK: ErrorCode = ErrorCode::None;
 

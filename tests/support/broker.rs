@@ -1,0 +1,290 @@
+//! Runs `millstream serve` as a child process, reads its output and signals it. Only processes that
+//! were started here are ever stopped or killed.
+
+use std::fs::File;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::admin;
+use crate::command::binary;
+
+/// Timeout for any broker operation; generous enough for a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The last line that a broker prints at startup.
+const LAST_LINE: &str = "Ctrl-C or SIGTERM stops it.\n";
+
+/// The command for a broker with exactly these options. With `shell`, a shell first runs those
+/// commands, such as `ulimit`.
+pub fn serve_command(shell: Option<&str>, options: &[&str]) -> Command {
+    let mut command = match shell {
+        None => Command::new(binary()),
+        Some(commands) => {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", &format!("{commands}; exec \"$0\" \"$@\"")]).arg(binary());
+            shell
+        }
+    };
+    let more = std::env::var("SERVE_OPTIONS").unwrap_or_default();
+    command.arg("serve").args(more.split_whitespace()).args(options);
+    command.env_remove("RUST_LOG").env_remove("NOTIFY_SOCKET");
+    command
+}
+
+/// Adds a free port and one core, unless `options` choose others.
+pub fn with_defaults<'a>(options: &[&'a str]) -> Vec<&'a str> {
+    let mut all = options.to_vec();
+    if !options.iter().any(|it| *it == "--listen" || it.starts_with("listeners=")) {
+        all.extend(["--listen", "127.0.0.1:0"]);
+    }
+    if !options.contains(&"--cores") {
+        all.extend(["--cores", "1"]);
+    }
+    all
+}
+
+/// A loopback address that no other call in this process returns. The port is below the kernel's
+/// ephemeral range, so no outgoing connection takes it while its broker is down.
+pub fn free_address() -> SocketAddr {
+    const PORTS: u32 = 12_000;
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Processes that run at the same time start far from each other.
+    let first = std::process::id() % PORTS * 1009;
+    let candidates = (0..PORTS).map(|_| {
+        let port = 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS;
+        SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16))
+    });
+    candidates.into_iter().find(|address| TcpListener::bind(address).is_ok()).expect("a free port")
+}
+
+/// Converts an error to the `String` that failures have in these tests.
+pub fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+/// One output stream of a process. Unlike a pipe, a file never blocks the process, and has each
+/// line as soon as it is written.
+struct Captured {
+    file: File,
+    /// The length of the output of earlier processes.
+    start: u64,
+}
+
+impl Captured {
+    fn new(path: Option<&Path>) -> std::io::Result<Self> {
+        let file = match path {
+            Some(path) => File::options().create(true).read(true).append(true).open(path)?,
+            None => memfd_create("output", MemfdFlags::CLOEXEC)?.into(),
+        };
+        Ok(Self { start: file.metadata()?.len(), file })
+    }
+
+    fn read(&self) -> String {
+        let mut bytes = vec![0; (self.file.metadata().unwrap().len() - self.start) as usize];
+        self.file.read_exact_at(&mut bytes, self.start).unwrap();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+}
+
+/// The exit code and output of a process that has ended.
+#[derive(Debug)]
+pub struct Ended {
+    /// `None` if a signal ended the process.
+    pub code: Option<i32>,
+    pub output: String,
+    pub errors: String,
+}
+
+/// One run of a broker. Dropping it kills the process.
+pub struct Broker {
+    child: Child,
+    output: Captured,
+    errors: Captured,
+    /// The message that the broker printed at startup; empty until the broker serves.
+    pub greeting: String,
+    /// The first address for clients in the greeting. Its port is 0 until the broker serves, and if
+    /// the greeting names a host other than `localhost`.
+    pub address: SocketAddr,
+}
+
+impl Broker {
+    /// Spawns a [`serve_command`] without waiting for it. Standard error is appended to `log`, if
+    /// there is one.
+    pub fn launch(command: &mut Command, log: Option<&Path>) -> Result<Self, String> {
+        let output = Captured::new(None).map_err(text)?;
+        let errors = Captured::new(log).map_err(text)?;
+        command.stdin(Stdio::null());
+        command.stdout(output.file.try_clone().map_err(text)?);
+        command.stderr(errors.file.try_clone().map_err(text)?);
+        let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
+        let address = (Ipv4Addr::LOCALHOST, 0).into();
+        Ok(Self { child, output, errors, greeting: String::new(), address })
+    }
+
+    /// Launches a broker on comma-separated log directories, with a detailed log. `prepare` may
+    /// modify the command line and the environment.
+    pub fn spawn_as(
+        directories: &Path,
+        cores: u16,
+        log: &Path,
+        prepare: impl FnOnce(&mut Command),
+    ) -> Result<Self, String> {
+        let (directories, cores) = (format!("log.dirs={}", directories.display()), text(cores));
+        let options = with_defaults(&["--set", &directories, "--cores", &cores]);
+        let mut command = serve_command(None, &options);
+        prepare(command.env("RUST_LOG", "millstream=info"));
+        Self::launch(&mut command, Some(log))
+    }
+
+    /// Like `spawn_as`, with an unchanged command.
+    pub fn spawn(directories: &Path, cores: u16, log: &Path) -> Result<Self, String> {
+        Self::spawn_as(directories, cores, log, |_| {})
+    }
+
+    /// Like `spawn`, but waits until the broker serves.
+    pub fn start(directories: &Path, cores: u16, log: &Path) -> Result<Self, String> {
+        let mut broker = Self::spawn(directories, cores, log)?;
+        broker.wait_until_serving()?;
+        Ok(broker)
+    }
+
+    /// Calls `look` until it has a result. `failure` describes a timeout.
+    fn poll<T>(
+        &mut self,
+        failure: &str,
+        mut look: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Result<T, String> {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            match look(self) {
+                Some(found) => return Ok(found),
+                None if Instant::now() > until => {
+                    return Err(format!("the broker {failure}: {}", self.last_words()));
+                }
+                None => thread::sleep(Duration::from_millis(3)),
+            }
+        }
+    }
+
+    /// Waits for the greeting. It sends no request, so the broker's counters stay at zero.
+    pub fn wait_until_serving(&mut self) -> Result<(), String> {
+        let exit = self.poll("does not serve", |broker| {
+            let exit = broker.child.try_wait().unwrap();
+            (exit.is_some() || broker.output.read().contains(LAST_LINE)).then_some(exit)
+        })?;
+        if let Some(status) = exit {
+            return Err(format!("the broker ended with {status}: {}", self.last_words()));
+        }
+        self.greeting = self.output.read();
+        self.address = self.greeted_address("clients connect to ").unwrap_or(self.address);
+        Ok(())
+    }
+
+    /// Waits until the broker serves or has exited.
+    pub fn greeted(mut self) -> Result<Self, Ended> {
+        match self.wait_until_serving() {
+            Ok(()) => Ok(self),
+            Err(why) if self.child.try_wait().unwrap().is_none() => panic!("{why}"),
+            Err(_) => Err(self.ended()),
+        }
+    }
+
+    fn greeted_address(&self, prefix: &str) -> Option<SocketAddr> {
+        let word = self.greeting.split_once(prefix)?.1.split_whitespace().next()?;
+        word.replace("localhost", "127.0.0.1").parse().ok()
+    }
+
+    pub fn admin_address(&self) -> SocketAddr {
+        self.greeted_address("at http://").unwrap_or_else(|| panic!("{}", self.greeting))
+    }
+
+    /// The metrics page of the admin port.
+    pub fn metrics(&self) -> Result<String, String> {
+        let response = admin::get(self.admin_address(), "/metrics").map_err(text)?;
+        match response.split_once("\r\n\r\n") {
+            Some((head, page)) if head.contains(" 200 ") => Ok(page.to_owned()),
+            _ => Err(format!("the response to /metrics is {response}")),
+        }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Waits for the line of standard error with this index.
+    pub fn error_line(&mut self, index: usize) -> String {
+        let line = self.poll("logs no further line", |broker| {
+            let errors = broker.errors.read();
+            errors.split_inclusive('\n').nth(index)?.strip_suffix('\n').map(str::to_owned)
+        });
+        line.unwrap()
+    }
+
+    /// The last lines of standard error.
+    pub fn last_words(&self) -> String {
+        let errors = self.errors.read();
+        let lines: Vec<&str> = errors.lines().collect();
+        lines[lines.len().saturating_sub(15)..].join("\n")
+    }
+
+    /// Sends a signal, unless the broker has exited: its process id may belong to another process
+    /// by then.
+    pub fn signal(&mut self, signal: Signal) {
+        if self.child.try_wait().unwrap().is_none() {
+            kill_process(Pid::from_child(&self.child), signal).unwrap();
+        }
+    }
+
+    /// Waits for the broker to exit. Returns the exit code, or `None` if a signal ended it.
+    pub fn wait(&mut self) -> Result<Option<i32>, String> {
+        Ok(self.poll("does not end", |broker| broker.child.try_wait().unwrap())?.code())
+    }
+
+    fn ended(mut self) -> Ended {
+        Ended { code: self.wait().unwrap(), output: self.output.read(), errors: self.errors.read() }
+    }
+
+    /// Sends a signal and waits for the broker to exit.
+    pub fn end_by(mut self, signal: Signal) -> Ended {
+        self.signal(signal);
+        self.ended()
+    }
+
+    /// Sends SIGTERM and waits for a clean exit.
+    pub fn stop(mut self) -> Result<(), String> {
+        self.signal(Signal::TERM);
+        match self.wait()? {
+            Some(0) => Ok(()),
+            code => Err(format!("a stop ended with {code:?}: {}", self.last_words())),
+        }
+    }
+
+    /// Sends SIGTERM, asserts a clean exit, and returns standard error.
+    pub fn stop_cleanly(self) -> String {
+        let ended = self.end_by(Signal::TERM);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended.errors
+    }
+
+    pub fn kill(mut self) -> Result<(), String> {
+        self.signal(Signal::KILL);
+        self.wait().map(|_| ())
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if thread::panicking() {
+            eprintln!("log of the broker at {}:\n{}", self.address, self.errors.read());
+        }
+    }
+}
