@@ -1,7 +1,7 @@
 //! Randomized runs with consumers of both protocols in one group. They revoke partitions as real
 //! clients do, while responses get lost, members die, topics come and go, appends fail and the
-//! broker restarts. No two members ever use the same partition, and once the faults stop, every
-//! partition has an owner.
+//! broker restarts. No two members ever use the same partition, and an owner's commit fails only
+//! if an append fails or times out. Once the faults stop, every partition has an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,11 +54,27 @@ struct Client {
     partitions: usize,
 }
 
+/// The state of the world when a commit was sent.
+#[derive(Debug)]
+struct SentCommit {
+    /// No other commit has this offset.
+    offset: i64,
+    /// Whether the client was a member; `None` if a pending append may have been changing that.
+    is_member: Option<bool>,
+    faults: u32,
+}
+
 struct World {
     prng: Prng,
     life: Life,
     clients: Vec<Client>,
     asked: BTreeMap<ReplyId, Request>,
+    commits: BTreeMap<ReplyId, SentCommit>,
+    last_offset: i64,
+    /// Number of restarts and of failures of appends so far.
+    faults: u32,
+    /// The last time at which no append was pending.
+    idle_millis: u64,
     born: u32,
     /// Instance ids that no client currently uses.
     names: Vec<String>,
@@ -73,6 +89,10 @@ pub fn live(seed: u64) {
         life: Life::new(settings, seed),
         clients: Vec::new(),
         asked: BTreeMap::new(),
+        commits: BTreeMap::new(),
+        last_offset: 0,
+        faults: 0,
+        idle_millis: 0,
         born: 0,
         names: vec!["i".to_owned(), "j".to_owned()],
     };
@@ -169,9 +189,10 @@ impl World {
     fn commit(&mut self, client: &Client) {
         let Some(partition) = client.has.first() else { return };
         let Some(topic) = self.life.cluster.image.topic(partition.topic).cloned() else { return };
+        self.last_offset += 1;
         let offset = CommitPartition {
             partition: partition.partition,
-            offset: Offset::new(1),
+            offset: Offset::new(self.last_offset),
             leader_epoch: LeaderEpoch::UNKNOWN,
             metadata: None,
         };
@@ -189,8 +210,28 @@ impl World {
             retention: None,
             topics,
         });
+        let is_settled = self.life.appends.is_empty();
+        let is_member = is_settled.then(|| self.members().1.contains(&client.member_id));
         let reply = self.life.ask(request.clone());
         self.asked.insert(reply, request);
+        let sent = SentCommit { offset: self.last_offset, is_member, faults: self.faults };
+        self.commits.insert(reply, sent);
+    }
+
+    /// An owner's commit is never stale, even if the owner has missed a new epoch (KIP-1251).
+    fn check_commit(&self, sent: &SentCommit, result: Result<(), GroupError>) {
+        let is_right = match result {
+            Ok(()) => sent.is_member != Some(false) && self.life.committed.contains(&sent.offset),
+            Err(GroupError::CoordinatorNotAvailable | GroupError::NotCoordinator) => {
+                let pending = Duration::from_millis(self.life.millis - self.idle_millis);
+                self.faults > sent.faults || pending >= self.life.settings.offsets.commit_timeout
+            }
+            Err(GroupError::UnknownMemberId | GroupError::GroupIdNotFound) => {
+                sent.is_member != Some(true)
+            }
+            Err(_) => false,
+        };
+        assert!(is_right, "{sent:?} got {result:?}");
     }
 
     fn durable(&mut self) {
@@ -200,6 +241,7 @@ impl World {
     }
 
     fn fail(&mut self) {
+        self.faults += 1;
         let count = self.life.appends.len() as u64;
         if self.prng.percent(50) {
             self.life.fail_all();
@@ -210,6 +252,7 @@ impl World {
     }
 
     fn restart(&mut self) {
+        self.faults += 1;
         self.life.restart();
         self.take_answers();
         assert!(self.asked.is_empty(), "never answered: {:?}", self.asked);
@@ -242,6 +285,11 @@ impl World {
     fn take_answers(&mut self) {
         for (reply, response) in std::mem::take(&mut self.life.answers) {
             let request = self.asked.remove(&reply).expect("answered once");
+            if let Some(sent) = self.commits.remove(&reply) {
+                let Response::Commit(topics) = response else { panic!("{response:?}") };
+                self.check_commit(&sent, topics[0].partitions[0].1);
+                continue;
+            }
             let Some(client) = self.clients.iter_mut().find(|it| it.waits == Some(reply)) else {
                 continue;
             };
@@ -263,6 +311,9 @@ impl World {
                 (Request::Heartbeat(_), Response::Heartbeat(answer)) => client.beaten(answer),
                 (request, response) => panic!("{request:?} is answered by {response:?}"),
             }
+        }
+        if self.life.appends.is_empty() {
+            self.idle_millis = self.life.millis;
         }
     }
 
@@ -328,6 +379,13 @@ impl World {
             let (most, least) = (sizes.clone().max().unwrap(), sizes.min().unwrap());
             assert!(most - least <= 1, "{:?}", self.clients);
         }
+        for owner in self.clients.clone().iter().filter(|it| !it.is_classic && !it.has.is_empty()) {
+            self.commit(owner);
+            finish(&mut self.life);
+            self.take_answers();
+            assert!(self.life.committed.contains(&self.last_offset), "{owner:?}");
+        }
+        assert!(self.commits.is_empty(), "never answered: {:?}", self.commits);
     }
 }
 
