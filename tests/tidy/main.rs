@@ -53,6 +53,11 @@ fn crates_import_each_other_s_modules_by_name() {
 }
 
 #[test]
+fn a_module_with_a_folder_is_its_mod_rs() {
+    check(text::files_beside_their_folders);
+}
+
+#[test]
 fn nothing_is_left_over() {
     check(text::left_overs);
 }
@@ -151,6 +156,8 @@ fn the_rules_find_what_they_look_for() {
     assert_eq!(text::vague_names(&offender).len(), 1);
     let glob = Source::from_text("src/storage/lib.rs", "use millstream_base::*;");
     assert_eq!(text::glob_imports_of_crates(&glob).len(), 1);
+    let beside = Source::from_text("src/storage/log.rs", "");
+    assert_eq!(text::files_beside_their_folders(&beside).len(), 1);
     let long = Source::from_text(
         "src/storage/log/long.rs",
         &format!("fn f() {{\n{}}}\n", "    let x = 1;\n".repeat(900)),

@@ -1,5 +1,6 @@
-//! The project's Rust files, read once and parsed.
+//! The project's Rust files.
 
+use std::cell::LazyCell;
 use std::fs;
 use std::path::Path;
 
@@ -7,13 +8,20 @@ use std::path::Path;
 pub struct Source {
     pub path: String,
     pub text: String,
-    pub syntax: syn::File,
+    /// Parsed at its first use, since parsing takes most of the time and many rules read only text.
+    pub syntax: LazyCell<syn::File, Box<dyn FnOnce() -> syn::File>>,
 }
 
 impl Source {
     pub fn from_text(path: &str, text: &str) -> Self {
-        let syntax = syn::parse_file(text).unwrap_or_else(|error| panic!("{path}: {error}"));
-        Self { path: path.to_owned(), text: text.to_owned(), syntax }
+        let (name, code) = (path.to_owned(), text.to_owned());
+        let parse =
+            move || syn::parse_file(&code).unwrap_or_else(|error| panic!("{name}: {error}"));
+        Self {
+            path: path.to_owned(),
+            text: text.to_owned(),
+            syntax: LazyCell::new(Box::new(parse)),
+        }
     }
 
     /// Whether this is code that ships, as opposed to tests, benches and tools.

@@ -1,6 +1,7 @@
 //! Names, left-overs and dependencies.
 
 use std::fs;
+use std::path::Path;
 
 use syn::visit::{self, Visit};
 
@@ -81,6 +82,14 @@ pub fn glob_imports_of_crates(source: &Source) -> Vec<String> {
     globs.map(|(index, text)| format!("{}:{}: {text}", source.path, index + 1)).collect()
 }
 
+pub fn files_beside_their_folders(source: &Source) -> Vec<String> {
+    let folder = source.path.trim_end_matches(".rs");
+    if !Path::new(folder).is_dir() {
+        return Vec::new();
+    }
+    vec![format!("{}: move it to {folder}/mod.rs, or to main.rs for a binary", source.path)]
+}
+
 pub fn left_overs(source: &Source) -> Vec<String> {
     // Split in halves, so that this file does not match itself.
     let marks = [
@@ -112,7 +121,7 @@ pub fn dependencies_without_reason() -> Vec<String> {
     let mut findings = Vec::new();
     let crates = fs::read_dir("src").unwrap();
     let crates = crates.map(|it| format!("{}/Cargo.toml", it.unwrap().path().display()));
-    let crates = crates.filter(|path| std::path::Path::new(path).exists());
+    let crates = crates.filter(|path| Path::new(path).exists());
     for path in crates.chain(["Cargo.toml", "perf/Cargo.toml"].map(str::to_owned)) {
         let text = fs::read_to_string(&path).unwrap();
         let (mut dependencies, mut reason) = (false, false);
