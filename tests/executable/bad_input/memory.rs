@@ -1,6 +1,7 @@
 //! The broker's memory stays bounded, no matter what clients announce, send or fail to read.
 
 use std::io::Read as _;
+use std::sync::LazyLock;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -73,13 +74,10 @@ fn whoever_sends_drop_by_drop_makes_way() {
     let broker = Target::start();
     broker.is_well();
     let frame = [&(100u32 << 20).to_be_bytes()[..], &vec![0; 95 << 20]].concat();
-    let mut slow = Vec::new();
-    for _ in 0..6 {
-        let mut client = broker.connect();
-        client.stream.set_write_timeout(Some(Duration::from_millis(400))).unwrap();
-        let _ = std::io::Write::write_all(&mut client.stream, &frame);
-        slow.push(client);
-    }
+    // Three frames fill the memory for large requests, and the fourth has the right to exceed it.
+    // Further clients would wait in front of the producer, and add 20 s for every four of them.
+    let mut slow: Vec<Client> = (0..4).map(|_| broker.connect()).collect();
+    slow.iter_mut().for_each(|client| client.send(&frame));
     let (enough, is_enough) = channel();
     let dripping = std::thread::spawn(move || {
         while is_enough.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
@@ -87,16 +85,16 @@ fn whoever_sends_drop_by_drop_makes_way() {
                 let _ = std::io::Write::write(&mut client.stream, &[0]);
             }
         }
+        slow
     });
     let mut client = broker.connect();
-    client.stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    client.stream.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
+    client.set_timeout(Duration::from_secs(60)).unwrap();
     client.ensure_topic("large", 1, &[("max.message.bytes", "30000000")]).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 20_000_000]]).bytes();
     assert_eq!(client.produce("large", Some(&batch)).code, 0);
     broker.is_well();
     enough.send(()).unwrap();
-    dripping.join().unwrap();
+    assert_eq!(dripping.join().unwrap()[0].hear(), Heard::Closed, "the memory was not needed");
 }
 
 /// Fills a topic and returns the number of bytes written.
@@ -215,10 +213,12 @@ fn bomb(codec: Codec, bytes: usize) -> Vec<u8> {
     batch.with(MAX_TIMESTAMP, &(FIRST + 5).to_be_bytes()).bytes()
 }
 
-/// For each codec, the uncompressed MiB of the largest bomb that the limits on compressed and
-/// uncompressed size allow.
-const BOMBS: [(Codec, usize); 4] =
-    [(Codec::Gzip, 900), (Codec::Lz4, 200), (Codec::Zstd, 900), (Codec::Snappy, 15)];
+/// For each codec, the largest bomb that the limits on compressed and uncompressed size allow, with
+/// its uncompressed MiB. Two tests share them, since they take seconds to compress.
+static BOMBS: LazyLock<[(Codec, usize, Vec<u8>); 4]> = LazyLock::new(|| {
+    [(Codec::Gzip, 900), (Codec::Lz4, 200), (Codec::Zstd, 900), (Codec::Snappy, 15)]
+        .map(|(codec, mib)| (codec, mib, bomb(codec, mib << 20)))
+});
 
 /// Sends `frame` from several clients at once, and returns what each receives.
 fn all_at_once(broker: &Target, frame: &[u8]) -> Vec<Heard> {
@@ -234,10 +234,9 @@ fn all_at_once(broker: &Target, frame: &[u8]) -> Vec<Heard> {
 fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
     let broker = Target::start();
     let mut client = broker.connect();
-    for (codec, mib) in BOMBS {
+    for (codec, _, batch) in BOMBS.clone() {
         let topic = format!("bomb-{}", codec as u8);
         client.ensure_topic(&topic, 1, &[]).unwrap();
-        let batch = bomb(codec, mib << 20);
         assert_eq!(client.produce(&topic, Some(&batch)).code, 0, "{codec:?} {} bytes", batch.len());
         let before = broker.resident_bytes();
         let partitions = [ListOffsetsPartition { timestamp: FIRST + 3, ..Default::default() }];
@@ -265,10 +264,10 @@ fn producing_decompression_bombs_holds_little() {
     let broker = Target::start_with(&["produce.validation=full"]);
     let mut client = broker.connect();
     client.ensure_topic("kept", 1, &[]).unwrap();
-    for (codec, mib) in BOMBS.into_iter().chain([(Codec::Zstd, 32)]) {
+    let medium = (Codec::Zstd, 32, bomb(Codec::Zstd, 32 << 20));
+    for (codec, mib, batch) in BOMBS.clone().into_iter().chain([medium]) {
         let wanted = if codec == Codec::Zstd { "gzip" } else { "zstd" };
         client.ensure_topic(wanted, 1, &[("compression.type", wanted)]).unwrap();
-        let batch = bomb(codec, mib << 20);
         for topic in ["kept", wanted] {
             let before = broker.resident_bytes();
             let frame = with_produce(topic, Some(&batch), |produce| request(1, 9, produce));

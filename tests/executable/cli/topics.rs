@@ -107,7 +107,7 @@ fn a_broker_that_is_not_there_is_named() {
 fn a_broker_that_hangs_is_named_and_given_up_in_time() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    for arguments in [
+    let commands = [
         &["topics", "list"][..],
         &["groups", "list"],
         &["offsets", "list"],
@@ -119,14 +119,21 @@ fn a_broker_that_hangs_is_named_and_given_up_in_time() {
         &["consume", "t"],
         &["verify"],
         &["bench"],
-    ] {
+    ];
+    let gives_up = |arguments: &[&str]| {
         let mut command = millstream(arguments);
         command.args(["--bootstrap", &address, "--timeout", "2"]);
         let message = failure(command);
         let said = format!("{address} does not respond; waiting for 1 s");
         assert!(message.contains(&said), "{arguments:?}: {message}");
         assert!(message.contains("no response in time"), "{arguments:?}: {message}");
-    }
+    };
+    // The commands only wait, so they all run at once.
+    std::thread::scope(|scope| {
+        for arguments in commands {
+            scope.spawn(|| gives_up(arguments));
+        }
+    });
 }
 
 #[test]
