@@ -81,18 +81,20 @@ fn wait_until_compacted(broker: &Node) {
     }
 }
 
-/// Waits until a compaction has finished, and checks that the metrics report it.
+/// Waits until compaction has finished, and checks that the metrics report it. The files change
+/// before the broker counts their bytes as clean.
 fn wait_until_told(broker: &Node) {
     let start = Instant::now();
     let mut metrics = broker.metrics();
-    while metrics["millstream_compaction_seconds_count"] == 0.0 {
+    while metrics["millstream_compaction_seconds_count"] == 0.0
+        || metrics["millstream_topic_dirty_ratio{topic=\"packages\"}"] != 0.0
+    {
         assert!(start.elapsed() < PATIENCE, "no compaction ends");
         thread::sleep(Duration::from_millis(50));
         metrics = broker.metrics();
     }
     let of_topic = |name: &str| metrics[&format!("millstream_topic_{name}{{topic=\"packages\"}}")];
     assert!(of_topic("compacted_bytes_total") > 0.0);
-    assert!((0.0..=1.0).contains(&of_topic("dirty_ratio")));
     assert!(metrics["millstream_compaction_last_timestamp_seconds"] > 1e9);
 }
 
