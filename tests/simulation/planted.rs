@@ -67,7 +67,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
-/// Whether a unit test or `tests/shard` catches the bug instead.
+/// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
     // Few seeds trigger the last three, so each simulator change would need a long search.
     let named = [

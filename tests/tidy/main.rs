@@ -5,6 +5,7 @@
 mod layers;
 mod manual;
 mod purity;
+mod shard;
 mod sizes;
 mod source;
 mod text;
@@ -30,6 +31,11 @@ fn the_core_has_no_clock_io_locks_or_random_order() {
 #[test]
 fn unsafe_code_stands_in_two_places_only() {
     check(purity::unsafe_blocks);
+}
+
+#[test]
+fn few_files_have_methods_of_the_shard() {
+    assert_eq!(shard::spread(&source::all()), [""; 0]);
 }
 
 #[test]
@@ -164,4 +170,14 @@ fn the_rules_find_what_they_look_for() {
     );
     assert_eq!(sizes::long_files(&long).len(), 1);
     assert_eq!(sizes::long_functions(&long).len(), 1);
+}
+
+#[test]
+fn the_rule_for_the_shard_finds_an_eleventh_file_and_a_borrower() {
+    let file = |text: &str| Source::from_text("src/broker/shard/example.rs", text);
+    let impls: Vec<_> = (0..11).map(|_| file("impl Shard { fn f(other: &Shard) {} }")).collect();
+    assert_eq!(shard::spread(&impls[..10]).len(), 0);
+    assert_eq!(shard::spread(&impls).len(), 1);
+    let borrower = file("fn f(it: &mut Shard) {} struct Host<'a>(&'a super::Shard);");
+    assert_eq!(shard::spread(&[borrower]).len(), 2);
 }
