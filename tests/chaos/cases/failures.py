@@ -293,6 +293,29 @@ def power_cuts(cluster, rounds=2):
     return f"{traffic.finish()}, {sum(disk.lost_sectors for disk in disks.values())} sectors lost"
 
 
+@case("chaos")
+def durable_acknowledgements(cluster):
+    """No record is acknowledged while a follower's disk stalls, and one outlasts a power cut right after its commit."""
+    # An idle controller's records would flush the disk by themselves.
+    cluster.settings |= PATIENT | {"metadata.max.idle.interval.ms": 0}
+    nodes = leader, follower, _ = [cluster.add(number) for number in (1, 2, 3)]
+    disk = VolatileDisk(cluster, follower)
+    cluster.start(*nodes)
+    for topic, replicas in (("pair", [1, 2]), ("single", [2])):
+        admin.create(cluster, topic, [replicas])
+        admin.write(cluster, topic, "first")
+    with disk.stalled():
+        error = admin.offer(leader, "pair", "early", timeout_ms=1000).error_code
+    expect("the answer before the follower's commit", error, codes.REQUEST_TIMED_OUT)
+    admin.write(cluster, "pair", "last")
+    # A power cut keeps some of the unflushed sectors, so the record has many.
+    value = "x" * 40_000
+    expect("the answer after the commit", admin.offer(follower, "single", value).error_code, 0)
+    cut_power(cluster, {follower: disk})
+    expect("the sizes of the records after the cut", [*map(len, admin.read(cluster, "single"))], [5, len(value)])
+    return f"{disk.lost_sectors} sectors lost"
+
+
 @case("long")
 def many_power_cuts(cluster):
     """Forty power cuts."""
