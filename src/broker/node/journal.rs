@@ -17,7 +17,7 @@ use crate::store::{Owner, Reply, Store};
 use crate::trace::Event;
 use crate::types::{Lsn, NodeId, TopicPartition, Uuid};
 
-/// The [`Owner::Outside`] value that tags the disk requests for metadata snapshots.
+/// The [`Owner::Outside`] value that tags the disk requests for the journal's snapshots.
 pub const JOURNAL_DISK: u32 = 4;
 /// The directory of the snapshots, in the first log directory.
 pub(super) const METADATA: &str = "metadata";
@@ -282,7 +282,7 @@ impl Journal {
     }
 
     /// Tells the store which write-ahead log files it must keep: those from the oldest generation
-    /// with a metadata entry that no snapshot covers.
+    /// with a journal entry that no snapshot covers.
     fn keep_logged_entries(&self, store: &mut Store) {
         store.set_metadata_generation(
             self.snapshot.logged.front().map(|(_, generation)| *generation),

@@ -79,7 +79,7 @@ impl Contents {
             ));
         }
         contents.read_logs(&root.join("wal"));
-        contents.read_metadata(&root.join("metadata"));
+        contents.read_journal(&root.join("metadata"));
         let own = contents.property("directory.id").and_then(|id| id.parse().ok());
         let image = contents.image.as_ref();
         contents.directories = Directories::of(root, own.unwrap_or(Uuid::ZERO), image);
@@ -163,8 +163,8 @@ impl Contents {
         }
     }
 
-    /// Loads the newest intact snapshot and applies the metadata entries after it.
-    fn read_metadata(&mut self, parent: &FileName) {
+    /// Loads the newest intact snapshot of the journal and applies the entries after it.
+    fn read_journal(&mut self, parent: &FileName) {
         let names = disk::list(parent).unwrap_or_default().into_iter().map(|entry| entry.name);
         let snapshots: Vec<String> = names.filter(|name| name.ends_with(".snapshot")).collect();
         self.snapshots = snapshots.len();
@@ -278,12 +278,12 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
 fn with_entries(mut image: Image, entries: &[ReplayedEntry]) -> Result<Image, String> {
     let decoded: Option<Vec<MetadataEntry>> =
         entries.iter().map(|entry| MetadataEntry::decode(&entry.payload)).collect();
-    let mut decoded = decoded.ok_or("an entry of the metadata log could not be read")?;
+    let mut decoded = decoded.ok_or("an entry of the journal could not be read")?;
     decoded.sort_by_key(|entry| entry.at.index);
     for entry in decoded {
         if entry.at.index > image.at.index {
             image = image.apply(&entry).map_err(|error| {
-                format!("entry {} of the metadata log: {}", error.at.index, error.reason)
+                format!("entry {} of the journal: {}", error.at.index, error.reason)
             })?;
         }
     }

@@ -188,8 +188,9 @@ pub struct Policy<'a> {
     pub log_directories: Vec<Candidate>,
 }
 
-/// The records of one command, which become one entry of the metadata log. The size is limited
-/// because the write-ahead log grows its files to fit the largest entry and never shrinks them.
+/// The records of one command, which become one journal entry, or in a cluster one batch of the
+/// metadata log. The size is limited because the write-ahead log grows its files to fit the largest
+/// entry and never shrinks them.
 #[derive(Debug)]
 struct Batch {
     records: Vec<MetadataRecord>,
@@ -200,8 +201,7 @@ struct Batch {
 /// log. Creating 10,000 topics with one partition each takes half of this size.
 const ENTRY_BYTES_MAX: usize = 8 << 20;
 /// Error message for a request that exceeds [`ENTRY_BYTES_MAX`].
-const TOO_LARGE: &str = "the request changes more than one entry of the metadata log can hold: use \
-                         several requests";
+const TOO_LARGE: &str = "the request changes too much metadata at once: use several requests";
 
 impl Batch {
     fn new() -> Self {

@@ -1,4 +1,4 @@
-//! Computes the records that update a broker's local metadata image to match the cluster's image.
+//! Computes the journal records that update a broker's local image to match the cluster image.
 //! The local image also holds state that Kafka's records lack: each local replica's directory,
 //! moves between directories, and directory paths.
 

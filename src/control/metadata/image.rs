@@ -1,16 +1,14 @@
-//! The state of the cluster at one point of the metadata log.
+//! The state of the cluster at one point of the metadata log, or of a broker's journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::journal::{self, MetadataEntry, SnapshotFault};
 use super::kafka::KeptKey;
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
-use super::record::{
-    LogIndex, MetadataEntry, MetadataRecord, NO_LEADER, PartitionState, SnapshotFault,
-    decode_snapshot, encode_snapshot,
-};
+use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 use super::topic_table::TopicTable;
 use super::{MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
@@ -79,7 +77,7 @@ pub struct Image {
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
 
-/// The error for a metadata entry that cannot be applied, which means that the entry's log does not
+/// The error for a journal entry that cannot be applied, which means that the journal does not
 /// match this image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApplyError {
@@ -284,7 +282,7 @@ impl Image {
         MetadataRecord::Partition { topic: id.topic, partition: id.partition, state }
     }
 
-    /// Returns the image that results from applying an entry.
+    /// Returns the image that results from applying a journal entry.
     ///
     /// # Errors
     ///
@@ -513,19 +511,19 @@ impl Image {
         records
     }
 
-    /// Encodes the image as a snapshot.
+    /// Encodes the image as a snapshot of the journal.
     pub fn encode_snapshot(&self) -> Vec<u8> {
-        encode_snapshot(self.at, self.cluster_id.digest(), &self.records())
+        journal::encode_snapshot(self.at, self.cluster_id.digest(), &self.records())
     }
 
-    /// Decodes a snapshot. The snapshot stores only a digest of the cluster id, so the image has
-    /// that digest as its `cluster_id`.
+    /// Decodes a snapshot of the journal. The snapshot stores only a digest of the cluster id, so
+    /// the image has that digest as its `cluster_id`.
     ///
     /// # Errors
     ///
     /// The snapshot is damaged, or has a newer format version.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotFault> {
-        let (at, cluster_id, records) = decode_snapshot(bytes)?;
+        let (at, cluster_id, records) = journal::decode_snapshot(bytes)?;
         let mut image = Self::new(cluster_id);
         for record in &records {
             image.apply_record(record).map_err(|_| SnapshotFault::Damaged)?;

@@ -1,9 +1,14 @@
 //! The cluster's metadata: an immutable image, and the records that turn one image into the next.
 //! Nodes that apply the same records have the same image.
+//!
+//! Two logs store such records. The *metadata log* is the quorum's, has Kafka's format, and yields
+//! the cluster image. The *journal* is each broker's own, and yields the local image that its
+//! shards hold. A standalone broker has only a journal.
 
 mod admission;
 mod feature;
 mod image;
+mod journal;
 mod kafka;
 mod node;
 mod quota;
@@ -18,14 +23,13 @@ pub use self::feature::{
     supported_features,
 };
 pub use self::image::{ApplyError, Image, Topic};
+pub use self::journal::{MetadataEntry, SnapshotFault};
 pub use self::kafka::{Loader, RecordEncoder, metadata_level};
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
 };
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
-pub use self::record::{
-    LogIndex, MetadataEntry, MetadataRecord, NO_LEADER, PartitionState, SnapshotFault,
-};
+pub use self::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_name};
 
 /// The topic that holds groups and committed offsets, one partition for each coordinator.

@@ -16,8 +16,7 @@ pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_halves(0, 1);
 /// other mismatching epoch.
 pub const RESTORED_EPOCH: BrokerEpoch = BrokerEpoch::new(-2);
 
-/// A registered broker. The journal (the node's local metadata log) stores only the fields from
-/// `id` through `log_directories`.
+/// A registered broker. The journal stores only the fields from `id` through `log_directories`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Broker {
     pub id: NodeId,

@@ -5,15 +5,14 @@
 //! therefore deleted only if this node has replayed the record that removes it. Otherwise its files
 //! are kept, and it is called a stray.
 //!
-//! That takes two entries in the journal (the node's local metadata log). The first marks the
-//! replica as a stray, and its shard seals the log. The second removes the replica; because of the
-//! mark, its directory is renamed rather than deleted, even after a crash.
+//! That takes two entries in the journal. The first marks the replica as a stray, and its shard
+//! seals the log. The second removes the replica; because of the mark, its directory is renamed
+//! rather than deleted, even after a crash.
 
 use crate::metadata::{Image, Loader, MetadataRecord};
 use crate::types::{NodeId, TopicPartition, Uuid};
 
-/// Maximum number of stray marks per entry of the journal (the node's local metadata log). Keeps
-/// the entry far below its size limit.
+/// Maximum number of stray marks per journal entry. Keeps the entry far below its size limit.
 const MARKS_PER_ENTRY_MAX: usize = 10_000;
 
 /// Returns the local replicas that are missing from the cluster's metadata although no replayed

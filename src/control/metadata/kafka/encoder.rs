@@ -65,7 +65,7 @@ impl RecordEncoder {
     }
 
     /// Encodes a record in Kafka's format. Returns `None` for records that exist only in the
-    /// journal (a node's local metadata log).
+    /// journal.
     pub fn record(self, record: &MetadataRecord) -> Option<Vec<u8>> {
         Some(match record {
             MetadataRecord::Topic { id, name } => {
