@@ -645,8 +645,10 @@ mod tests {
         let mut bytes = written(&[1]);
         bytes[4] = 9;
         let error = replay(LIMITS.first_file_bytes, &bytes).unwrap_err();
-        let says = "/wal/00.wal has format version 9, and this release reads 1 to 5: start the \
-                    release that wrote it, or a later one";
+        let says = format!(
+            "/wal/00.wal has format version 9, and this release reads 1 to {VERSION}: start the \
+             release that wrote it, or a later one"
+        );
         assert_eq!(error.to_string(), says);
     }
 

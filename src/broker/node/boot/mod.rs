@@ -649,13 +649,13 @@ impl Boot {
                      cluster {theirs}: put the right file back, or start with an empty directory"
                 ));
             }
-            Err(SnapshotFault::Version(version)) => self.fail(format_args!("{path} {version}")),
             Err(SnapshotFault::Damaged) => {
                 // The write-ahead logs may still have all entries since the previous snapshot.
                 self.damaged.get_or_insert(DamagedSnapshot { path, index });
                 self.snapshots.pop();
                 self.read_snapshot();
             }
+            Err(fault) => self.fail(format_args!("{path} {fault}")),
         }
     }
 
