@@ -159,6 +159,7 @@ impl Checker<'_> {
             nullable,
             tag: field.tag,
             classic: field.classic,
+            secret: field.secret,
         })
     }
 

@@ -50,7 +50,9 @@ fn declaration(text: &mut String, found: &Struct, message: Option<&Message>, all
     doc(text, &found.doc);
     let plain = found.fields.iter().all(|field| field.default == Default::Plain);
     let derived = if plain { ", Default" } else { "" };
-    line!(text, "#[derive(Clone, Copy, Debug, PartialEq{derived})]");
+    let has_secret = found.fields.iter().any(|field| field.secret);
+    let debug = if has_secret { "" } else { " Debug," };
+    line!(text, "#[derive(Clone, Copy,{debug} PartialEq{derived})]");
     line!(text, "pub struct {} {{", struct_type(&found.name, all));
     for field in &found.fields {
         doc(text, &field.doc);
@@ -65,6 +67,20 @@ fn declaration(text: &mut String, found: &Struct, message: Option<&Message>, all
         }
         line!(text, "}} }} }}");
     }
+    if has_secret {
+        debug_without_secrets(text, found, all);
+    }
+}
+
+fn debug_without_secrets(text: &mut String, found: &Struct, all: &[Struct]) {
+    let anonymous = struct_type(&found.name, all).replace("'a", "'_");
+    line!(text, "impl core::fmt::Debug for {anonymous} {{");
+    line!(text, "fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {{");
+    line!(text, "f.debug_struct(\"{}\")", found.name);
+    for field in found.fields.iter().filter(|field| !field.secret) {
+        line!(text, ".field(\"{}\", &self.{})", field.name, identifier(&field.name));
+    }
+    line!(text, ".finish_non_exhaustive() }} }}");
 }
 
 fn field_impl(text: &mut String, found: &Struct, all: &[Struct]) {

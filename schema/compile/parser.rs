@@ -185,6 +185,7 @@ impl Parser<'_> {
                     Err(_) => return self.fault(line, "`tag` takes a number"),
                 },
                 "classic" => field.classic = true,
+                "secret" => field.secret = true,
                 "=" => match value() {
                     "" => return self.fault(line, "`=` takes a default"),
                     default => field.default = Some(default.to_owned()),

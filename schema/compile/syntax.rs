@@ -61,6 +61,8 @@ pub struct Field {
     pub tag: Option<u32>,
     /// Keeps the classic encoding in flexible versions.
     pub classic: bool,
+    /// Left out of the struct's `Debug` text.
+    pub secret: bool,
     pub default: Option<String>,
     /// The body of a struct that is defined where it is used.
     pub fields: Option<Vec<Field>>,

@@ -106,6 +106,7 @@ pub struct Field {
     pub nullable: Option<Versions>,
     pub tag: Option<u32>,
     pub classic: bool,
+    pub secret: bool,
     pub default: Default,
 }
 

@@ -1,5 +1,6 @@
 //! The quorum's public interface: its configuration, inputs and output events.
 
+use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -27,11 +28,18 @@ use crate::types::{Address, ClusterId, Instant, NodeId, Now, Offset, Uuid};
 const FAREWELL_TIME: Duration = Duration::from_millis(200);
 
 /// The metadata of a standalone broker, which becomes the first snapshot of its cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct InheritedImage {
     pub end: Offset,
     pub epoch: i32,
     pub records: Vec<Vec<u8>>,
+}
+
+/// Leaves out the records, which may be credentials.
+impl fmt::Debug for InheritedImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InheritedImage").field("end", &self.end).finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +60,6 @@ pub struct QuorumConfig {
     pub inherited: Option<InheritedImage>,
 }
 
-#[derive(Debug)]
 pub enum QuorumEvent {
     /// Send a request to another node. Each pair of `lane` and `address` is one connection, with at
     /// most one call in flight.
@@ -99,6 +106,27 @@ pub enum QuorumEvent {
     Log(Event),
     Failed(String),
     Stopped,
+}
+
+/// Leaves out records, frames and file contents, which may hold credentials.
+impl fmt::Debug for QuorumEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Call { address, call, .. } => write!(f, "Call({:?}, {address:?})", call.api()),
+            Self::Respond { request, .. } => write!(f, "Respond({request})"),
+            Self::Malformed { request } => write!(f, "Malformed({request})"),
+            Self::Disk { token, .. } => write!(f, "Disk({token})"),
+            Self::ClusterId(id) => write!(f, "ClusterId({id})"),
+            Self::Snapshot { end, epoch, .. } => write!(f, "Snapshot({end}, {epoch})"),
+            Self::Committed { end, epoch, .. } => write!(f, "Committed({end}, {epoch})"),
+            Self::Elected => f.write_str("Elected"),
+            Self::Resigned => f.write_str("Resigned"),
+            Self::WantsSnapshot => f.write_str("WantsSnapshot"),
+            Self::Log(event) => write!(f, "Log({event:?})"),
+            Self::Failed(reason) => write!(f, "Failed({reason:?})"),
+            Self::Stopped => f.write_str("Stopped"),
+        }
+    }
 }
 
 impl Quorum {

@@ -78,7 +78,6 @@ enum QuorumRole {
 }
 
 /// One node's part in the metadata quorum: observer, voter or leader.
-#[derive(Debug)]
 pub struct Quorum {
     /// The entry that this node has, or would have, among the voters.
     own: QuorumVoter,
@@ -109,6 +108,14 @@ pub struct Quorum {
     events: VecDeque<QuorumEvent>,
     /// Calls and responses that wait until the election state is durable.
     held: Vec<QuorumEvent>,
+}
+
+/// Leaves out the metadata log, whose records may be credentials.
+impl core::fmt::Debug for Quorum {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let mut text = f.debug_struct("Quorum");
+        text.field("own", &self.own).field("election", &self.election).finish_non_exhaustive()
+    }
 }
 
 impl Quorum {

@@ -18,11 +18,17 @@ use crate::types::{Address, NodeId, Offset, Timestamp, Uuid};
 pub type BlockingDisk<'a> = &'a mut dyn FnMut(DiskOp) -> DiskResult;
 
 /// The metadata log of a stopped node.
-#[derive(Debug)]
 pub struct SurvivingLog {
     root: FileName,
     own: ReplicaKey,
     found: QuorumRecovery,
+}
+
+/// Leaves out the records, which may be credentials.
+impl core::fmt::Debug for SurvivingLog {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("SurvivingLog").field("root", &self.root).finish_non_exhaustive()
+    }
 }
 
 impl SurvivingLog {

@@ -47,7 +47,6 @@ const REBALANCE_PAUSE: Duration = Duration::from_millis(100);
 /// them forever would use up the reserved space of a full disk.
 const NO_OPS_FOR: Duration = Duration::from_secs(60);
 
-#[derive(Debug)]
 pub struct ActiveController {
     node: NodeId,
     settings: ClusterSettings,
@@ -72,6 +71,14 @@ pub struct ActiveController {
     idle_since: (Offset, Instant),
     changed_at: Instant,
     rebalance_at: Option<Instant>,
+}
+
+/// Leaves out the queued batches, whose records may be credentials.
+impl core::fmt::Debug for ActiveController {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let mut text = f.debug_struct("ActiveController");
+        text.field("head", &self.head).field("sessions", &self.sessions).finish_non_exhaustive()
+    }
 }
 
 impl ActiveController {
