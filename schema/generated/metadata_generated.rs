@@ -10,10 +10,10 @@ pub mod metadata {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_BODY: u8 = 11;
+pub const ENUM_MAX_BODY: u8 = 12;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_BODY: [Body; 12] = [
+pub const ENUM_VALUES_BODY: [Body; 13] = [
   Body::NONE,
   Body::Topic,
   Body::Partition,
@@ -26,6 +26,7 @@ pub const ENUM_VALUES_BODY: [Body; 12] = [
   Body::Quota,
   Body::Joined,
   Body::BrokerRemoval,
+  Body::Carried,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -45,9 +46,10 @@ impl Body {
   pub const Quota: Self = Self(9);
   pub const Joined: Self = Self(10);
   pub const BrokerRemoval: Self = Self(11);
+  pub const Carried: Self = Self(12);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 11;
+  pub const ENUM_MAX: u8 = 12;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Topic,
@@ -61,6 +63,7 @@ impl Body {
     Self::Quota,
     Self::Joined,
     Self::BrokerRemoval,
+    Self::Carried,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -77,6 +80,7 @@ impl Body {
       Self::Quota => Some("Quota"),
       Self::Joined => Some("Joined"),
       Self::BrokerRemoval => Some("BrokerRemoval"),
+      Self::Carried => Some("Carried"),
       _ => None,
     }
   }
@@ -2266,6 +2270,103 @@ impl ::core::fmt::Debug for BrokerRemoval<'_> {
       ds.finish()
   }
 }
+pub enum CarriedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Carried<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Carried<'a> {
+  type Inner = Carried<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Carried<'a> {
+  pub const VT_VALUE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Carried { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CarriedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Carried<'bldr>> {
+    let mut builder = CarriedBuilder::new(_fbb);
+    if let Some(x) = args.value { builder.add_value(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn value(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(Carried::VT_VALUE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Carried<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("value", Self::VT_VALUE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CarriedArgs<'a> {
+    pub value: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+}
+impl<'a> Default for CarriedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    CarriedArgs {
+      value: None, // required field
+    }
+  }
+}
+
+pub struct CarriedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CarriedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_value(&mut self, value: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Carried::VT_VALUE, value);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CarriedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CarriedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Carried<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Carried::VT_VALUE,"value");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Carried<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Carried");
+      ds.field("value", &self.value());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -2469,6 +2570,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_carried(&self) -> Option<Carried<'a>> {
+    if self.body_type() == Body::Carried {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Carried::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -2490,6 +2605,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           Body::Quota => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Quota>>("Body::Quota", pos),
           Body::Joined => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Joined>>("Body::Joined", pos),
           Body::BrokerRemoval => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<BrokerRemoval>>("Body::BrokerRemoval", pos),
+          Body::Carried => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Carried>>("Body::Carried", pos),
           _ => Ok(()),
         }
      })?
@@ -2617,6 +2733,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         Body::BrokerRemoval => {
           if let Some(x) = self.body_as_broker_removal() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        Body::Carried => {
+          if let Some(x) = self.body_as_carried() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -11,7 +11,7 @@ use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
 use crate::log::Finding;
-use crate::metadata::{Image, MetadataEntry};
+use crate::metadata::{Image, MetadataEntry, SnapshotFault};
 use crate::store::{LastUse, PartitionSource, Sources, clean_marker, refuse_partitions_of_kafka};
 use crate::types::{ClusterId, Instant, NodeId, Now, Timestamp, TopicPartition, Uuid};
 use crate::wal::{EntryKind as LogEntryKind, Replayed, ReplayedEntry};
@@ -170,14 +170,17 @@ impl Contents {
         self.snapshots = snapshots.len();
         let cluster_id = self.property("cluster.id").and_then(ClusterId::parse);
         let mut whole = snapshots.iter().rev().filter_map(|name| {
-            let bytes = disk::read_file(&parent.join(name), SMALL_FILE_BYTES_MAX).ok()?;
-            Image::decode_snapshot(&bytes).ok()
+            let path = parent.join(name);
+            match Image::decode_snapshot(&disk::read_file(&path, SMALL_FILE_BYTES_MAX).ok()?) {
+                Err(SnapshotFault::Damaged) => None,
+                other => Some(other.map_err(|fault| format!("{path} {fault}"))),
+            }
         });
-        let image = whole.next().unwrap_or_else(|| Image::new(cluster_id.unwrap_or_default()));
+        let image = whole.next().unwrap_or_else(|| Ok(Image::new(cluster_id.unwrap_or_default())));
         if cluster_id.is_none() {
             self.warnings.push(format!("a start would fail: {META_PROPERTIES} has no cluster.id"));
         }
-        match with_entries(image, &self.sources.metadata) {
+        match image.and_then(|image| with_entries(image, &self.sources.metadata)) {
             Ok(image) => self.image = Some(image),
             Err(error) => self.warnings.push(format!("a start would fail: {error}")),
         }
@@ -220,6 +223,7 @@ impl Contents {
             ("index", image.at.index.into()),
             ("topics", image.topic_count().into()),
             ("next_producer_id", image.next_producer_id.get().into()),
+            ("carried_records", carried_records(image)),
         ])
     }
 
@@ -237,6 +241,14 @@ impl Contents {
             Json::Object(fields)
         }))
     }
+}
+
+/// The kind and key of each carried record. The values are left out: they may be credentials.
+fn carried_records(image: &Image) -> Json {
+    let mut rows = Vec::from_iter(image.carried.iter().map(|it| (it.kind_name(), it.key_text())));
+    rows.sort_unstable();
+    let row = |(kind, key)| Json::object([("kind", Json::text(kind)), ("key", Json::Text(key))]);
+    Json::list(rows.into_iter().map(row))
 }
 
 pub(super) fn properties_of(bytes: &[u8]) -> Vec<(String, String)> {
@@ -278,7 +290,7 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
 fn with_entries(mut image: Image, entries: &[ReplayedEntry]) -> Result<Image, String> {
     let decoded: Option<Vec<MetadataEntry>> =
         entries.iter().map(|entry| MetadataEntry::decode(&entry.payload)).collect();
-    let mut decoded = decoded.ok_or("an entry of the journal could not be read")?;
+    let mut decoded = decoded.ok_or("the journal has an entry that this release does not know")?;
     decoded.sort_by_key(|entry| entry.at.index);
     for entry in decoded {
         if entry.at.index > image.at.index {

@@ -84,6 +84,10 @@ impl Projection<'_> {
                 out.push(MetadataRecord::Quota { entity, name, value });
             }
         }
+        // `local` has the same carried records as `previous`, but only `previous` shares memory
+        // with `cluster`, which makes the comparison fast.
+        let carried = cluster.carried.changes_from(&previous.unwrap_or(local).carried);
+        out.extend(carried.into_iter().map(MetadataRecord::Carried));
         for topic in cluster.topics_changed_from(previous) {
             self.topic(topic, &mut out);
         }

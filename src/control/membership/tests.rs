@@ -2,8 +2,8 @@ use core::time::Duration;
 
 use super::*;
 use crate::metadata::{
-    Broker, DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, PartitionState,
-    resource_type,
+    Broker, CarriedRecord, DirectoryState, Image, Loader, LogIndex, MetadataEntry, MetadataRecord,
+    PartitionState, resource_type,
 };
 use crate::protocol::messages::broker_heartbeat::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse,
@@ -11,6 +11,9 @@ use crate::protocol::messages::broker_heartbeat::{
 use crate::protocol::messages::broker_registration::BrokerRegistrationResponse;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumResponse, PartitionQuorum, TopicQuorum,
+};
+use crate::protocol::messages::metadata_records::{
+    RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 use crate::protocol::{ApiKey, Array, Call, CallResponse, ErrorCode, Message, Writer};
 use crate::types::{Instant, NodeId, Offset, PartitionIndex, Uuid};
@@ -113,6 +116,54 @@ fn settings_and_a_recreated_topic_follow_the_cluster() {
         assert_eq!(local.all_settings(), cluster.all_settings());
     }
     assert!(local.is_member && local.removed.contains(&TOPIC));
+}
+
+fn credential(name: &str, stored_key: &[u8]) -> CarriedRecord {
+    let record = UserScramCredentialRecord { name, stored_key, ..Default::default() };
+    CarriedRecord::new(0, &record).unwrap()
+}
+
+fn credential_removal(name: &str) -> CarriedRecord {
+    CarriedRecord::new(0, &RemoveUserScramCredentialRecord { name, mechanism: 0 }).unwrap()
+}
+
+#[test]
+fn only_the_difference_of_carried_records_is_projected() {
+    let (first, other) = (credential("a", b"1"), credential("b", b"1"));
+    // Each step has the records of the metadata log, and the records that the journal gets.
+    let steps = [
+        (vec![first.clone()], vec![first.clone()]),
+        (vec![first, other.clone()], vec![other]),
+        (vec![credential("a", b"2"), credential("a", b"3")], vec![credential("a", b"3")]),
+        (vec![credential("c", b"1"), credential_removal("c")], vec![]),
+        (vec![credential_removal("b")], vec![credential_removal("b")]),
+    ];
+    for is_restarted in [false, true] {
+        let mut loader = Loader::new(Uuid::ZERO);
+        let mut local = with(&Image::new(Uuid::ZERO), vec![MetadataRecord::Joined]);
+        for (end, (logged, expected)) in (1..).map(Offset::new).zip(steps.clone()) {
+            let previous = Image::clone(loader.image());
+            let values = Vec::from_iter(logged.iter().map(|it| it.bytes().to_vec()));
+            loader.apply(end, 1, &values).unwrap();
+            if is_restarted {
+                local = Image::decode_snapshot(&local.encode_snapshot()).unwrap();
+                loader.load_snapshot(end, 1, &loader.image().kafka_records()).unwrap();
+            }
+            let projection = Projection {
+                node: OWN,
+                local: &local,
+                cluster: loader.image(),
+                previous: (!is_restarted).then_some(&previous),
+                directories: &[],
+                abandoned: &[],
+                choose: &mut || DISKS[0],
+            };
+            let records = projection.records();
+            assert_eq!(records, Vec::from_iter(expected.into_iter().map(MetadataRecord::Carried)));
+            local = with(&local, records);
+            assert_eq!(local.carried, loader.image().carried);
+        }
+    }
 }
 
 fn second(seconds: u64) -> Instant {

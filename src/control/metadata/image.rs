@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::journal::{self, MetadataEntry, SnapshotFault};
-use super::kafka::KeptKey;
+use super::kafka::{CarriedRecords, KeptKey};
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
@@ -66,14 +66,16 @@ pub struct Image {
     pub features: BTreeMap<String, i16>,
     /// The quotas of each entity that has any.
     pub quotas: Arc<BTreeMap<QuotaEntity, Quotas>>,
+    /// ACLs, SCRAM credentials and delegation tokens.
+    pub carried: CarriedRecords,
     topics: TopicTable,
     /// Settings of all resources except topics, by resource type and name.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
     /// Replicas marked as strays: their files are kept when they are removed. Used only in a
     /// broker's local image.
     strays: Arc<BTreeMap<TopicPartition, StrayMark>>,
-    /// Kafka records that are stored but not interpreted, such as ACLs and credentials. Used only
-    /// in the cluster image.
+    /// Kafka records that only snapshots of the metadata log need: partitions and topic settings
+    /// that came early, and the state of a ZooKeeper migration. Used only in the cluster image.
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
 
@@ -99,6 +101,7 @@ impl Image {
             removed: Arc::default(),
             features: BTreeMap::new(),
             quotas: Arc::default(),
+            carried: CarriedRecords::new(),
             topics: TopicTable::new(),
             settings: BTreeMap::new(),
             strays: Arc::default(),
@@ -357,6 +360,10 @@ impl Image {
                 self.controllers.clone_from(controllers);
                 Ok(())
             }
+            MetadataRecord::Carried(record) => {
+                self.carried.apply(record);
+                Ok(())
+            }
         }
     }
 
@@ -508,6 +515,7 @@ impl Image {
                 .map(|(name, level)| MetadataRecord::Feature { name: name.clone(), level: *level }),
         );
         records.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
+        records.extend(self.carried.iter().cloned().map(MetadataRecord::Carried));
         records
     }
 
@@ -521,7 +529,7 @@ impl Image {
     ///
     /// # Errors
     ///
-    /// The snapshot is damaged, or has a newer format version.
+    /// The snapshot is damaged, or a later release wrote it.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotFault> {
         let (at, cluster_id, records) = journal::decode_snapshot(bytes)?;
         let mut image = Self::new(cluster_id);
@@ -536,7 +544,7 @@ impl Image {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::UnknownVersion;
+    use crate::formats::{UnknownVersion, VERSION};
     use crate::metadata::DirectoryState;
     use crate::record::crc32c;
     use crate::types::BrokerEpoch;
@@ -639,9 +647,9 @@ mod tests {
         first[4..8].fill(0);
         assert_eq!(Image::decode_snapshot(&first), Ok(image));
         let mut later = bytes[..bytes.len() - 8].to_vec();
-        later.extend_from_slice(&7u32.to_le_bytes());
+        later.extend_from_slice(&(VERSION + 1).to_le_bytes());
         later.extend_from_slice(&crc32c(&later).to_le_bytes());
-        let fault = SnapshotFault::Version(UnknownVersion(7));
+        let fault = SnapshotFault::Version(UnknownVersion(VERSION + 1));
         assert_eq!(Image::decode_snapshot(&later), Err(fault));
     }
 

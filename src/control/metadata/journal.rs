@@ -4,6 +4,7 @@ use core::fmt;
 
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
+use super::kafka::{CarriedFault, CarriedRecord};
 use super::node::{Broker, DirectoryState};
 use super::quota::{QuotaEntity, QuotaValue};
 use super::record::{LogIndex, MetadataRecord, PartitionState};
@@ -96,6 +97,11 @@ fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Option<Bod
             let args = format::BrokerRemovalArgs { id: id.get() };
             let body = format::BrokerRemoval::create(builder, &args);
             (format::Body::BrokerRemoval, body.as_union_value())
+        }
+        MetadataRecord::Carried(record) => {
+            let value = Some(builder.create_vector(record.bytes()));
+            let body = format::Carried::create(builder, &format::CarriedArgs { value });
+            (format::Body::Carried, body.as_union_value())
         }
         MetadataRecord::Controllers(_) => return None,
     })
@@ -218,12 +224,13 @@ impl MetadataEntry {
         builder.finished_data().to_vec()
     }
 
-    /// Decodes an entry. Returns `None` if `bytes` is not a valid entry.
+    /// Decodes an entry. Returns `None` if the entry is malformed, or has a record that this
+    /// release does not know.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let entry = flatbuffers::root_with_opts::<format::Entry<'_>>(&OPTIONS, bytes).ok()?;
         let records = entry.records().iter().map(|record| decode_record(&record));
         let at = LogIndex { term: entry.term(), index: entry.index() };
-        Some(Self { at, records: records.collect::<Option<_>>()? })
+        Some(Self { at, records: records.collect::<Result<_, _>>().ok()? })
     }
 }
 
@@ -246,6 +253,11 @@ const CRC_BYTES: usize = 4;
 pub enum SnapshotFault {
     Damaged,
     Version(UnknownVersion),
+    /// The snapshot is intact, and has a carried record that only a later release knows.
+    UnknownRecord {
+        record_type: u32,
+        version: i16,
+    },
 }
 
 impl fmt::Display for SnapshotFault {
@@ -253,6 +265,11 @@ impl fmt::Display for SnapshotFault {
         match self {
             Self::Damaged => f.write_str("is damaged"),
             Self::Version(version) => version.fmt(f),
+            Self::UnknownRecord { record_type, version } => write!(
+                f,
+                "has a metadata record of type {record_type}, version {version}, which this release \
+                 does not know: start the release that wrote it, or a later one"
+            ),
         }
     }
 }
@@ -309,10 +326,23 @@ pub(super) fn decode_snapshot(
     let records = snapshot.records().iter().map(|record| decode_record(&record));
     let at = LogIndex { term: snapshot.term(), index: snapshot.index() };
     let cluster_id = uuid_of(snapshot.cluster_id()).ok_or(SnapshotFault::Damaged)?;
-    Ok((at, cluster_id, records.collect::<Option<_>>().ok_or(SnapshotFault::Damaged)?))
+    Ok((at, cluster_id, records.collect::<Result<_, _>>()?))
 }
 
-fn decode_record(record: &format::Record<'_>) -> Option<MetadataRecord> {
+fn decode_record(record: &format::Record<'_>) -> Result<MetadataRecord, SnapshotFault> {
+    let Some(carried) = record.body_as_carried() else {
+        return decode_body(record).ok_or(SnapshotFault::Damaged);
+    };
+    match CarriedRecord::parse(carried.value().bytes()) {
+        Ok(record) => Ok(MetadataRecord::Carried(record)),
+        Err(CarriedFault::Malformed) => Err(SnapshotFault::Damaged),
+        Err(CarriedFault::Unknown { record_type, version }) => {
+            Err(SnapshotFault::UnknownRecord { record_type, version })
+        }
+    }
+}
+
+fn decode_body(record: &format::Record<'_>) -> Option<MetadataRecord> {
     Some(match record.body_type() {
         format::Body::Topic => {
             let body = record.body_as_topic()?;

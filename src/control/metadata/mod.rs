@@ -24,7 +24,10 @@ pub use self::feature::{
 };
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{MetadataEntry, SnapshotFault};
-pub use self::kafka::{Loader, RecordEncoder, metadata_level};
+pub use self::kafka::{
+    CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, Loader, RecordEncoder,
+    metadata_level,
+};
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
 };

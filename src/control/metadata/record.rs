@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::kafka::CarriedRecord;
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue};
 use crate::config::Endpoint;
@@ -66,6 +67,8 @@ pub enum MetadataRecord {
     /// Replaces all registered controllers. This record is applied in memory only, and is never
     /// written to disk.
     Controllers(BTreeMap<NodeId, ControllerNode>),
+    /// Stores or removes a record of a kind that keeps Kafka's encoding, such as an ACL.
+    Carried(CarriedRecord),
 }
 
 impl MetadataRecord {
@@ -102,6 +105,7 @@ impl MetadataRecord {
                     });
                     name.len() + parts.sum::<usize>()
                 }
+                Self::Carried(record) => record.bytes().len(),
                 Self::TopicRemoval { .. }
                 | Self::ProducerIds { .. }
                 | Self::Joined

@@ -7,16 +7,24 @@ use crate::metadata::{
     Broker, ControllerNode, Image, METADATA_VERSION, MetadataRecord, PartitionState, QuotaValue,
 };
 use crate::protocol::messages::metadata_records as wire;
-use crate::protocol::{Array, Message, Writer};
+use crate::protocol::{Array, EncodeError, Message, Writer};
 use crate::types::{BrokerEpoch, NodeId, ProducerId, TopicPartition, Uuid};
 
 pub(super) fn framed<'a>(record_type: u32, version: i16, message: &impl Message<'a>) -> Vec<u8> {
+    try_framed(record_type, version, message).expect("strings were checked when they came in")
+}
+
+pub(super) fn try_framed<'a>(
+    record_type: u32,
+    version: i16,
+    message: &impl Message<'a>,
+) -> Result<Vec<u8>, EncodeError> {
     let mut writer = Writer::with_capacity(64);
     for number in [FRAME_VERSION, record_type, version as u32] {
         writer.unsigned_varint(number);
     }
-    message.encode(version, &mut writer).expect("strings were checked when they came in");
-    writer.into_bytes()
+    message.encode(version, &mut writer)?;
+    Ok(writer.into_bytes())
 }
 
 /// The replicas, then the in-sync, removing, adding, eligible and last known eligible replicas.
@@ -107,6 +115,7 @@ impl RecordEncoder {
                 let record = wire::FeatureLevelRecord { name, feature_level: *level };
                 framed(record_type::FEATURE_LEVEL, 0, &record)
             }
+            MetadataRecord::Carried(record) => record.bytes().to_vec(),
             MetadataRecord::LeaderEpochs { .. }
             | MetadataRecord::Joined
             | MetadataRecord::BrokerRemoval { .. }

@@ -1,6 +1,7 @@
 //! Encodes and replays the cluster's metadata log in Kafka's record formats
 //! (`schema/kafka/metadata_records.txt`).
 
+mod carried;
 mod encoder;
 mod loader;
 mod recovery;
@@ -9,6 +10,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+pub use self::carried::{CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords};
 pub use self::encoder::RecordEncoder;
 pub use self::loader::Loader;
 
@@ -21,7 +23,7 @@ const SAME_LEADER: i32 = -2;
 /// to two parts of its own key.
 pub(super) type KeptKey = (u32, String, String);
 
-/// Kafka's record type codes (`MetadataRecordType`).
+/// Kafka's record type codes (`MetadataRecordType`), except those of carried records.
 mod record_type {
     pub(super) const REGISTER_BROKER: u32 = 0;
     pub(super) const UNREGISTER_BROKER: u32 = 1;
@@ -32,21 +34,15 @@ mod record_type {
     pub(super) const FENCE_BROKER: u32 = 7;
     pub(super) const UNFENCE_BROKER: u32 = 8;
     pub(super) const REMOVE_TOPIC: u32 = 9;
-    pub(super) const TOKEN: u32 = 10;
-    pub(super) const SCRAM: u32 = 11;
     pub(super) const FEATURE_LEVEL: u32 = 12;
     pub(super) const CLIENT_QUOTA: u32 = 14;
     pub(super) const PRODUCER_IDS: u32 = 15;
     pub(super) const BROKER_CHANGE: u32 = 17;
-    pub(super) const ACL: u32 = 18;
-    pub(super) const REMOVE_ACL: u32 = 19;
     pub(super) const NO_OP: u32 = 20;
     pub(super) const ZK_MIGRATION: u32 = 21;
-    pub(super) const REMOVE_SCRAM: u32 = 22;
     pub(super) const BEGIN_TRANSACTION: u32 = 23;
     pub(super) const END_TRANSACTION: u32 = 24;
     pub(super) const ABORT_TRANSACTION: u32 = 25;
-    pub(super) const REMOVE_TOKEN: u32 = 26;
     pub(super) const REGISTER_CONTROLLER: u32 = 27;
     pub(super) const CLEAR_ELR: u32 = 28;
     pub(super) const UNREGISTER_CONTROLLER: u32 = 29;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{FRAME_VERSION, KeptKey, SAME_LEADER, record_type};
+use super::{CarriedFault, CarriedRecord, FRAME_VERSION, KeptKey, SAME_LEADER, record_type};
 use crate::config::Endpoint;
 use crate::metadata::{
     Broker, ControllerNode, DirectoryState, Image, KRAFT_VERSION, MetadataRecord, PartitionState,
@@ -22,7 +22,7 @@ pub(super) type Replayed<T = ()> = Result<T, &'static str>;
 #[derive(Clone, Copy)]
 pub(super) struct FramedRecord<'a> {
     pub(super) record_type: u32,
-    version: i16,
+    pub(super) version: i16,
     body: &'a [u8],
     value: &'a [u8],
 }
@@ -134,10 +134,9 @@ fn merge(state: &mut PartitionState, change: &wire::PartitionChangeRecord<'_>) {
 }
 
 impl Image {
-    /// Whether this cluster image has ACLs, which only Kafka's nodes enforce.
+    /// Whether the image has ACLs, which only Kafka's nodes enforce.
     pub fn has_acls(&self) -> bool {
-        let mut rest = self.kept.range((record_type::ACL, String::new(), String::new())..);
-        rest.next().is_some_and(|(key, _)| key.0 == record_type::ACL)
+        self.carried.count::<wire::AccessControlEntryRecord<'_>>() > 0
     }
 
     pub(super) fn replay(&mut self, record: FramedRecord<'_>) -> Replayed {
@@ -235,7 +234,11 @@ impl Image {
                 let wire::UnregisterControllerRecord { controller_id } = record.decode()?;
                 self.controllers.remove(&NodeId::new(controller_id));
             }
-            _ => self.replay_kept(record)?,
+            record_type::ZK_MIGRATION => {
+                let key = (record_type::ZK_MIGRATION, String::new(), String::new());
+                self.keep(key, Some(record.value));
+            }
+            _ => self.replay_carried(record)?,
         }
         Ok(())
     }
@@ -245,36 +248,14 @@ impl Image {
         broker.ok_or("changes a broker that is not registered with that epoch")
     }
 
-    /// Stores a record that Millstream does not interpret, so that snapshots include it, or deletes
-    /// the stored record that a removal record names.
-    fn replay_kept(&mut self, record: FramedRecord<'_>) -> Replayed {
-        use record_type::{ACL, SCRAM, TOKEN, ZK_MIGRATION};
-        let (kept_type, name, mechanism) = match record.record_type {
-            ACL => (ACL, record.decode::<wire::AccessControlEntryRecord<'_>>()?.id.to_string(), 0),
-            record_type::REMOVE_ACL => {
-                (ACL, record.decode::<wire::RemoveAccessControlEntryRecord>()?.id.to_string(), 0)
+    fn replay_carried(&mut self, record: FramedRecord<'_>) -> Replayed {
+        let record = CarriedRecord::parse(record.value).map_err(|fault| match fault {
+            CarriedFault::Malformed => "is malformed",
+            CarriedFault::Unknown { .. } => {
+                "has a type or version that this release does not know: upgrade this node"
             }
-            SCRAM => {
-                let wire::UserScramCredentialRecord { name, mechanism, .. } = record.decode()?;
-                (SCRAM, name.to_owned(), mechanism)
-            }
-            record_type::REMOVE_SCRAM => {
-                let wire::RemoveUserScramCredentialRecord { name, mechanism } = record.decode()?;
-                (SCRAM, name.to_owned(), mechanism)
-            }
-            TOKEN => {
-                let wire::DelegationTokenRecord { token_id, .. } = record.decode()?;
-                (TOKEN, token_id.to_owned(), 0)
-            }
-            record_type::REMOVE_TOKEN => {
-                let wire::RemoveDelegationTokenRecord { token_id } = record.decode()?;
-                (TOKEN, token_id.to_owned(), 0)
-            }
-            ZK_MIGRATION => (ZK_MIGRATION, String::new(), 0),
-            _ => return Err("has a type that this release does not know: upgrade this node"),
-        };
-        let value = (kept_type == record.record_type).then_some(record.value);
-        self.keep((kept_type, name, mechanism.to_string()), value);
+        })?;
+        self.carried.apply(&record);
         Ok(())
     }
 

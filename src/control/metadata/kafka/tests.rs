@@ -12,6 +12,10 @@ use crate::types::{Offset, Uuid};
 
 const ID: Uuid = Uuid::from_halves(4, 5);
 
+fn carried<'a, M: CarriedMessage<'a>>(message: &M) -> Vec<u8> {
+    framed(M::TYPE, 0, message)
+}
+
 fn loaded(records: &[Vec<u8>]) -> Loader {
     let mut loader = Loader::new(ID);
     loader.set_kraft_version(1);
@@ -97,11 +101,11 @@ fn snapshot() -> Vec<Vec<u8>> {
         setting("t"),
         framed(CLIENT_QUOTA, 0, &quota),
         framed(PRODUCER_IDS, 0, &ids),
+        carried(&wire::AccessControlEntryRecord { id: ID, ..Default::default() }),
+        carried(&scram),
+        carried(&wire::DelegationTokenRecord { token_id: "x", ..Default::default() }),
         framed(REGISTER_CONTROLLER, 0, &wire::RegisterControllerRecord::default()),
         setting("absent"),
-        framed(TOKEN, 0, &wire::DelegationTokenRecord { token_id: "x", ..Default::default() }),
-        framed(SCRAM, 0, &scram),
-        framed(ACL, 0, &wire::AccessControlEntryRecord { id: ID, ..Default::default() }),
         framed(ZK_MIGRATION, 0, &wire::ZkMigrationStateRecord { zk_migration_state: 3 }),
     ]
 }
@@ -126,9 +130,9 @@ fn removals_leave_nothing_behind() {
         ),
         framed(UNREGISTER_CONTROLLER, 0, &wire::UnregisterControllerRecord::default()),
         framed(REMOVE_TOPIC, 0, &wire::RemoveTopicRecord { topic_id: ID }),
-        framed(REMOVE_TOKEN, 0, &wire::RemoveDelegationTokenRecord { token_id: "x" }),
-        framed(REMOVE_SCRAM, 0, &wire::RemoveUserScramCredentialRecord { name: "u", mechanism: 2 }),
-        framed(REMOVE_ACL, 0, &wire::RemoveAccessControlEntryRecord { id: ID }),
+        carried(&wire::RemoveDelegationTokenRecord { token_id: "x" }),
+        carried(&wire::RemoveUserScramCredentialRecord { name: "u", mechanism: 2 }),
+        carried(&wire::RemoveAccessControlEntryRecord { id: ID }),
     ];
     let left = loaded(&[snapshot(), removals].concat()).image().kafka_records();
     assert_eq!([&snapshot(), &left].map(|it| loaded(it).image().has_acls()), [true, false]);

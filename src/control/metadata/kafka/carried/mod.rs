@@ -1,0 +1,263 @@
+//! Carried records: the kinds of metadata that keep Kafka's encoding everywhere. The metadata log,
+//! the journal and both images hold the same bytes, and only the user of a kind decodes its fields.
+//!
+//! A new kind is one row of `carried_kinds!`.
+
+use core::fmt;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::encoder::{framed, try_framed};
+use super::replay::FramedRecord;
+use crate::protocol::Message;
+use crate::protocol::messages::metadata_records as wire;
+use crate::record::crc32c;
+
+/// One of Kafka's records that stores or removes a carried value.
+pub trait CarriedMessage<'a>: Message<'a> {
+    /// Kafka's record type code (`MetadataRecordType`).
+    const TYPE: u32;
+}
+
+struct CarriedKind {
+    name: &'static str,
+    stored_by: u32,
+    removed_by: u32,
+    /// Checks a record of either type, and returns its key.
+    key_of: fn(FramedRecord<'_>) -> Result<Vec<u8>, CarriedFault>,
+    describe_key: fn(FramedRecord<'_>) -> Result<String, CarriedFault>,
+}
+
+/// Each row has the kind's name, the record that stores a value, and the record that removes it
+/// with all of its fields. Those fields are the key. They are printed, so they must not be secret.
+macro_rules! carried_kinds {
+    ($(
+        $name:literal: $stored_by:literal $stored:ident $(<$stored_life:lifetime>)?,
+        removed by $removed_by:literal $removal:ident $(<$removal_life:lifetime>)?
+        { $($field:ident),+ };
+    )+) => {
+        const KINDS: &[CarriedKind] = &[$(CarriedKind {
+            name: $name,
+            stored_by: $stored_by,
+            removed_by: $removed_by,
+            key_of: |record| {
+                let key = if record.record_type == $stored_by {
+                    let wire::$stored { $($field,)+ .. } = decode(record)?;
+                    wire::$removal { $($field),+ }
+                } else {
+                    decode(record)?
+                };
+                Ok(framed($removed_by, 0, &key))
+            },
+            describe_key: |key| {
+                let wire::$removal { $($field),+ } = decode(key)?;
+                Ok([$(format!("{}={}", stringify!($field), $field)),+].join(" "))
+            },
+        }),+];
+        $(
+            impl<'a> CarriedMessage<'a> for wire::$stored $(<$stored_life>)? {
+                const TYPE: u32 = $stored_by;
+            }
+            impl<'a> CarriedMessage<'a> for wire::$removal $(<$removal_life>)? {
+                const TYPE: u32 = $removed_by;
+            }
+        )+
+    };
+}
+
+carried_kinds! {
+    "acl": 18 AccessControlEntryRecord<'a>,
+        removed by 19 RemoveAccessControlEntryRecord { id };
+    "scram_credential": 11 UserScramCredentialRecord<'a>,
+        removed by 22 RemoveUserScramCredentialRecord<'a> { name, mechanism };
+    "delegation_token": 10 DelegationTokenRecord<'a>,
+        removed by 26 RemoveDelegationTokenRecord<'a> { token_id };
+}
+
+/// The index in [`KINDS`] of the kind that a record type stores or removes.
+fn kind_of(record_type: u32) -> Option<usize> {
+    KINDS.iter().position(|kind| record_type == kind.stored_by || record_type == kind.removed_by)
+}
+
+fn decode<'a, M: Message<'a>>(record: FramedRecord<'a>) -> Result<M, CarriedFault> {
+    if !M::VERSIONS.contains(&record.version) {
+        return Err(CarriedFault::unknown(record));
+    }
+    record.decode().map_err(|_| CarriedFault::Malformed)
+}
+
+/// The reason why some bytes are not a carried record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CarriedFault {
+    Malformed,
+    /// This release does not carry the type, or not in that version. Such a record is never
+    /// skipped: it may restrict access, or remove a credential.
+    Unknown {
+        record_type: u32,
+        version: i16,
+    },
+}
+
+impl CarriedFault {
+    fn unknown(record: FramedRecord<'_>) -> Self {
+        Self::Unknown { record_type: record.record_type, version: record.version }
+    }
+}
+
+/// A well-formed record of a carried kind. Its `Debug` text shows only the kind and the key,
+/// because the value may be a credential.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CarriedRecord {
+    /// An index in [`KINDS`].
+    kind: usize,
+    /// The encoded record that removes the value.
+    key: Arc<[u8]>,
+    /// The record as it was written, including unknown tagged fields. `None` for a removal.
+    value: Option<Arc<[u8]>>,
+}
+
+impl CarriedRecord {
+    /// Encodes a record in the given version.
+    ///
+    /// # Errors
+    ///
+    /// The record has no such version, or one of its strings is too long.
+    pub fn new<'a, M: CarriedMessage<'a>>(version: i16, message: &M) -> Result<Self, CarriedFault> {
+        Self::parse(&try_framed(M::TYPE, version, message).map_err(|_| CarriedFault::Malformed)?)
+    }
+
+    /// Checks a record that has the framing of the metadata log.
+    ///
+    /// # Errors
+    ///
+    /// The bytes are damaged, or the record's type or version is unknown.
+    pub fn parse(bytes: &[u8]) -> Result<Self, CarriedFault> {
+        let record = FramedRecord::split(bytes).map_err(|_| CarriedFault::Malformed)?;
+        let kind = kind_of(record.record_type).ok_or(CarriedFault::unknown(record))?;
+        let key = (KINDS[kind].key_of)(record)?.into();
+        let value = (record.record_type == KINDS[kind].stored_by).then(|| bytes.into());
+        Ok(Self { kind, key, value })
+    }
+
+    /// The record with the framing of the metadata log. These bytes may be secret.
+    pub fn bytes(&self) -> &[u8] {
+        self.value.as_ref().unwrap_or(&self.key)
+    }
+
+    /// The record's fields, or `None` if the record has another type.
+    pub fn decode<'a, M: CarriedMessage<'a>>(&'a self) -> Option<M> {
+        let record = FramedRecord::split(self.bytes()).ok()?;
+        (record.record_type == M::TYPE).then(|| record.decode().ok())?
+    }
+
+    pub fn kind_name(&self) -> &'static str {
+        KINDS[self.kind].name
+    }
+
+    /// The key for display, such as `name=alice mechanism=1`.
+    pub fn key_text(&self) -> String {
+        let key = FramedRecord::split(&self.key).expect("`parse` has framed the key");
+        (KINDS[self.kind].describe_key)(key).expect("`parse` has encoded the key")
+    }
+
+    fn removal(&self) -> Self {
+        Self { kind: self.kind, key: Arc::clone(&self.key), value: None }
+    }
+}
+
+impl fmt::Debug for CarriedRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = if self.value.is_some() { "" } else { "removal of " };
+        write!(f, "{action}{} {:?}", self.kind_name(), self.key_text())
+    }
+}
+
+/// Number of buckets per kind. A change copies one bucket, and a comparison skips shared buckets.
+const BUCKETS: usize = 64;
+
+type CarriedBucket = BTreeMap<Arc<[u8]>, CarriedRecord>;
+
+#[derive(Clone, PartialEq, Eq)]
+struct KindTable {
+    len: usize,
+    buckets: [Arc<CarriedBucket>; BUCKETS],
+}
+
+fn bucket_of(key: &[u8]) -> usize {
+    crc32c(key) as usize % BUCKETS
+}
+
+/// The carried records of an image: the latest one for each key, and no removals. Successive images
+/// share all buckets but the changed ones.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CarriedRecords {
+    tables: [Arc<KindTable>; KINDS.len()],
+}
+
+impl CarriedRecords {
+    pub(in crate::metadata) fn new() -> Self {
+        let empty = Arc::default();
+        let buckets = core::array::from_fn(|_| Arc::clone(&empty));
+        let table = Arc::new(KindTable { len: 0, buckets });
+        Self { tables: core::array::from_fn(|_| Arc::clone(&table)) }
+    }
+
+    /// Stores a record, or removes the record that it names. Removing an absent record is not an
+    /// error.
+    pub(in crate::metadata) fn apply(&mut self, record: &CarriedRecord) {
+        let table = Arc::make_mut(&mut self.tables[record.kind]);
+        let bucket = Arc::make_mut(&mut table.buckets[bucket_of(&record.key)]);
+        table.len -= bucket.len();
+        match record.value {
+            Some(_) => bucket.insert(Arc::clone(&record.key), record.clone()),
+            None => bucket.remove(&record.key),
+        };
+        table.len += bucket.len();
+    }
+
+    /// The number of stored records of the kind that `M` belongs to.
+    pub fn count<'a, M: CarriedMessage<'a>>(&self) -> usize {
+        kind_of(M::TYPE).map_or(0, |kind| self.tables[kind].len)
+    }
+
+    /// The stored record that has the same key as `message`, which is usually a removal record.
+    pub fn get<'a, M: CarriedMessage<'a>>(&self, message: &M) -> Option<&CarriedRecord> {
+        let CarriedRecord { kind, key, .. } =
+            CarriedRecord::new(*M::VERSIONS.end(), message).ok()?;
+        self.tables[kind].buckets[bucket_of(&key)].get(&key)
+    }
+
+    /// All stored records, kind by kind. The order within a kind depends only on the keys.
+    pub fn iter(&self) -> impl Iterator<Item = &CarriedRecord> {
+        self.tables.iter().flat_map(|table| &table.buckets).flat_map(|bucket| bucket.values())
+    }
+
+    /// The records that turn `before` into `self`. Fast if one descends from the other.
+    pub fn changes_from(&self, before: &Self) -> Vec<CarriedRecord> {
+        let mut changes = Vec::new();
+        for (old, new) in unshared(&before.tables, &self.tables) {
+            for (old, new) in unshared(&old.buckets, &new.buckets) {
+                let gone = old.values().filter(|record| !new.contains_key(&record.key));
+                changes.extend(gone.map(CarriedRecord::removal));
+                let changed = new.values().filter(|record| old.get(&record.key) != Some(record));
+                changes.extend(changed.cloned());
+            }
+        }
+        changes
+    }
+}
+
+/// The pairs of elements at the same index that are not the same allocation.
+fn unshared<'a, T>(old: &'a [Arc<T>], new: &'a [Arc<T>]) -> impl Iterator<Item = (&'a T, &'a T)> {
+    let pairs = old.iter().zip(new).filter(|(old, new)| !Arc::ptr_eq(old, new));
+    pairs.map(|(old, new)| (&**old, &**new))
+}
+
+impl fmt::Debug for CarriedRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;
