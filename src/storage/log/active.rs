@@ -85,8 +85,8 @@ impl Active {
         self.writer.base_offset
     }
 
-    /// End of the bytes that are durable and will not be rewritten. The position is block-aligned,
-    /// except after a clean stop with no append since: then it is the segment's size.
+    /// End of the bytes that are durable and will not be rewritten. The position is normally
+    /// block-aligned. Between a clean stop and the next append, it is the segment's exact size.
     pub(super) fn synced(&self) -> Position {
         let synced = Position::new(self.writer.synced());
         if synced >= self.size {
@@ -135,8 +135,9 @@ impl Active {
         self.size = self.size.plus(bytes);
     }
 
-    /// Restores the largest and the first timestamp from a checkpoint. `largest` is ignored if the
-    /// time index has a larger timestamp. Checkpoints of the earliest releases lack `first`.
+    /// Restores the segment's largest timestamp and its first batch's timestamp from a checkpoint.
+    /// `largest` is ignored if the time index has a larger timestamp. `first` is `None` in
+    /// checkpoints that the earliest releases wrote.
     pub(super) fn set_timestamps(
         &mut self,
         largest: Option<(Timestamp, Offset)>,
@@ -159,9 +160,9 @@ impl Active {
         self.largest
     }
 
-    /// Saves index entries so that a restart need not rebuild them. Only batches before
-    /// `durable_end` are covered: a power cut may lose later ones, and other batches may then take
-    /// their offsets and positions.
+    /// Saves index entries to the index files, so that a restart need not rebuild them. Only
+    /// entries for batches before `durable_end` are saved. A power cut may lose later batches, and
+    /// their entries would then point at the wrong data.
     pub(super) fn save_indexes(
         &mut self,
         directory: &FileName,
@@ -274,8 +275,8 @@ impl Sealing {
         }
     }
 
-    /// If sealing only waits for a directory sync, returns the number of file creations that the
-    /// sync must cover.
+    /// If the only remaining sealing step is a directory sync, returns the number of file creations
+    /// that this sync must make durable.
     pub(super) fn awaits_names(&self) -> Option<u32> {
         match self.stage {
             SealingStage::Names(count) => Some(count),
@@ -359,7 +360,7 @@ impl Sealing {
         sealed.first_timestamp = Some(self.first_timestamp);
         sealed.is_verified = true;
         sealed.aborted = (!self.has_transaction_index).then(Vec::new);
-        // The indexes are dropped. A read loads them again, and their memory is accounted for then.
+        // The indexes are dropped to save memory. A read loads them from their files on demand.
         sealed
     }
 }

@@ -106,8 +106,9 @@ impl Chunks {
         self.bytes_used.saturating_sub(self.allowed_bytes)
     }
 
-    /// The largest size, up to `wanted`, at which one chunk for each of `partitions` fits in a
-    /// quarter of the limit. Many busy partitions thus share the memory by using smaller chunks.
+    /// The largest chunk size, up to `wanted`, that all `partitions` can use at once: one chunk for
+    /// each must fit in a quarter of the pool's limit. The more partitions are busy, the smaller
+    /// their chunks are.
     pub fn affordable(&self, wanted: ChunkSize, partitions: usize) -> ChunkSize {
         let share = self.bytes_max / (4 * partitions.max(1));
         let fits = |size: &usize| *size <= share;

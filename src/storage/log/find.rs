@@ -74,7 +74,8 @@ impl TimestampSearch {
             let base = cursor.place.segment_base_offset;
             let size = log.segment_size(base).unwrap_or(Position::ZERO);
             if cursor.place.position >= size {
-                // All matching records in this segment are deleted.
+                // The scan reached the segment's end, so any match in it lies below the log start
+                // offset. Try the next segment.
                 let next = log.segment_after(base);
                 let next = next.filter(|_| self.target != TimestampTarget::Largest);
                 let Some(next) = next else { return Ok(Step::Done(None)) };
@@ -145,8 +146,8 @@ impl TimestampSearch {
                 Step::Load(load) => return Step::Load(load),
             };
             let Some((largest, offset)) = largest else {
-                // The time index is empty. If the segment is unverified, its index file may be
-                // missing. If it is verified, none of its records has a timestamp.
+                // The time index is empty: either no record has a timestamp, or the index file is
+                // missing. Unless a scan has already verified the segment, search it.
                 let is_unknown = log.sealed_segment(base).is_some_and(|it| !it.is_verified);
                 match self.target {
                     TimestampTarget::AtOrAfter(wanted) if is_unknown => {
@@ -249,7 +250,8 @@ mod tests {
     fn an_index_of_other_content_leads_nobody_astray() {
         let mut log = log(&[100, 200]);
         let second = log.end().position.get() / 2;
-        // The entry points at another batch, then into the middle of a batch.
+        // The wrong index entry points at another batch in the first round, and into the middle of
+        // a batch in the second.
         for position in [second, 7] {
             let mut index = OffsetIndex::default();
             index.push(Offset::ZERO, Offset::ZERO, Position::new(position));

@@ -29,17 +29,19 @@ impl LeaderEpochs {
         if self.latest() == Some(epoch) {
             return;
         }
-        // Drop earlier epochs without records and, as Kafka does, higher epochs, so that a
-        // follower's epochs equal its leader's.
+        // Drop the epochs that have no records. Also drop epochs higher than `epoch`, as Kafka
+        // does, so that a follower ends up with the same epochs as its leader.
         while self.entries.last().is_some_and(|last| last.1 >= offset || last.0 >= epoch) {
             self.entries.pop();
         }
         self.entries.push((epoch, offset));
     }
 
-    /// Returns the largest known epoch not above `epoch` and the offset after its last record, in a
-    /// log that ends at `log_end`. Returns `None` if `epoch` is newer than `leader_epoch`, or if it
-    /// is older than `leader_epoch` and the log has no epochs.
+    /// Finds the largest known epoch that is not above `epoch`, and returns it with its end offset.
+    /// The latest epoch ends at `log_end`.
+    ///
+    /// Returns `None` if `epoch` is newer than `leader_epoch`. Also returns `None` for an older
+    /// `epoch` if no epochs are known.
     pub fn end_of(
         &self,
         epoch: LeaderEpoch,

@@ -177,8 +177,9 @@ impl Log {
     }
 
     /// Defers segment writes until [`Log::release`] reports that the first batch is durable in the
-    /// write-ahead log. So if startup finds segment data for a partition that the write-ahead log
-    /// has no record of, this broker did not write that data.
+    /// write-ahead log. This guarantees that the write-ahead log knows every partition for which
+    /// this broker has written a segment. Startup relies on that to detect segments from another
+    /// source.
     pub fn hold_until_first_commit(&mut self) {
         self.awaits_first_commit = true;
     }
@@ -232,7 +233,7 @@ impl Log {
     }
 
     /// Whether the disk space reserved for the active segment covers its current size plus `more`
-    /// bytes. False while the file is closed, since reopening truncates the reservation away.
+    /// bytes. False while the file is closed, because reopening it releases the reserved space.
     pub fn has_reserved(&self, more: u64) -> bool {
         self.active.as_ref().is_some_and(|Active { writer, size, .. }| {
             writer.file().is_some() && writer.allocated() >= size.get() + more
@@ -394,9 +395,9 @@ impl Log {
         serial
     }
 
-    /// The place before which all bytes are durable in the segment files, so that a restart does
-    /// not need the write-ahead log for them. It moves back in two cases only: on a truncation, and
-    /// when the first append after a clean stop extends a partial block.
+    /// The place before which all bytes are durable in the segment files. A restart needs the
+    /// write-ahead log only for later bytes. The place moves back only on a truncation, or when the
+    /// first append after a clean stop extends the segment's partial last block.
     pub fn synced(&self) -> Place {
         let (writer, position) = match (self.sealing.front(), &self.active) {
             (Some(first), _) => (&first.writer, first.synced()),
@@ -415,7 +416,7 @@ impl Log {
         let (largest, first_timestamp) = match (self.sealing.front(), &self.active) {
             (Some(first), _) => (first.times.last(first.base()), first.first_timestamp),
             (None, Some(active)) => (active.largest(), active.first_timestamp()),
-            // At position zero the next segment has not begun, so it has no timestamps.
+            // Use the last sealed segment's timestamps, unless `synced` is in a new segment.
             (None, None) => last().map_or((None, None), |last| {
                 (last.largest.flatten(), last.first_timestamp.flatten())
             }),
@@ -439,8 +440,9 @@ impl Log {
         LogCheckpoint { synced, logged: end, start_offset, end_offset, largest, first_timestamp }
     }
 
-    /// Notes that a checkpoint is durable whose [`Log::synced`] place lies in the segment at
-    /// `base`. Earlier segments may now be replaced or removed.
+    /// Notes that a checkpoint has become durable. `base` is the segment that contains the
+    /// checkpoint's [`Log::synced`] place. Recovery no longer reads earlier segments, so they may
+    /// now be replaced or removed.
     pub fn set_checkpointed(&mut self, base: Offset, queue: &mut DiskQueue<'_>) {
         self.checkpointed = base;
         self.remove_old(queue);
@@ -562,8 +564,8 @@ impl Log {
     /// Queues all disk requests that are possible now. Call it when a chunk has been filled.
     ///
     /// A segment is written only once all earlier bytes are durable, in the write-ahead log or in
-    /// sealed segments. A crash therefore never leaves a segment after a gap, so startup knows that
-    /// this broker did not write such a segment.
+    /// sealed segments. This order ensures that a crash never leaves a gap before a segment. If
+    /// startup does find such a gap, this broker did not write the segment after it.
     pub fn pump(&mut self, queue: &mut DiskQueue<'_>) {
         if self.active.is_none() && self.sealing.is_empty() {
             return;
@@ -585,7 +587,7 @@ impl Log {
                 >= Place { segment_base_offset: sealing.base(), position: sealing.size };
             sealing.writer.pump(&self.directory, &self.tail, end, queue);
             if sealing.is_writing_data() {
-                // All data may already have been written before the roll.
+                // Advance here too: if all data is already written, no completion will do so.
                 sealing.advance(&self.directory, &mut self.names.created, queue);
             }
         }
@@ -650,7 +652,7 @@ impl Log {
             }
             // Indexes are a cache, so a failed save is harmless.
             Step::SaveIndex => drop(result),
-            // A file that could not be removed is removed after the next startup.
+            // A failed removal is ignored: the next startup finds the file and tries again.
             Step::Remove => self.removals.removed(),
             Step::SyncNames => {
                 result?;
@@ -672,8 +674,9 @@ impl Log {
         Ok(())
     }
 
-    /// Handles a full device when creating the directory or writing a small file; [`Log::retry`]
-    /// repeats the request. Returns `false` for other requests, which the caller handles.
+    /// Handles a request that failed because the device is full. If the request created the
+    /// directory or wrote a small file, returns `true`, and [`Log::retry`] repeats it later.
+    /// Returns `false` for other requests, which the caller must handle.
     fn refused(&mut self, token: Token) -> bool {
         match token.step {
             Step::CreateDirectory | Step::WriteFile => self.directory_state = Directory::Unfinished,

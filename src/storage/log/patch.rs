@@ -35,11 +35,12 @@ impl SegmentRest<'_> {
 }
 
 /// Returns the byte range of `copy` (another replica's batches) that repairs the first damage in
-/// `own`. Both are equal before that range.
+/// `own` (this replica's bytes). The two are equal before that range.
 ///
-/// A batch of `copy` may overwrite the same position in `own` if `own` has the same base offset and
-/// checksum there, if the batch ends exactly where the segment ends, or if neither replica has
-/// removed any record up to that batch.
+/// A batch of `copy` may overwrite the same position in `own` in any of these cases:
+/// - `own` has the same base offset and checksum at that position.
+/// - The batch ends exactly where the segment ends.
+/// - Neither replica has removed any record up to that batch.
 pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Range<usize>> {
     let first = (0..copy.len()).find(|at| own.get(*at) != copy.get(*at))?;
     let agree = |at: usize, field: Range<usize>| {
@@ -65,8 +66,9 @@ pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Ra
         }
         (offset, start) = (header.next_offset(), end);
     }
-    // An intact but different batch in `own` shows that the replicas differ after all: the topic
-    // may have been compacted under an earlier `cleanup.policy`.
+    // If the range to overwrite holds an intact but different batch, the replicas' layouts differ,
+    // perhaps from compaction under an earlier `cleanup.policy`. Then overwrite only the batches
+    // whose base offset and checksum match.
     let is_other_batch = |at: usize| {
         !agree(at, CHECKSUM) && Batch::first(&own[at..]).is_ok_and(|batch| rest.may_hold(&batch))
     };

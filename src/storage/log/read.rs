@@ -198,7 +198,8 @@ impl Cursor {
                     at = at.plus(range.len() as u64);
                     ranges.push(range);
                 }
-                // Load from the cursor, so that one window covers the whole range.
+                // Load from the cursor rather than from `at`: only the latest load is kept, so it
+                // must cover the whole range.
                 None => return Ok(Step::Load(log.load_bytes(self.place, len, at))),
             }
         }
@@ -306,8 +307,8 @@ impl Read {
         if self.layout.replace(log.layout).is_some_and(|before| before != log.layout) {
             (self.first, self.end) = (BatchSearch::default(), None);
             self.aborted = self.aborted.take().map(|_| Box::default());
-            // Compaction changes the positions of batches, so the end place is stale. The end
-            // offset is still valid.
+            // Compaction may have moved batches, so forget the byte position at which the read
+            // ends. It is looked up again from the end offset.
             self.limits.end.place = None;
             if self.limits.end.offset > log.end_offset {
                 return Err(ReadError::Truncated);
@@ -409,7 +410,8 @@ impl BatchSearch {
                     continue;
                 }
             };
-            // A stale index may point at bytes that look like a valid batch.
+            // A stale index entry may point at the wrong batch, so check that the batch has the
+            // last offset that the entry names.
             let is_other = self.landing.take().is_some_and(|last| header.last_offset() != last);
             if is_other && !self.index_distrusted {
                 self.distrust_index();
@@ -498,9 +500,9 @@ impl Log {
         self.sealed_segment(base)?.offsets.as_deref()
     }
 
-    /// Shortens a range of a sealed segment so that it ends at an indexed batch boundary, and
-    /// returns the new length. Even a stale index never shortens the range to less than the first
-    /// batch.
+    /// Shortens a read of `len` bytes from a sealed segment so that it ends at an indexed batch
+    /// boundary, and returns the new length. The first batch (`first_bytes` long) is never cut off
+    /// by this, even if the index is stale.
     fn whole_batches(&self, place: Place, len: u64, first_bytes: u64) -> u64 {
         let Place { segment_base_offset: base, position } = place;
         let end = position.plus(len);
@@ -617,8 +619,9 @@ impl Log {
         self.layout
     }
 
-    /// Mixes the replica's generation into the layout version, so that a read of a removed replica
-    /// cannot continue on this log's files.
+    /// Adds the replica's generation (how often this node has removed the partition) to the layout
+    /// version. A read that began on a removed replica then sees a changed version and restarts,
+    /// instead of using stale positions in this log's files.
     pub fn set_generation(&mut self, generation: u32) {
         self.layout += u64::from(generation) << 32;
     }

@@ -52,8 +52,9 @@ pub struct LogCheckpoint {
 }
 
 impl LogCheckpoint {
-    /// Whether the checkpoint relies on a segment file. A nonzero offset alone does not imply that:
-    /// a follower's log may start at any offset before it has a segment.
+    /// Whether recovery from this checkpoint needs a segment file, and so the partition's
+    /// directory. A nonzero base offset alone does not mean that a segment exists: a follower's
+    /// empty log may start at any offset.
     pub(super) fn needs_directory(&self) -> bool {
         self.synced.position > Position::ZERO || self.synced.segment_base_offset > self.start_offset
     }
@@ -207,7 +208,8 @@ impl LogRecovery {
             (TOKEN_LIST, Ok(DiskDone::Listed(entries))) => self.listed(&entries, queue)?,
             (TOKEN_LIST, Err(DiskError::NotFound)) => self.without_directory()?,
             (TOKEN_REMOVE, Ok(_) | Err(DiskError::NotFound)) => self.removing -= 1,
-            // A full device only leaves the index shorter than intended, which is harmless.
+            // If the device is full, the rewritten index merely lacks some entries. That is
+            // harmless.
             (TOKEN_SHORTEN, Ok(_) | Err(DiskError::Full)) => self.removing -= 1,
             (TOKEN_OFFSETS | TOKEN_TIMES, Err(DiskError::NotFound)) => {
                 self.take_index(token, &[]);
@@ -233,9 +235,12 @@ impl LogRecovery {
         self.ask(chunks, queue)
     }
 
-    /// Reads the segment's partial last block. If the file is too long, it is first truncated and
-    /// synced. Otherwise the next stop would rewrite that block, of which the write-ahead log has
-    /// no copy.
+    /// Queues the next request for reading the segment's partial last block. A file that extends
+    /// past the checkpoint is first truncated and synced.
+    ///
+    /// If the file stayed too long, the next shutdown would seal the segment again and rewrite that
+    /// block. A torn write would then lose data, because the write-ahead log has no copy of the
+    /// block.
     fn read_last_block(&mut self, token: u32, done: DiskDone, queue: &mut DiskQueue<'_>) {
         if let DiskDone::Opened { file, .. } = done {
             self.file = Some(file);
@@ -271,14 +276,15 @@ impl LogRecovery {
             return Ok(());
         }
         self.log.directory_state = Directory::Present;
-        // The directory predates this process, but its name may not be durable yet.
+        // The previous run may not have synced the directory, so count one name as not durable.
         self.log.names.created = 1;
         let synced = self.synced();
         let active = synced.segment_base_offset;
         let (mut logs, mut stale) = (BTreeMap::new(), Vec::new());
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
             let Some((base, kind)) = parse_file_name(&entry.name) else { continue };
-            // A snapshot is named after the segment that follows it.
+            // A producer snapshot is named after the next segment's base offset, so a valid one may
+            // have a higher offset than the active segment.
             let newest =
                 if kind == FileKind::ProducerSnapshot { self.newest_base() } else { active };
             let is_aborted = kind == FileKind::TransactionIndex;
@@ -367,16 +373,17 @@ impl LogRecovery {
         next.map_or(end, |next| next.min(end))
     }
 
-    /// Removes untrusted entries from the index files. They refer to batches lost in a power cut.
-    /// Once new batches take the same positions, a later restart could not tell that the entries
-    /// are stale.
+    /// Removes the index entries after the checkpoint from the index files. Those entries may refer
+    /// to batches lost in a power cut. They must go now: once new batches take the same positions,
+    /// a later restart could not tell that the entries are stale.
     fn shorten_indexes(&mut self, queue: &mut DiskQueue<'_>) {
         let base = self.synced().segment_base_offset;
         let (Some(offsets), Some(times)) = (&self.offsets, &mut self.times) else { return };
-        // Both indexes get entries together, so the time index must not outrun the offset index.
+        // Entries are added to both indexes together, so drop time entries that lie after the last
+        // offset entry.
         times.keep_to(offsets.entries().last().map(|entry| entry.0));
-        // The checkpoint is newer than all remaining entries, so an index with a larger timestamp
-        // than the checkpoint's is stale.
+        // The checkpoint stores the segment's largest timestamp. A time index with an even larger
+        // one does not match the segment, so discard it.
         let largest = self.checkpoint.and_then(|checkpoint| checkpoint.largest);
         if times.last(base).map(|it| it.0) > largest.map(|it| it.0) {
             *times = TimeIndex::default();
@@ -411,12 +418,13 @@ impl LogRecovery {
             return Ok(None);
         }
         if self.removing == 0 && std::mem::take(&mut self.has_removed) {
-            // A removed segment must not reappear among the segments written from now on.
+            // Sync the removals, or a power cut could bring an old segment back among new ones.
             self.removing += 1;
             queue.push(TOKEN_NAMES, DiskOp::SyncDirectory { path: self.log.directory.clone() });
         }
         // Remove stale segments newest first, and sync each removal. Otherwise a crash could leave
-        // a segment after a gap, which startup would take for a stray.
+        // a gap between segments, and startup would conclude that this broker had not written the
+        // later ones.
         if self.removing == 0
             && let Some(name) = self.stale_segments.pop()
         {
@@ -430,7 +438,8 @@ impl LogRecovery {
         if synced.get().is_multiple_of(BLOCK_BYTES as u64) {
             return self.rebuild(&[], chunks).map(Some);
         }
-        // A clean stop left a partial last block. The in-memory tail must begin with its bytes.
+        // The segment ends within a block, as after a clean stop. Appends rewrite that whole block,
+        // so its existing bytes must be loaded into memory.
         if let Some(block) = self.carried_block() {
             return self.rebuild(&block, chunks).map(Some);
         }
@@ -440,9 +449,9 @@ impl LogRecovery {
         Ok(None)
     }
 
-    /// The synced part of the segment's partial last block, if the write-ahead log has a copy of
-    /// it. The copy is preferred: the run that logged it then rewrote the block in the segment, and
-    /// a power cut may have torn that write.
+    /// The synced bytes of the segment's partial last block, if the write-ahead log has a copy of
+    /// them. That copy is safer than the segment file: after making the copy, the previous run may
+    /// have been rewriting the block in the segment when the power failed.
     fn carried_block(&self) -> Option<MemoryRange> {
         let synced = self.synced();
         let start = Position::new(round_down_to_block(synced.position.get()));
@@ -463,8 +472,7 @@ impl LogRecovery {
         log.awaits_first_commit &= self.entries.is_empty()
             && self.checkpoint.is_none_or(|it| it.end_offset == Offset::ZERO);
         log.checkpointed = self.checkpoint.map_or(Offset::ZERO, |_| base);
-        // Replayed entries of earlier segments do not start an active segment; the next append
-        // does.
+        // Resume the segment at `base` only if it has data. Otherwise the next append creates it.
         let begun = self.entries.iter().any(|it| it.place.segment_base_offset >= base);
         if begun || (position > Position::ZERO && self.checkpoint.is_some()) {
             let offsets = self.offsets.take().expect("read");
@@ -474,7 +482,8 @@ impl LogRecovery {
             active.writer.found(self.file_bytes);
             active.has_transaction_index = self.transaction_indexes.contains(&base);
             if position > Position::ZERO {
-                // A checkpoint relies on bytes only once the file's name is durable.
+                // The file's name is already durable: checkpoints count no bytes of a file before
+                // that.
                 log.names.own_durable = true;
                 active.writer.set_named_at(0);
             }
@@ -488,14 +497,14 @@ impl LogRecovery {
         if log.active.is_none() && self.checkpoint.is_some() {
             log.stopped = Some(self.synced());
         }
-        // Ends of entries that follow a gap, because earlier entries were in recycled write-ahead
-        // log files. A logged copy of the partial last block must cover them.
+        // Collects the ends of entries that follow a gap, left by recycled write-ahead log files. A
+        // later entry, the copy of the segment's partial last block, must supply the skipped bytes.
         let mut uncovered: Vec<Place> = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
             log.replay(&entry, &self.settings, chunks, &mut uncovered)?;
         }
-        // Replay drops a corrupt last commit as a torn write. If the checkpoint includes that
-        // commit, data is lost, so the log must reach the checkpoint's end too.
+        // Replay silently drops a corrupt last commit as a torn write. To detect the loss of a
+        // commit that the checkpoint includes, require the log to reach the checkpoint's end.
         uncovered.extend(self.checkpoint.map(|checkpoint| checkpoint.logged));
         covered(&log, &uncovered)?;
         Ok(log)
@@ -510,7 +519,8 @@ fn covered(log: &Log, ends: &[Place]) -> Result<(), RecoveryError> {
 }
 
 impl Log {
-    /// Appends a replayed entry. If a gap precedes it, its end is added to `uncovered` instead.
+    /// Appends an entry from the write-ahead log to this log. An entry that begins after this log's
+    /// end cannot be appended: its end is added to `uncovered`, for the caller to check later.
     fn replay(
         &mut self,
         entry: &ReplayedBytes,

@@ -302,7 +302,7 @@ impl Log {
             let serial = self.take_serial();
             self.active = Some(Active::new(base, serial));
         }
-        // Files awaiting removal are deleted with the old directory.
+        // Cancel pending file removals: the old directory is deleted as a whole, with those files.
         self.removals.forget();
         self.sealed.iter_mut().for_each(SealedSegment::let_go);
         self.layout += 1;

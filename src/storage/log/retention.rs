@@ -113,7 +113,8 @@ impl SealedSegment {
     pub fn largest_timestamp(&self, horizon: Option<Timestamp>) -> Result<Option<Timestamp>, Lack> {
         let largest = self.largest.ok_or(Lack::Times(self.base_offset))?;
         let timestamp = largest.map(|(timestamp, _)| timestamp);
-        // An index that lost entries can only understate the timestamp, so "young" needs no check.
+        // A damaged index can only make the segment look older than it is. So trust an index that
+        // says "young", but check the batches before treating the segment as old.
         let young = timestamp.is_some_and(|timestamp| Some(timestamp) >= horizon);
         if young || self.is_verified { Ok(timestamp) } else { Err(Lack::Batches(self.base_offset)) }
     }

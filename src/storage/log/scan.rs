@@ -77,7 +77,8 @@ impl SegmentScan {
         }
         let Some(BatchesEnd::Partial { bytes_needed }) = end else { return corrupt };
         let fits = bytes_needed as u64 <= self.size.get() - self.place.position.get();
-        // A file that is shorter than expected would otherwise be read again forever.
+        // Fail if the batch overruns the segment, or if an enlarged read still came up short.
+        // Otherwise a truncated file would be read again forever.
         if !fits || bytes_needed <= self.window_bytes && self.window_bytes > WINDOW_BYTES {
             return corrupt;
         }

@@ -100,8 +100,8 @@ impl LogScrub {
             && !self.is_from_index
     }
 
-    /// Restarts at the current offset if the log's files have changed, which invalidates positions
-    /// and open files.
+    /// Restarts the scrub at its current offset if the log's segment files have changed or are
+    /// about to. The saved positions and the open file are then no longer valid.
     fn follow_layout(&mut self, log: &Log) {
         let is_stale = self.layout != log.layout || log.is_claimed;
         if is_stale && !matches!(self.stage, ScrubStage::Syncing) {
@@ -220,7 +220,7 @@ impl LogScrub {
             (_, Ok(DiskDone::Opened { file, .. })) => self.file = Some(file),
             (ScrubStage::Syncing, result) => {
                 result?;
-                // The next read checks the repair.
+                // Go back to checking at the same position, so that the repair is read back.
                 (self.stage, self.file) = (ScrubStage::Checking, None);
                 return Ok(true);
             }
@@ -256,7 +256,8 @@ impl LogScrub {
             salvaged.as_deref().unwrap_or(read).get(stored).unwrap_or_default().to_vec();
         let rest = (self.window_end(log).get() - self.read_end.get()) as usize;
         if rest > 0 && !bytes.is_empty() {
-            // If the rest has left the in-memory tail, it is in the file now: read again.
+            // The window's last bytes come from memory. If they were evicted during the read, they
+            // are in the file now, so return and repeat the read.
             let place = Place { position: self.read_end, ..self.place };
             let Some(rest) = log.in_memory(place, rest) else { return };
             bytes.extend(rest);
@@ -346,8 +347,9 @@ impl LogScrub {
         };
     }
 
-    /// Plans the repair of `own` from `copy`. After a read error only whole blocks are written: a
-    /// partial write would fail, since the kernel reads the rest of the block first.
+    /// Plans the repair of this replica's bytes (`own`) from another replica's (`copy`). After a
+    /// read error, only whole blocks are written. For a partial write, the kernel would first read
+    /// the rest of the unreadable block, and fail.
     fn compare(
         &mut self,
         target: &ScrubTarget<'_>,

@@ -56,7 +56,8 @@ impl Swap {
                     swap.whole.push_back(Whole { base, scan, end: base });
                 }
                 Some((base, _)) if swap.has(&swap_name(base, FileKind::Log)) => {}
-                // An index whose log file already has its final name, or never got a `.swap` name.
+                // An index without a `.log.swap` file is left over from a finished or cancelled
+                // swap.
                 Some(_) => unfinished.push(&entry.name),
                 None => {
                     let suffixes = [CLEANED_SUFFIX, DELETED_SUFFIX];
@@ -157,12 +158,13 @@ impl Log {
         assert!(replaced.iter().map(|segment| &segment.base_offset).eq(old));
         let bytes: u64 = replaced.iter().map(|segment| segment.size.get()).sum();
         self.removals.count.compacted_bytes += bytes.saturating_sub(new.size.get());
-        // The segment swapped in before this one has its final file names by now, so its file may
-        // be closed.
+        // The previous segment was kept open while compaction renamed its files. Those renames are
+        // done by now, so close it.
         at.checked_sub(1).into_iter().for_each(|before| self.sealed[before].let_go());
         self.sealed.insert(at, new);
         self.layout += 1;
-        // Chunks of the in-memory tail refer to positions in the old files, so evict them.
+        // Evict the in-memory chunks of the replaced segments: their bytes and positions do not
+        // match the compacted segment.
         while self.tail.first_segment().is_some_and(|base| old.last() >= Some(&base)) {
             assert!(self.evict(chunks), "what is sealed is durable");
         }

@@ -75,9 +75,11 @@ pub(super) struct AbortedSearch {
 }
 
 impl AbortedSearch {
-    /// Advances the search for aborted transactions that overlap `start..end`. Entries whose marker
-    /// precedes `start` must be left out: a client drops a listed producer's records until it sees
-    /// an abort marker, so such an entry would hide committed records.
+    /// Advances the search for aborted transactions that overlap `start..end`.
+    ///
+    /// Transactions whose marker precedes `start` must be left out. A consumer drops a listed
+    /// producer's records until it sees the abort marker. It would never see an earlier marker, and
+    /// so would drop committed records.
     pub(super) fn step(&mut self, log: &Log, start: Offset, end: Offset) -> Step<()> {
         self.searched = self.searched.max(start.plus(-i64::from(planted(Bug::AbortedOffByOne))));
         let first = log.sealed.partition_point(|segment| segment.end_offset <= self.searched);

@@ -79,8 +79,9 @@ impl Log {
         Some(KeptBatches { base, end_offset: mark.offset, size, indexer, aborted })
     }
 
-    /// Truncates the log in memory. Until [`Log::shortened`] is called, checkpoints record the
-    /// truncation point as the synced place, so that a restart ignores the file contents after it.
+    /// Truncates the log in memory, and returns the disk work that shortens its files. Until
+    /// [`Log::shortened`] is called, checkpoints record the truncation point as the end of the
+    /// valid data. A restart therefore ignores the file contents after that point.
     ///
     /// # Panics
     ///
@@ -128,8 +129,9 @@ impl Log {
         Shortening { directory: self.directory.clone(), cut, steps, file: None, removes_all: false }
     }
 
-    /// Drops all segments in memory and restarts the log at `start`. Files that a crash leaves
-    /// behind are harmless: recovery takes them for deleted or unsynced segments.
+    /// Drops all segments in memory and restarts the log at `start`. Returns the disk work that
+    /// removes the old segment files. If a crash interrupts that work, recovery treats the
+    /// remaining files as deleted or unsynced segments, so they do no harm.
     ///
     /// # Panics
     ///

@@ -301,8 +301,9 @@ impl SegmentWriter {
         }
     }
 
-    /// Retries the writes that found the device full. A copy-on-write file system needs space even
-    /// to overwrite an allocated block.
+    /// Retries the writes that failed because the device was full. That can happen despite the
+    /// reservation: a copy-on-write file system needs new space even to overwrite an allocated
+    /// block.
     fn write_refused(&mut self, file: &FileHandle, tail: &Tail, queue: &mut DiskQueue<'_>) {
         let (base, serial) = (self.base_offset, self.serial);
         for write in self.in_flight.iter_mut().filter(|write| write.is_refused) {

@@ -28,8 +28,9 @@ impl KeepRules {
             && self.last_of_producers.get(&header.producer_id) == Some(&header.last_offset())
     }
 
-    /// Whether the delete horizon has passed. Nothing expires while a replica lags: a replica that
-    /// missed a tombstone or marker would keep the key or the open transaction forever.
+    /// Whether a tombstone or transaction marker with this delete horizon may be removed. None may
+    /// be removed while a replica lags: a replica that never received it would keep the deleted key
+    /// or the open transaction forever.
     fn has_expired(&self, horizon: Timestamp) -> bool {
         self.now >= horizon && !self.has_lagging_replica
     }
@@ -45,7 +46,7 @@ impl KeepRules {
         latest: &LatestOffsets,
         horizon: Option<Timestamp>,
     ) -> bool {
-        // The key map does not cover this offset, so the record may be the latest for its key.
+        // The scan for keys stopped before this record. It may be its key's latest, so keep it.
         if record.offset >= latest.end() {
             return !planted(Bug::ExpireUnseen) || record.value.is_some();
         }
@@ -106,8 +107,9 @@ pub(super) fn keep(
     rebuild(header, options, &kept, out).map_err(|_| damaged)
 }
 
-/// Keeps a transaction marker while a batch of its transaction remains, and then for
-/// `delete.retention.ms`: a consumer or follower that has read such a batch still needs the marker.
+/// Appends a transaction marker to `out` unless it has expired. A marker is kept while any batch of
+/// its transaction remains, and for `delete.retention.ms` after that. A consumer or follower that
+/// has read such a batch needs the marker to learn the outcome.
 fn keep_marker(
     batch: &Batch<'_>,
     has_data: bool,
@@ -330,7 +332,7 @@ mod tests {
             log = compacted(&log, &latest, &rules(now, producers));
             Batches::new(&log).map(|batch| batch.header().base_offset.get()).collect()
         };
-        // The second pass is the first that finds markers without records.
+        // The first pass removes the records. Only the second starts their markers' retention time.
         for now in [0, 5 * DAY, 6 * DAY - 1] {
             assert_eq!(pass(now, &[]), [1, 2, 3, 5]);
         }

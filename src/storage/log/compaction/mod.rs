@@ -279,7 +279,8 @@ impl Compaction {
         if op.is_none() {
             self.scan = None;
             self.seeing += 1;
-            // An earlier compaction may have left a gap after the segment's last batch.
+            // Count the whole segment as scanned, even if an earlier compaction has removed its
+            // last offsets.
             self.latest.as_mut().expect("no step is under way").reach(segment.1);
         }
         op.map(CompactionWant::Disk)
@@ -314,7 +315,7 @@ impl Compaction {
             return Some(CompactionWant::Disk(open));
         };
         if !keep.opened {
-            // An earlier attempt may have left data in the file.
+            // Empty the `.cleaned` file, since an earlier attempt may have left data in it.
             return Some(CompactionWant::Disk(DiskOp::SetLength { file, len: 0 }));
         }
         if let Some(bytes) = keep.unwritten.clone() {
@@ -368,11 +369,12 @@ impl Compaction {
             let path = directory.join(&cleaned_name(base, kind));
             steps.push_back(DiskOp::WriteFile { path, bytes });
         }
-        // Once the log file is named `.swap`, startup completes the swap. So requests that may fail
-        // harmlessly, such as this open, run before the rename.
+        // Open the new segment for readers before the rename, while a failure can still cancel the
+        // compaction. Once the file is named `.swap`, startup would complete the swap.
         let path = directory.join(&cleaned_name(base, FileKind::Log));
         steps.push_back(DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false });
-        // The log file is renamed last: its `.swap` name means that all files are complete.
+        // Rename the `.log` file last: startup takes its `.swap` name as proof that the indexes are
+        // complete too.
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             let from = directory.join(&cleaned_name(base, kind));
             steps.push_back(DiskOp::Rename { from, to: directory.join(&swap_name(base, kind)) });
@@ -462,8 +464,8 @@ impl Compaction {
                 }
                 Ok(_) => Ok(()),
                 Err(DiskError::NotFound) if placing.replaced => Ok(()),
-                // The last request before the replacement makes the `.swap` name durable. If that
-                // request fails, startup may or may not find the name.
+                // The sync of the `.swap` names, or a later request, has failed. The swap may
+                // already be durable, so the compaction can no longer be cancelled.
                 Err(error) if placing.replaced || placing.steps.is_empty() => {
                     Err(CompactionError::Disk(error))
                 }

@@ -184,7 +184,8 @@ fn several_segments_become_one_and_no_file_of_the_others_is_left() {
     assert_eq!(kept.collect::<Vec<_>>(), [27, 28, 29]);
 }
 
-/// A later startup would swap in a leftover `.swap` file, over segments that have changed since.
+/// A cancelled compaction must leave no `.swap` file. A later startup would swap that file in,
+/// replacing segments that may have changed in the meantime.
 #[test]
 fn what_ends_it_for_now_leaves_the_directory_as_it_was() {
     let (mut later, mut fatal) = (0, 0);

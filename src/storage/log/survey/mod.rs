@@ -235,7 +235,8 @@ impl LogSurvey {
             }
             (SurveyStage::Walking, result) => {
                 let Some(Walk { place, .. }) = self.walks.pop_front() else { return };
-                // Another user owns the file. Mark it as a stray, or recovery could remove it.
+                // The file cannot be checked without read permission. Treat it as another writer's,
+                // so that recovery does not remove it.
                 if matches!(result, Err(DiskError::Permission)) && place >= self.checkpoint.synced {
                     self.strays.push(place.segment_base_offset);
                 }
@@ -244,8 +245,8 @@ impl LogSurvey {
     }
 
     pub fn finding(self) -> Finding {
-        // Ignore another topic id if the segment is recognized as this broker's: after a crash,
-        // earlier releases could keep a deleted topic's `partition.metadata`.
+        // A wrong topic id in `partition.metadata` is ignored if the segment is recognized as this
+        // broker's. After a crash, earlier releases could leave a deleted topic's id in that file.
         let other = self.found_topic.filter(|_| !self.is_recognized);
         let is_stray = |name: &String| {
             parse_file_name(name).is_some_and(|(base, kind)| {
@@ -300,7 +301,8 @@ impl LogSurvey {
     fn walk(&mut self, bytes: &[u8]) -> bool {
         let Walk { place, file_bytes, window_bytes, .. } = self.walks[0];
         let is_first = place.position == Position::ZERO;
-        // Most startups read only the first header.
+        // Fast path: if the first batch's header matches the checkpoint, this broker wrote the
+        // segment, and the rest of the batch need not be read.
         if let Some(header) = BatchHeader::decode(bytes).ok().filter(|_| is_first)
             && place < self.checkpoint.synced
             && self.is_named_timestamp(header.max_timestamp)
@@ -341,8 +343,8 @@ impl LogSurvey {
             self.is_recognized |= self.is_named_timestamp(header.max_timestamp);
             self.has_timestamps |= is_first && header.max_timestamp.get() >= 0;
         }
-        // After a crash only the first batch must match the write-ahead log: later ones may be
-        // unacknowledged leftovers of an earlier crash.
+        // After a crash, compare only the first batch with the write-ahead log. Later batches may
+        // differ harmlessly, as unacknowledged writes left by an earlier crash.
         let is_suspect = is_relied_on && self.is_unrecognized();
         let is_replaced = ((is_first || is_strict || is_suspect)
             && self.contradicts(at, batch.bytes()))
@@ -386,9 +388,10 @@ impl LogSurvey {
         first_timestamp == Some(timestamp) || largest.is_some_and(|(it, _)| it == timestamp)
     }
 
-    /// Whether no batch so far matches the checkpoint's first or largest timestamp. Checking only
-    /// the first batch is not enough: after a truncation or an upgrade, `first_timestamp` may come
-    /// from a later batch, even one that is only in the write-ahead log.
+    /// Whether no batch read so far has the first or the largest timestamp stored in the
+    /// checkpoint. The match need not be the segment's first batch. After a truncation or an
+    /// upgrade, the checkpoint's `first_timestamp` may come from a later batch, even one that is
+    /// only in the write-ahead log.
     fn is_unrecognized(&self) -> bool {
         self.has_timestamps && self.checkpoint.first_timestamp.is_some() && !self.is_recognized
     }
