@@ -94,9 +94,9 @@ impl CutSearch {
         None
     }
 
-    /// Restarts the search in the previous segment if the truncation keeps nothing of this one and
-    /// compaction may have left a gap at the previous one's end: a log must end with a batch.
-    /// Returns true if the search was restarted.
+    /// Restarts the search in the previous segment if that segment becomes the last one and may
+    /// have been compacted. Compaction may have removed its last offsets, and a log must end with a
+    /// batch, so the search has to find that batch. Returns true if the search was restarted.
     fn step_back(&mut self, partition: &Partition) -> bool {
         let (log, base) = (&partition.log, self.kept.segment());
         let may_follow_gap = self.kept.size() == Position::ZERO
@@ -162,8 +162,9 @@ impl CutSearch {
 }
 
 impl Partition {
-    /// Sets a bookmark (an in-memory producer snapshot that speeds up truncation) at the log end,
-    /// if the previous bookmark is far enough back and not above the high watermark.
+    /// Saves a bookmark at the log end: an in-memory producer snapshot that speeds up truncation.
+    /// Does nothing if too few bytes were appended after the previous bookmark, or if that bookmark
+    /// is still above the high watermark.
     pub fn set_bookmark(&mut self) {
         let end = self.end.place;
         self.bookmarks.retain(|it| it.mark.place.segment_base_offset == end.segment_base_offset);

@@ -107,7 +107,8 @@ impl Partition {
         settings: PartitionSettings,
     ) -> Self {
         let (offset, start) = (log.end_offset(), log.start_offset());
-        // Count each recovered record as one byte, so that exposing them wakes waiting fetches.
+        // Waiting fetches wake only when the count of visible bytes grows. Count one byte for each
+        // recovered record, so that the count grows when those records become visible.
         let end = LogEnd { offset, place: log.end(), bytes: offset.get().abs_diff(start.get()) };
         Self {
             id,
@@ -164,7 +165,7 @@ impl Partition {
     #[inline]
     pub fn last_stable(&self) -> ReadEnd {
         let high_watermark = self.high_watermark();
-        // Retention may delete the start of an open transaction.
+        // Clamp to the log start: retention may have deleted an open transaction's first records.
         match self.producers.first_unstable_offset().map(|it| it.max(self.log.start_offset())) {
             Some(offset)
                 if offset < high_watermark.offset && !planted(Bug::StableIsHighWatermark) =>
@@ -231,9 +232,11 @@ impl Partition {
         self.advance();
     }
 
-    /// How far this replica lets the high watermark rise. Other replicas rely on the high watermark
-    /// to answer retries and to end transactions, so it never passes a transactional batch or
-    /// marker that a crash of this replica could lose.
+    /// The highest log end that this replica's own state allows for the high watermark.
+    ///
+    /// With other replicas, that end never passes a transactional batch or marker that is not yet
+    /// durable here. They rely on the high watermark to answer producer retries and to end
+    /// transactions, so a crash of this replica must not lose such a batch below it.
     #[inline]
     fn local_end(&self) -> LogEnd {
         match (self.settings.durability, self.unsynced_transactional) {

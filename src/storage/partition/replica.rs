@@ -25,8 +25,8 @@ pub struct LeaderTerms {
     pub elected_at: Instant,
     /// Set if fewer replicas are in sync than `min.insync.replicas` requires.
     pub lacks_in_sync: bool,
-    /// Set if no follower would reveal the election of another leader. Appends then require this
-    /// broker to have a live session with the controller.
+    /// Set if this leader has no follower from which it would learn that it has been replaced.
+    /// Appends then require this broker to have a live session with the controller.
     pub needs_session: bool,
     /// Set if the broker has lost its controller session and cannot commit records. Another leader
     /// has probably been elected.
@@ -105,10 +105,11 @@ impl Replica {
                 self.visible_bytes = local.bytes;
             }
             Some(offset) if offset > before => {
-                // Estimate the visible bytes by interpolation. That suffices to wake fetches, and
-                // needs no list of unreplicated batches.
+                // The byte position of `offset` is unknown, so estimate it from the average record
+                // size. An estimate is good enough for waking fetches.
                 let records = |end: Offset| u128::from(end.get().abs_diff(before.get()));
-                // An earlier estimate may exceed `local` if `ack.durability` has changed to `disk`.
+                // Saturate: `local` moves backwards if `ack.durability` changes from `memory` to
+                // `disk`.
                 let bytes = u128::from(local.bytes.saturating_sub(self.visible_bytes));
                 self.visible_bytes +=
                     (bytes * records(offset)).div_ceil(records(local.offset)) as u64;

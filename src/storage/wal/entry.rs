@@ -120,7 +120,8 @@ pub(crate) fn parse_file_header(
         return Ok(None);
     }
     if !is_readable(header.version()) {
-        // Checked before the CRC, which may cover more in later versions.
+        // Check the version before the CRC: a later version may compute the CRC differently, and
+        // its file must not be mistaken for a damaged one.
         return Err(UnknownVersion(header.version()));
     }
     let valid =

@@ -100,7 +100,7 @@ impl Files {
         let zeros_bytes = ZEROS_BYTES_MAX.min(limits.first_file_bytes) as usize;
         let mut zeros = Buffer::with_capacity(zeros_bytes);
         zeros.extend_zeros(zeros_bytes);
-        // File sizes are multiples of one write of zeros.
+        // Round file sizes up to a multiple of the zero buffer, which is always written whole.
         let whole = |bytes: u64| bytes.next_multiple_of(zeros_bytes as u64);
         let first_file_bytes = whole(limits.first_file_bytes);
         let file_bytes_max = whole(limits.file_bytes_max);
@@ -113,7 +113,8 @@ impl Files {
             live: VecDeque::new(),
             preparing: None,
             starved: false,
-            // Unlimited until the first free space check; an attempt reveals a full device.
+            // Assume unlimited space until the first free space check. If the device is full,
+            // creating a file fails, which is handled too.
             spare: u64::MAX,
             earlier_bytes: 0,
             carried_bytes: 0,
@@ -179,16 +180,17 @@ impl Files {
         })
     }
 
-    /// Whether copies of all partial segment blocks fit in the free files other than `taken`. If
-    /// the device has no space for more files, the `left` unused bytes of the newest file count
-    /// too.
+    /// Whether the free files other than `taken` have room for a copy of every segment's partial
+    /// last block. Old files can be recycled only after those blocks are copied. If the device has
+    /// no space for more files, the `left` unused bytes of the newest file count as room too.
     fn has_reserve(&self, taken: u32, left: u64) -> bool {
         let (mut others, mut room) = (self.free.len(), self.free_carries);
         if taken != NO_SLOT {
             (others, room) = (others - 1, room - self.carries(self.slot(taken).bytes));
         }
         if self.starved {
-            // Keep a minimum for metadata entries, which the carried bytes do not include.
+            // Metadata entries also need room but are not counted in `carried`, so require a
+            // minimum even if there are no blocks to copy.
             let least = self.carries(self.limits.first_file_bytes) / 2;
             let carried = self.carried_bytes + self.carried_since;
             return room + self.carries(left) >= carried.max(least);
@@ -196,27 +198,28 @@ impl Files {
         others > 0 && room >= self.carried_bytes
     }
 
-    /// How much of `bytes` of file space is usable for copies of partial segment blocks. The end of
-    /// a file stays empty if no whole commit fits there.
+    /// How much of `bytes` of file space can be counted on for copies of segments' partial last
+    /// blocks. The size of one commit is subtracted, because the end of a file stays empty if no
+    /// whole commit fits there.
     fn carries(&self, bytes: u64) -> u64 {
         bytes.saturating_sub((self.limits.commit_bytes_max + 2 * BLOCK_BYTES) as u64)
     }
 
-    /// Sets the bytes of partial segment blocks that must be copied into a new file before old
-    /// files can be freed.
+    /// Sets the bytes to keep free for copies of segments' partial last blocks. Those blocks must
+    /// be copied into a new WAL file before older WAL files can be recycled.
     pub(super) fn set_carried_bytes(&mut self, bytes: u64) {
         (self.carried_bytes, self.carried_since) = (bytes, 0);
     }
 
-    /// Adds to the bytes of partial segment blocks that must be copied before old files can be
-    /// freed.
+    /// Adds to the bytes kept free for copies of segments' partial last blocks.
     pub(super) fn add_carried_bytes(&mut self, bytes: u64) {
         self.carried_since += bytes;
     }
 
-    /// The size limit of all files together. Copies of partial segment blocks must not take room
-    /// from appends, so their size is added three times: for the previous copies, for the next
-    /// ones, and for unused file ends.
+    /// The size limit of all WAL files together. The configured limit is meant for appends, so room
+    /// for the copies of segments' partial last blocks is added to it. That room is added three
+    /// times: for the previous checkpoint's copies, for the next checkpoint's, and for unused file
+    /// ends.
     fn bytes_max(&self) -> u64 {
         self.limits.bytes_max + 3 * self.carried_bytes
     }
@@ -231,16 +234,17 @@ impl Files {
             || self.free_slot(bytes, urgency).is_some()
     }
 
-    /// Whether, after writing another `bytes` to the newest file, too little room would be left to
-    /// copy all partial segment blocks. Ordinary appends then wait, since they could add more such
-    /// blocks.
+    /// Whether writing another `bytes` to the newest file would use the reserve: the room kept for
+    /// copying each segment's partial last block before old files are recycled. Clients' appends
+    /// must then wait, because they could create even more blocks to copy.
     pub(super) fn is_reserve_in_use(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         self.live.len() > 1 && !self.has_reserve(NO_SLOT, left.saturating_sub(bytes))
     }
 
-    /// Whether, after a commit of `bytes`, existing or future files still have room to copy all
-    /// partial segment blocks.
+    /// Whether a commit of `bytes` leaves enough room to copy every segment's partial last block,
+    /// which is required before old files can be recycled. Files that may still be created count as
+    /// room.
     pub(super) fn can_carry_after(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         let file_bytes = self.limits.file_bytes_max;
@@ -252,8 +256,9 @@ impl Files {
         carried == 0 || room >= carried + bytes || self.has_place(bytes, Urgency::Ordinary)
     }
 
-    /// Whether writing another `bytes` would exceed the size limit, counting the logs of previous
-    /// runs too. Without this check, frequent restarts would leave ever more to replay.
+    /// Whether writing another `bytes` would exceed the size limit when the WALs of previous runs
+    /// are counted too. Without this check, each quick restart would add another WAL, and the data
+    /// to replay would grow without bound.
     fn waits_for_earlier(&self, bytes: u64) -> bool {
         let reserved: u64 = self.live.iter().map(|live| live.reserved).sum();
         let taken = self.earlier_bytes + self.live_bytes() + reserved;
@@ -334,9 +339,10 @@ impl Files {
         self.spare = bytes.saturating_sub(left);
     }
 
-    /// Starts preparing another file in two cases: no free file is available for appends and the
-    /// size limit allows one more, or fewer than two files can hold a commit of `wanted` bytes.
-    /// Consecutive commits of that size need two files, because the newest file is never recycled.
+    /// Starts creating and zeroing another file in either of two cases:
+    /// - No free file is available for appends, and the size limit allows one more.
+    /// - Fewer than two files can hold a commit of `wanted` bytes. Consecutive commits of that size
+    ///   need two files, because the newest file is never recycled.
     pub(super) fn prepare(&mut self, wanted: u64, queue: &mut DiskQueue<'_>) {
         self.starved = false;
         self.prepare_more(wanted, queue);
@@ -354,22 +360,25 @@ impl Files {
             return;
         }
         let made = u32::try_from(self.slots.len()).expect("few files");
-        // File sizes grow linearly: zeroing large files would load a quiet broker's disk for
-        // nothing, while a busy broker should have few files.
+        // Each new file is larger than the last. A quiet broker then zeroes only small files, and a
+        // busy broker still needs only a few.
         let grown = self.limits.first_file_bytes.saturating_mul(u64::from(made) + 1);
         let mut bytes = grown.min(self.limits.file_bytes_max);
         let full = self.total_bytes() + bytes > self.bytes_max();
         if too_small && !self.slots.is_empty() {
-            // Above the size limit, round up generously, or each larger commit needs a new file.
+            // Once over the size limit, round up to a multiple of the maximum file size. Otherwise
+            // each slightly larger commit would add yet another file.
             let step = if full { self.limits.file_bytes_max } else { self.zeros.len() as u64 };
             bytes = needed.next_multiple_of(step).max(bytes);
         }
-        // With only one live file a checkpoint frees nothing, so the limit may be exceeded.
+        // At the size limit, wait for a checkpoint to free a file. The newest file is never freed,
+        // so if it is the only one in use, exceed the limit (up to twofold) instead.
         let may_wait = self.live.len() > 1 || self.total_bytes() > 2 * self.bytes_max();
         if full && self.slots.len() > FREE_FILES_WANTED && !too_small && may_wait {
             return;
         }
-        // The first file is essential, so it is exempt from the spare space check.
+        // Limit the file to the device's spare space, except the first: the WAL cannot work without
+        // it.
         if !self.slots.is_empty() {
             let zeros = self.zeros.len() as u64;
             let affordable = self.spare / SPARE_SHARE / zeros * zeros;

@@ -240,9 +240,9 @@ impl Wal {
         self.files.set_earlier_bytes(bytes);
     }
 
-    /// Sets the number of partial segment blocks to keep room for. Each partition that depends on
-    /// the WAL may have such a block, which must be copied into a new file before the old file can
-    /// be recycled.
+    /// Sets how many copies of a segment's partial last block the WAL keeps room for. Each
+    /// partition with entries in the WAL may have one such block. The block must be copied into a
+    /// new WAL file before the file with its original entries can be recycled.
     pub fn set_carried(&mut self, count: usize) {
         self.files.set_carried_bytes(count as u64 * CARRIED_BYTES);
     }
@@ -272,8 +272,9 @@ impl Wal {
         room
     }
 
-    /// Whether, after an entry with a payload of `bytes`, a checkpoint would still have the room
-    /// that it needs to free files.
+    /// Whether an entry with a payload of `bytes` leaves enough room for the next checkpoint. A
+    /// checkpoint must copy the segments' partial last blocks into the WAL before it can recycle
+    /// old WAL files.
     pub fn can_carry_after(&mut self, bytes: usize) -> bool {
         let commit = self.commit_bytes(entry_bytes(bytes));
         let can_carry = self.files.can_carry_after(commit);
@@ -283,8 +284,8 @@ impl Wal {
         can_carry
     }
 
-    /// Whether the maximum number of commits is buffered, so that ordinary appends which do not fit
-    /// in the last one must wait for the commit in flight.
+    /// Whether the queue of staged commits is full. A client's append that does not fit in the last
+    /// staged commit must then wait until the commit in flight completes.
     pub fn awaits_commit(&self) -> bool {
         self.stages.len() >= STAGES_MAX
     }
@@ -401,8 +402,9 @@ impl Wal {
         self.device_bytes += len as u64;
     }
 
-    /// Whether the commit in flight found the device full. Overwriting a file needs space if the
-    /// file system copies on write, or if the file shares blocks with a copy.
+    /// Whether the commit in flight failed because the device is full. This can happen although WAL
+    /// files are preallocated: an overwrite needs new space on a copy-on-write file system, or if
+    /// the file shares its blocks with a copy.
     pub fn is_refused(&self) -> bool {
         self.in_flight.as_ref().is_some_and(|commit| commit.is_refused)
     }

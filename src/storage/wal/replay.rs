@@ -136,9 +136,10 @@ pub struct Replay {
     directory: FileName,
     slots_to_read: Vec<FileName>,
     slots_seen: usize,
-    /// Whether to sync the checkpoint file that was read, which a killed run may have left only in
-    /// the page cache. Startup marks how far this WAL is valid based on that checkpoint. If a power
-    /// cut brought back an older checkpoint, the entries between the two would be lost.
+    /// Whether to sync the checkpoint file after reading it. A killed broker may have left that
+    /// file only in the page cache. Startup uses this checkpoint to record which entries of this
+    /// WAL are valid. If a power cut then brought back an older checkpoint, the entries between the
+    /// two would be lost.
     syncs_slot: bool,
     /// The remaining requests for syncing the checkpoint file, in reverse order.
     syncs: Vec<DiskOp>,
@@ -319,8 +320,8 @@ impl Replay {
     /// Selects and orders the files to replay. Returns `false` if there is nothing to read.
     fn begin_reading(&mut self) -> Result<bool, ReplayError> {
         if self.slots_seen == checkpoint::SLOT_NAMES.len() && self.result.slot.is_none() {
-            // One checkpoint file may be torn, but the second exists only after the first was
-            // complete.
+            // Both checkpoint files exist, but neither is valid. A power cut tears only the one
+            // being written, so this is corruption.
             return Err(ReplayError::NoCheckpoint { directory: self.directory.clone() });
         }
         let first = self.first_generation();
@@ -383,8 +384,9 @@ impl Replay {
         if self.position == file_len { self.commits_ended(0) } else { Ok(false) }
     }
 
-    /// Handles the end of a file's commits, `at` bytes into the window: continues with the next
-    /// file, or searches for a later commit that marks the missing LSN as durable.
+    /// Handles the end of a file's valid commits, `at` bytes into the window. Replay continues with
+    /// the next file, if any. In the last file, it searches the remaining blocks for a commit which
+    /// proves that the missing entry was durable, and so is corrupt rather than torn.
     fn commits_ended(&mut self, at: usize) -> Result<bool, ReplayError> {
         self.position += at as u64;
         if let Some(next) = self.files.get(self.current + 1) {
@@ -621,7 +623,7 @@ mod tests {
                 matches!(error, ReplayError::Corrupt { .. } | ReplayError::Version { .. });
             assert!(is_noticed, "{bit}: {error}");
         }
-        // A header without later commits may have been torn by a power cut.
+        // With only one commit in the file, a damaged header is accepted as a torn write.
         let mut torn = written(&[3]);
         torn[..BLOCK_BYTES].fill(0x5a);
         assert!(replay(LIMITS.first_file_bytes, &torn).unwrap().entries.is_empty());

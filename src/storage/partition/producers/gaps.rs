@@ -82,8 +82,9 @@ impl Gaps {
         }
     }
 
-    /// Whether the batches missing before this one may still arrive. `elected_at` is set if the
-    /// producer may have sent them to an earlier leader.
+    /// Whether the batches missing before this one may still arrive. `elected_at` is this leader's
+    /// election time. It is given only if the producer may have sent the missing batches to an
+    /// earlier leader.
     pub(super) fn may_close(
         &mut self,
         header: &BatchHeader,
@@ -111,7 +112,8 @@ impl Gaps {
         now < until
     }
 
-    /// Narrows a producer's gap by an appended batch.
+    /// Updates a producer's sequence gap after one of its batches is appended. Removes the gap once
+    /// no more batches are missing.
     #[inline]
     pub(super) fn appended(&mut self, header: &BatchHeader) {
         if self.by_producer.is_empty() {

@@ -89,7 +89,8 @@ pub struct ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// The last offset of the batch from which a replica would learn this producer's epoch and sequence.
+    /// The last offset of the producer's latest batch, or else of its latest marker. A replica that
+    /// rebuilds its producer state from the log needs that batch.
     pub fn last_offset(&self) -> Option<Offset> {
         self.batches.last().map(|batch| batch.last_offset).or(self.last_marker_offset)
     }
@@ -202,13 +203,15 @@ impl Producers {
             Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
             Some(_) => SequenceCheck::OutOfOrder,
             None if entry.starts_at_zero && first != 0 => SequenceCheck::OutOfOrder,
-            // A marker may have recreated an expired producer without its sequence.
+            // No sequence is known, as when a transaction marker recreates an expired producer's
+            // entry. Treat the producer as new.
             None => self.check_first(header),
         }
     }
 
     /// Checks a batch of a producer whose sequence is unknown, as after expiry or retention. As in
-    /// Kafka, any sequence is accepted, except that no batch may overtake a refused one.
+    /// Kafka, any sequence is accepted, with one exception. If an earlier batch of the producer was
+    /// refused, later batches are out of order until that one is resent.
     fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
         let refused = self.refused.iter().find(|refused| refused.is_of(header));
         let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
@@ -243,7 +246,8 @@ impl Producers {
         let goes_back = newest.is_some_and(|(epoch, batch)| {
             epoch == header.producer_epoch && !is_after(header.base_sequence, batch.last_sequence)
         });
-        // A producer that has written in this leader epoch no longer sends to an earlier leader.
+        // If the producer has already written to this leader, it cannot have sent the missing
+        // batches to an earlier one, so the election does not explain the gap.
         let terms = terms.filter(|it| newest.is_none_or(|(_, at)| at.last_offset < it.epoch_start));
         !goes_back && self.gaps.may_close(header, terms.map(|it| it.elected_at), now.instant)
     }
@@ -332,8 +336,8 @@ impl Producers {
         PRODUCERS_MAX + self.open_transaction_count()
     }
 
-    /// Evicts the least recently active eighth of the evictable producers, so that eviction is
-    /// rare.
+    /// Evicts the least recently active eighth of the producers that have no open transaction.
+    /// Evicting many at once makes this scan of all producers rare.
     fn forget_some(&mut self) {
         let idle = self.entries.iter().filter(|(_, entry)| entry.may_be_forgotten());
         let mut seen: Vec<_> = idle.map(|(id, entry)| (entry.seen, *id)).collect();
@@ -353,7 +357,8 @@ impl Producers {
         if entry.batches.len() > BATCHES_MAX {
             return Err(TooMany);
         }
-        // Ended transactions can leave more idle producers than the limit allows.
+        // The saved state may exceed the limit: producers are exempt while their transaction is
+        // open, and are not evicted when it ends.
         if self.entries.len() >= self.entries_max() && entry.may_be_forgotten() {
             self.forget_some();
         }
@@ -373,7 +378,8 @@ impl Producers {
         }
         for (id, mut entry) in entries {
             if entry.transaction_first_offset >= Some(offset) {
-                // The coordinator confirmed this truncated transaction, so keep it verified.
+                // The truncation removes this whole transaction, but the coordinator had confirmed
+                // it. Mark it as verified, so that resent batches are accepted.
                 let guard = self.begin_verification(id, entry.epoch);
                 self.verified(guard, false);
             }
@@ -390,8 +396,8 @@ impl Producers {
                 self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
             }
             if let Some(mut earlier) = rebuilt.entries.remove(&id) {
-                // Prefer the batches in memory: a snapshot has only one, but a client may retry
-                // five.
+                // Keep the batches tracked in memory. A snapshot has only the producer's last
+                // batch, but duplicate detection needs the last five.
                 if !entry.batches.is_empty() {
                     earlier.batches = entry.batches;
                 }
@@ -406,8 +412,8 @@ impl Producers {
             }
             self.restore(id, entry).expect("at most five batches");
         }
-        // Restore expired producers whose transaction is open again because its marker is
-        // truncated.
+        // Truncating a marker reopens its transaction. Restore the producers of such transactions
+        // even if they had expired.
         for (id, entry) in rebuilt.entries.into_iter().filter(|(_, it)| !it.may_be_forgotten()) {
             self.restore(id, entry).expect("at most five batches");
         }

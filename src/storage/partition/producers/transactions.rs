@@ -40,7 +40,8 @@ impl Marker {
 
     /// Whether this marker ends a transaction of `epoch`.
     fn ends(&self, epoch: ProducerEpoch) -> bool {
-        // The highest epoch cannot be raised, as in Kafka's `ProducerAppendInfo`.
+        // Transaction version 2 bumps the epoch in the marker, unless the epoch is already at its
+        // maximum (as in Kafka's `ProducerAppendInfo`).
         let is_raised = self.transaction_version >= 2 && self.producer_epoch.get() < i16::MAX;
         epoch < self.producer_epoch || (epoch == self.producer_epoch && !is_raised)
     }
@@ -109,7 +110,7 @@ impl PartitionTransactions {
             }
             return None;
         }
-        // Kafka's compaction leaves control batches without a record, which end nothing.
+        // Ignore an empty control batch, which Kafka's compaction can leave: it has no marker.
         let marker = EndTransactionMarker::from_record(&Records::new(header, body).next()?.ok()?)?;
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_marker_offset = Some(offset);
