@@ -112,7 +112,8 @@ impl Affinity {
         let load = |shard: ShardId| loads.get(shard.index()).copied().unwrap_or_default();
         let (here, there, home) = (load(own), load(candidate), load(self.home));
         let target = if candidate == own && lead >= total / 4 {
-            // The owner of a hot partition must not also do the network I/O for all its clients.
+            // If this shard is overloaded, return to the home shard. Otherwise the owner of a busy
+            // partition would also do the network I/O for all its clients.
             let is_heavy = here.is_hot && home.pressure() + PRESSURE_GAP <= here.pressure();
             if is_heavy || here.lacks_memory || self.has_lost_session { self.home } else { own }
         } else if lead >= total / 2 && self.is_welcome(&there, &here) {

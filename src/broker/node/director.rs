@@ -90,7 +90,7 @@ impl Director {
     /// metadata image, through which all shards learn of the failure.
     pub fn directory_failed(&mut self, log_directory: Uuid) -> Option<Command> {
         self.boot.directory_failed(log_directory);
-        // Before recovery has finished, the broker has not registered its directories.
+        // During recovery no command is needed: the registration that follows lists the failure.
         self.boot.is_recovered().then_some(Command::SetOffline { log_directory })
     }
 }

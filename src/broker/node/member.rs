@@ -107,7 +107,8 @@ impl Membership {
     /// to `incarnation`.
     pub fn begin(node: &mut NodeParts<'_>, broker: Broker, incarnation: &mut Uuid) -> Self {
         let (id, epoch) = (broker.id, node.previous_epoch());
-        // Clear offline flags from the previous run, so that no image of this run carries them.
+        // Replace the stored directory states, or a log directory that was offline in the previous
+        // run would still appear offline in this run's metadata.
         node.journal.set_directories(id, &broker.log_directories);
         *incarnation = node.store_incarnation(&broker, epoch, *incarnation);
         let (incarnation, stored) = (*incarnation, node.journal.head().at.index);
@@ -176,11 +177,11 @@ impl Membership {
         }
     }
 
-    /// Checks whether the cluster has ACLs, which Millstream does not enforce. If it has, a broker
-    /// refuses to start, or hands over its leaderships and stops, rather than serve protected
-    /// topics.
+    /// Checks whether the cluster has ACLs, which Millstream does not enforce. A broker must not
+    /// serve protected topics to everyone. If there are ACLs, a starting broker therefore fails,
+    /// and a running broker hands over its leaderships and stops.
     fn check_acls(&mut self, now: Now, node: &mut NodeParts<'_>) {
-        // ACLs in an older part of the log may have been deleted since.
+        // Check only after catching up with the metadata log: later records may delete the ACLs.
         let is_current = self.may_register || node.quorum.is_caught_up();
         if !is_current || !node.loader.image().has_acls() || self.has_met_acls {
             return;
@@ -193,9 +194,11 @@ impl Membership {
         }
     }
 
-    /// Halts the node if the cluster has lost metadata that this broker has stored, because
-    /// following the cluster would move the affected topics aside. Must run before the node
-    /// registers: after a registration, the check would pass at the next startup.
+    /// Halts the node if the cluster has lost metadata that this broker has stored. Otherwise the
+    /// broker would treat the affected topics as unknown and move their data aside.
+    ///
+    /// Must run before the node registers, because a new registration would hide the loss from this
+    /// check at the next startup.
     fn check_history(&mut self, node: &NodeParts<'_>) {
         if self.may_register || !node.quorum.is_caught_up() {
             return;
@@ -221,12 +224,14 @@ impl Membership {
             self.applied = offset;
         }
         self.retry_at.take_if(|at| *at <= now.instant);
-        // Until it has this run's registration, the cluster image may be older than the local one.
+        // Copy the cluster's metadata only once it contains this run's registration. Before that,
+        // it may be older than the local metadata.
         if self.lifecycle.is_registered_in(cluster) {
             self.was_registered = true;
             node.quorum.hold_joining(false);
         } else if self.was_registered && !node.is_broker() {
-            // A controller-only node needs no registration: voters are known by directory id.
+            // A controller-only node keeps running if it is unregistered, because the quorum
+            // identifies voters by directory id, not by registration.
         } else if self.stage != MemberStage::Starting {
             return self.outputs.push_back(MemberOutput::Failed(format!(
                 "node {id} was unregistered, or another process has registered with its node.id: \
@@ -380,8 +385,9 @@ impl NodeParts<'_> {
         self.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
     }
 
-    /// Whether the operator has recovered the quorum since this broker's stored registration, and
-    /// so accepted the loss of metadata. A broker epoch is an offset in the metadata log.
+    /// Whether the operator has recovered the quorum after this broker last registered, and so has
+    /// accepted a loss of metadata. The stored broker epoch is the offset of that registration in
+    /// the metadata log.
     fn is_quorum_recovered(&self) -> bool {
         let (own, applied) = (self.image.brokers.get(&self.identity.node), self.loader.applied());
         own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
@@ -390,10 +396,10 @@ impl NodeParts<'_> {
     /// Chooses this run's incarnation id. Normally stores `incarnation` in the journal (the local
     /// metadata log) and returns it.
     ///
-    /// A stored registration without endpoints means that the previous run ended before it stored
-    /// any cluster metadata, so the stored broker epoch may be outdated. That run was never
-    /// unfenced, so its incarnation id is returned for reuse, and the controller keeps trusting the
-    /// disk.
+    /// Returns the previous run's id instead if that run ended before it stored any cluster
+    /// metadata; its stored registration then has no endpoints. That run may have received a broker
+    /// epoch that it never stored. With a new id and the outdated epoch, the controller would
+    /// assume that records were lost. Reusing the id is safe, because that run was never unfenced.
     fn store_incarnation(
         &mut self,
         broker: &Broker,
@@ -413,9 +419,10 @@ impl NodeParts<'_> {
         incarnation
     }
 
-    /// Returns the previous broker epoch to register with, which keeps the broker eligible to lead
-    /// (KIP-966). The epoch is sent after a clean shutdown, and also after a crash if all
-    /// acknowledged records were on disk and have been recovered.
+    /// Returns the previous run's broker epoch for the registration, or a negative epoch if
+    /// acknowledged records may be lost. A valid epoch keeps the broker eligible to lead (KIP-966).
+    /// It is also returned after a crash, if all acknowledged records were on disk and have been
+    /// recovered.
     fn previous_epoch(&self) -> BrokerEpoch {
         if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
@@ -448,7 +455,7 @@ impl NodeParts<'_> {
         let policy = policy(node, self.settings, self.store);
         let mut chooser = None;
         let mut choose = || match policy.log_directories.is_empty() {
-            // The controller has placed a replica here although all directories are cordoned.
+            // All log directories are cordoned, but the assigned replica needs one: use the first.
             true => first,
             false => chooser.get_or_insert_with(|| DirectoryChooser::of(&local, &policy)).choose(),
         };

@@ -233,7 +233,7 @@ impl FetchSessions {
         forgotten.iter().for_each(|key| session.forget(key));
         self.bytes = self.bytes + session.bytes - before;
         if self.bytes > REMEMBERED_BYTES_MAX {
-            // The client then requests a new session, and gets none if memory is still short.
+            // Drop the session. The client asks for a new one, or fetches without a session.
             self.remove(id);
             return Err(SessionError::NotFound);
         }

@@ -64,8 +64,9 @@ impl FollowerSession {
         due
     }
 
-    /// Resets `backlog_bytes` of the due partitions after an empty response, so that the room
-    /// reserved for them does not keep other partitions out of the next response.
+    /// Resets `backlog_bytes` of the partitions that are due to be read. Call after an empty
+    /// response. Otherwise the response space reserved for these partitions would keep other
+    /// partitions out of the next response too.
     pub(crate) fn forget_backlogs(&mut self) {
         for id in &self.due {
             self.partitions.entry(*id).and_modify(|partition| partition.backlog_bytes = 0);
@@ -82,7 +83,8 @@ impl FollowerSession {
         };
         let partition = self.partitions.entry(id).or_default();
         let before = std::mem::replace(&mut partition.position, position);
-        // The follower ignores the last response after either change, so resend the offsets.
+        // Resend the offsets if the follower's leader epoch or disk-full state has changed, because
+        // the follower has then ignored the previous response.
         partition.told.take_if(|_| {
             before.leader_epoch != position.leader_epoch
                 || before.lacks_space != position.lacks_space
@@ -138,8 +140,8 @@ impl FollowerSessions {
         self.sessions.remove(&connection)
     }
 
-    /// Adopts a session from another shard. All its partitions are marked for reading, because
-    /// their change notifications would still go to the old shard.
+    /// Adopts a session from another shard. Marks all its partitions to be read again: until a
+    /// partition is read from here, it sends its change notifications to the old shard.
     pub fn adopt(&mut self, connection: ConnectionId, mut session: FollowerSession) {
         let ids: Vec<TopicPartition> = session.partitions.keys().copied().collect();
         ids.into_iter().for_each(|id| session.set_due(id));

@@ -228,8 +228,8 @@ fn find_record(found: &FoundBatch) -> Result<Option<FoundRecord>, AskError> {
                 return record(candidate.offset, candidate.timestamp);
             }
             Ok(_) => {}
-            // The batch is too large to search. Return its start, which skips no matching record;
-            // no consumer can read this batch anyway.
+            // The batch is too large to decompress. Return its first offset: that may be too early,
+            // but it skips no matching record.
             Err(SkimError::Decompress(DecompressError::TooLarge)) => {
                 return record(header.base_offset.max(found.log_start), header.base_timestamp);
             }

@@ -98,7 +98,7 @@ impl Partitions<'_> {
         input: impl FnOnce(&mut Leadership, &LeaderFacts<'_>) -> T,
     ) -> Option<T> {
         let Some(slot) = self.store.slot(id) else {
-            // The partition's log directory has failed.
+            // The store has dropped the partition because its log directory failed: stop leading.
             self.leading.resign(id);
             return None;
         };
@@ -212,8 +212,8 @@ impl Partitions<'_> {
         let (id, node, bounds) = (partition.id, read.follower.node, bounds(partition));
         let leadership = self.leading.leaderships.by_partition.get_mut(&id).expect("checked");
         let watcher = FollowerWatcher { shard: reply.shard, connection: read.connection };
-        // Waking the replaced session is not urgent, or two sessions of one follower would wake
-        // each other forever.
+        // If this session replaces another session of the same follower, notify the old one without
+        // waking its fetch. Otherwise the two would wake each other forever.
         let displaced = leadership.watch(node, watcher);
         let wake = |watcher| FollowerWake { watcher, id, is_urgent: false };
         self.leading.wakes.extend(displaced.map(wake));

@@ -132,11 +132,11 @@ impl Outbound {
         buffers.chain(made).sum::<usize>() + self.working_bytes
     }
 
-    /// Whether another `bytes` of batches may be handed to other shards or workers. A request above
-    /// the limit is allowed if no other memory is lent out.
+    /// Whether another `bytes` of batches may be handed to other shards or workers. If they hold no
+    /// memory at the moment, any size is allowed.
     ///
-    /// A waiting request that fits now has priority over new requests. A waiting request that does
-    /// not fit yet blocks no others, since a stalled partition may hold its memory for a long time.
+    /// A request that was refused earlier goes first as soon as it fits. Until then, smaller
+    /// requests may overtake it, because a stalled partition may hold memory for a long time.
     pub fn may_lend(&mut self, bytes: usize) -> bool {
         let lent = self.lent_bytes();
         let fits = |bytes| lent == 0 || lent + bytes <= self.lent_bytes_max;

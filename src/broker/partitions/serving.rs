@@ -168,8 +168,9 @@ impl Partitions<'_> {
         self.image.partition(id).is_some_and(|state| self.image.is_offline(state))
     }
 
-    /// Reads for a consumer. `current` is the leader epoch that the client knows. If it is `Some`,
-    /// even with the value -1, only the leader serves the read; with `None`, a follower does too.
+    /// Reads for a consumer. If `current` is `Some`, only the leader serves the read, and the value
+    /// is the leader epoch that the client knows (-1 if unknown). If it is `None`, a follower may
+    /// serve the read too.
     #[inline]
     fn read(
         &mut self,
@@ -180,7 +181,8 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
-        // This leader may be deposed and miss new records: make the consumer look for the leader.
+        // This leader has lost contact with the cluster, so new records may be going to another
+        // leader. Send a consumer that has read everything to look up the leader again.
         if offset >= end.offset && partition.replica.is_stranded() {
             return Some(Answer::Read(Err(AskError::NotHere)));
         }
@@ -193,7 +195,8 @@ impl Partitions<'_> {
         if offset < partition.log.start_offset() || offset > partition.end().offset {
             return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds(partition)))));
         }
-        // Records between the high watermark and the log end exist but are not visible yet.
+        // An offset between the high watermark and the log end is valid, but returns no records
+        // yet.
         if offset >= end.offset || (bytes_max == 0 && !first_whole) {
             return Some(Answer::Read(Ok(read_result(partition, Parts::new()))));
         }
@@ -242,8 +245,8 @@ impl Partitions<'_> {
         let deleted = match self.store.delete_records(slot, offset, reply) {
             Ok(Deletion::Done(start)) => Ok(start),
             Ok(Deletion::Pending) => return None,
-            // A new leader may lag the offset that its predecessor reported, so let the client
-            // retry.
+            // A new leader's high watermark may still be below an offset that the previous leader
+            // reported. Return a retriable error instead of "out of range".
             Err(_) if self.store.partition(slot).replica.is_catching_up() => Err(AskError::NotHere),
             Err(DeleteError::OffsetOutOfRange) => {
                 Err(AskError::OffsetOutOfRange(bounds(self.store.partition(slot))))
@@ -444,17 +447,18 @@ fn latest(partition: &Partition, is_replica: bool) -> Result<Bounds, AskError> {
     if is_early { Err(AskError::OffsetNotAvailable) } else { Ok(bounds) }
 }
 
-/// Returns the latest leader epoch up to `epoch`, and its end offset. In a cluster, the current
-/// epoch starts at the election, so an earlier epoch has an end even if the log has no records.
+/// Returns the latest leader epoch up to `epoch`, and its end offset. In a cluster, if the log has
+/// no record of such an epoch and `epoch` is older than the current one, returns `epoch` with the
+/// log end offset.
 fn epoch_end_in_log(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     let (current, end) = (partition.leader_epoch, partition.end().offset);
     let is_earlier = partition.replica.role != ReplicaRole::Standalone && epoch < current;
     partition.epochs.end_of(epoch, current, end).or(is_earlier.then_some((epoch, end)))
 }
 
-/// Returns the end of `epoch` as reported to clients. A standalone broker caps it at the high
-/// watermark. A cluster caps it at the log end, since a consumer would mistake a new leader's
-/// lagging high watermark for a truncation.
+/// Returns the end offset of `epoch` as reported to clients. On a standalone broker, the result is
+/// at most the high watermark. In a cluster, it may be as high as the log end. A new leader's high
+/// watermark can lag, and a consumer would mistake that lower offset for a truncation.
 fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     if partition.replica.role != ReplicaRole::Standalone {
         return epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0);

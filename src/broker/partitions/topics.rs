@@ -87,7 +87,7 @@ impl TopicEntry {
     pub fn partition_settings(&self, partition: PartitionIndex) -> PartitionSettings {
         let segments = &self.settings.segments;
         let cleanup = self.settings.cleanup;
-        // The active segment is not compacted, so it must roll within the maximum compaction lag.
+        // Compaction skips the active segment, so roll it in time to meet `max.compaction.lag.ms`.
         let age_max = match cleanup.compact {
             true => segments.age_max.min(cleanup.compaction_lag_max),
             false => segments.age_max,

@@ -38,8 +38,8 @@ pub fn offsets_batch_options(producer: TransactionalProducer) -> BatchOptions {
     BatchOptions { producer, transactional: true, ..Default::default() }
 }
 
-/// Whether a batch may need to be verified with the transaction coordinator. For a transactional
-/// batch, only the shard that owns the partition can rule that out.
+/// Whether a batch may need to be verified with the transaction coordinator. If another shard owns
+/// the partition, its producer state is not available here, so every transactional batch counts.
 pub(crate) fn may_need_verification(
     store: &Store,
     id: TopicPartition,

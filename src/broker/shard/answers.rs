@@ -58,8 +58,9 @@ impl Shard {
         }
     }
 
-    /// Passes an input to the coordinators' host, and delivers the answers that result from it. A
-    /// delivery may call this function again; `depth` keeps the steps of the two calls apart.
+    /// Passes an input to the coordinators, and delivers the resulting answers. Delivering an
+    /// answer may call this function recursively. `depth` makes each call run only the steps that
+    /// its own input has queued.
     #[inline(never)]
     pub(super) fn with_coordinators(
         &mut self,
@@ -178,7 +179,8 @@ impl Shard {
         let Some(operation) = self.operations.get_mut(id) else { return };
         let settled = operation.commanded(&mut self.parts.context(now, id), answer);
         match operation.api {
-            // Use the backlog: many requests may wait for one topic, each with a large response.
+            // Many Metadata requests may wait for the same new topic. Let them go through the
+            // backlog, so that their large responses are not all built at once.
             ApiKey::Metadata => self.look_again(now, id),
             _ => self.settled(now, id, settled),
         }
@@ -226,7 +228,7 @@ impl Shard {
         if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
             self.parts.partitions(now).verify_batch(route, reply, request);
         }
-        // The client may have disconnected without waiting for the response.
+        // Report an invalid batch to its request, unless the client has disconnected.
         if let Some(invalid) = invalid
             && let Some(operation) = self.operations.get_mut(reply.key)
         {

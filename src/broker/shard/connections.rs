@@ -315,12 +315,14 @@ impl Connections {
     pub(super) fn hoarding(&self, now: Instant) -> Vec<ConnectionId> {
         let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
         let holders = self.connections.iter().filter_map(|(_, (id, open))| {
-            // Check only the outbox: the client cannot yet read responses in the pipeline.
+            // Only bytes in the outbox show a stall. Responses in the pipeline still wait for
+            // earlier ones, so the client cannot read them yet.
             let is_stalled = open.session.party == Party::Client
                 && !open.outbox.is_empty()
                 && !open.flushing
                 && now.since(open.last_active) > stall_max;
-            // Ignore record data: it stays in the log, so a disconnect would not free it.
+            // Do not count fetched records: the partition holds them, so a disconnect would not
+            // free their memory.
             let shared_bytes = if open.holds_shared { open.unsent_bytes() } else { 0 };
             let held = open.counted_bytes as u64 + shared_bytes;
             (is_stalled && held > LARGE_RESPONSE_BYTES as u64).then_some((Reverse(held), *id))
@@ -411,12 +413,13 @@ impl Connections {
         let shared_bytes = self.shared.len().min(permits.read_bytes_max());
         let shared = &mut self.shared[..shared_bytes];
         if held == 0 {
-            // Read into the shared buffer: the start of a request needs no memory reservation.
+            // No partial request is buffered, so read into the shared buffer, which needs no
+            // permit.
             open.inbox.read_shared();
             return Some(shared);
         }
         let before = open.inbox.capacity_bytes();
-        // Count the buffer before it is used, so that the same memory is not granted twice.
+        // Grow the buffer and count it now, or another connection could be granted the same memory.
         open.inbox.space(shared);
         permits.changed(before, open.inbox.capacity_bytes());
         Some(open.inbox.space(shared))

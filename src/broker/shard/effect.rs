@@ -67,7 +67,7 @@ pub enum Exit {
 #[derive(Debug)]
 pub(super) struct Effects {
     queue: Vec<Effect>,
-    /// These join the queue when the shard settles, after the other effects of the input.
+    /// Disk requests of the current input. They are moved to `queue` after its other effects.
     pub(super) disk_requests: Vec<DiskRequest>,
     /// Connections with new bytes to send.
     pub(super) flushes: Vec<ConnectionId>,

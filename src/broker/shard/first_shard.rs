@@ -103,9 +103,9 @@ impl Shard {
         self.publish(now);
     }
 
-    /// Called when all shards have applied a metadata change; delivers the answer to the command
-    /// that caused it. A standalone broker's first change is its registration, after which all
-    /// shards start serving.
+    /// Delivers the answer to a command once all shards have applied its metadata change. On a
+    /// standalone broker, the first change is the broker's registration, so this also tells all
+    /// shards to start serving.
     fn entry_applied(&mut self, now: Now, answer: Option<(Reply, Answer)>) {
         if let Some((reply, answer)) = answer {
             self.deliver_command(now, reply, answer);
@@ -283,8 +283,9 @@ impl Shard {
         self.carry_out_node(now);
     }
 
-    /// Executes the node's outputs. A response or a closed connection can lead back here. That keeps
-    /// the order, because such an output is alone in the queue: its quorum event yields no other.
+    /// Executes the cluster node's outputs. Sending a response or closing a connection may call
+    /// this method recursively. That cannot reorder outputs, because such an output is always the
+    /// only one in the queue.
     #[inline]
     fn carry_out_node(&mut self, now: Now) {
         while let Some(output) = self.node.as_mut().and_then(|it| it.next_output()) {

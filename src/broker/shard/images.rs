@@ -94,8 +94,8 @@ impl Shard {
         }
         let before = &self.parts.settings;
         let settings = before.altered(&for_all, &for_this).unwrap_or_else(|errors| {
-            // The settings were valid with the configuration file of that time. A changed file must
-            // not prevent startup.
+            // The dynamic settings may conflict with a configuration file that was edited after
+            // they were set. Apply the ones that still fit, rather than fail.
             let problem = errors.to_string();
             self.effects.log(Event::AlterationsUnused { problem });
             before.altered_fitting(&for_all, &for_this)
@@ -167,7 +167,8 @@ impl Shard {
                 continue;
             }
             let (store, generation) = (&self.parts.store, state.replica_generation);
-            // An offline replica has left the store, but still has its role.
+            // Drop an outdated replica. Do so too if the store lacks the replica: after a log
+            // directory failure, its leader or follower state remains and must be removed.
             if store.slot(id).is_none_or(|slot| store.partition(slot).generation != generation) {
                 self.drop_replica(now, id);
             }

@@ -251,7 +251,8 @@ impl Shard {
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
             Input::Stop if !self.balancing.is_on() => self.stop(now),
-            // The first shard stops the others: only it knows when no partition is in transit.
+            // With balancing, the first shard stops all shards, because only it knows when no
+            // partition is moving between them.
             Input::Stop if self.director.is_some() => self.stop_all(),
             Input::Stop => {}
         }

@@ -35,11 +35,12 @@ pub(super) fn completion(image: &Image, id: TopicPartition, target: Uuid) -> Opt
 /// Completes or cancels the pending move if `image` has decided it. Returns whether it has.
 pub(super) fn end_if_decided(now: Now, store: &mut Store, image: &Image) -> bool {
     let Some((id, target)) = store.undecided_move() else { return false };
-    // If the topic was deleted, the copy is removed with it.
+    // The topic was deleted. Nothing is left to do: the deletion also removes the copy.
     let Some(state) = image.partition(id) else { return false };
     let is_moved = state.log_directory == target;
     let mut directories = image.brokers.values().flat_map(|it| &it.log_directories);
-    // Do not check the old directory: if it has failed, the copy is the only data left.
+    // Only the target directory must be online. If the source directory has failed, the move must
+    // go on, because the copy is the only data left.
     let is_possible = state.next_log_directory == Some(target)
         && directories.any(|it| it.id == target && it.is_online);
     let is_decided = is_moved || !is_possible;

@@ -185,7 +185,7 @@ pub struct PartitionReport {
     pub dirty_ratio: Option<f64>,
 }
 
-/// The figures that earlier reports have seen, for those that are measured between two reports.
+/// Values saved from earlier reports, used to compute changes between reports.
 #[derive(Debug, Default)]
 pub(super) struct ReportHistory {
     /// For each partition whose last stable offset lags its high watermark: when a report first saw
@@ -362,9 +362,9 @@ impl Reporter<'_> {
         census
     }
 
-    /// Returns the led partitions whose last stable offset lags the high watermark, and for how
-    /// long it has not moved. That time is measured by comparing with earlier reports, so that
-    /// appends need no clock and client timestamps have no influence.
+    /// Returns the partitions led here whose last stable offset is below the high watermark, each
+    /// with the time for which that offset has not moved. The time comes from comparing with
+    /// earlier reports, so it does not depend on client timestamps.
     fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
         let before = std::mem::take(&mut self.history.unstable_since);
         let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
@@ -407,7 +407,8 @@ impl Reporter<'_> {
     fn partition_reports(&mut self, now: Now) -> Vec<PartitionReport> {
         let (before, is_alone) =
             (std::mem::take(&mut self.history.led_bytes), self.parts.settings.cluster.is_none());
-        // All bytes since the previous report are attributed to the current role.
+        // If this node leads now, count all bytes since the previous report as appended by a
+        // leader.
         let mut appended_bytes = |partition: &Partition| {
             let (seen, led) = before.get(&partition.id).copied().unwrap_or_default();
             let all = partition.log.appended_bytes();
@@ -440,9 +441,9 @@ impl Reporter<'_> {
     }
 }
 
-/// Counts a node's replicas that are not in sync and must catch up. Two kinds are not counted. A
-/// replica that a reassignment is adding is not needed yet. A leaderless partition waits for
-/// another node, and counting it could block that node's restart.
+/// Counts a node's replicas that are out of sync and must catch up. Skips replicas that a
+/// reassignment is adding, which are not needed yet. Also skips partitions without a leader: they
+/// cannot catch up until another node restarts, and counting them could block that restart.
 fn replicas_behind(image: &Image, node: NodeId) -> usize {
     let states = image.topics().flat_map(|topic| &topic.partitions);
     let led = states.filter(|it| it.leader.get() >= 0 && it.replicas.contains(&node));

@@ -83,7 +83,7 @@ impl Shard {
     }
 
     pub(super) fn received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        // Record the previous read's requests, in case the driver did not report its duration.
+        // If the driver did not time the previous read, record its requests with a duration of 0.
         self.received_took(now, 0);
         let Some(open) = self.connections.get_mut(connection) else {
             return self.peer_received(now, connection, bytes);
@@ -296,7 +296,8 @@ impl Shard {
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.waiting_bytes -= memory_bytes;
         open.written(gate::access(api));
-        // Keep the quorum's fetches out of the consumer metrics.
+        // Count controller traffic as Envelope, or the quorum's fetches would distort the
+        // consumers' Fetch metrics.
         let api =
             if open.session.party == Party::ControllerClient { ApiKey::Envelope } else { api };
         let mark = Mark { api: api.key(), ready: now.instant };

@@ -68,7 +68,7 @@ impl Shard {
         self.effects.log(Event::Stopping);
         self.effects.push(Effect::StopListening);
         if !self.parts.serving {
-            // Nothing was acknowledged yet, so the next startup begins from the same state.
+            // Exit at once: nothing was acknowledged yet, so there is nothing to write to disk.
             return self.effects.push(Effect::Exit(Exit::Stopped));
         }
         self.with_coordinators(now, |host| host.unload_all());

@@ -66,7 +66,7 @@ impl Throttle {
         let Self { quotas, work, .. } = self;
         let all: u64 = work.iter().map(|(_, weight)| weight).sum();
         for (client, weight) in work.drain(..) {
-            // Convert to percent of a second, so that the rate per second is a percentage.
+            // The quota is a percentage of time, so charge in hundredths of a second.
             let percent = nanos as f64 / 1e7 * weight as f64 / all as f64;
             quotas.charge(Kind::RequestTime, USER, &client, percent, now.instant);
         }

@@ -30,7 +30,8 @@ impl Timing {
         !self.at_once.is_empty()
     }
 
-    /// Records each request that the last input completed with the duration of that input.
+    /// Records the latency of the requests that the last input completed. Each gets the duration of
+    /// the whole input, `nanos`.
     #[inline]
     pub(super) fn input_took(
         &mut self,

@@ -91,7 +91,8 @@ impl Shard {
             open.unsent_bytes_max = UNSENT_BYTES_MAX;
             return true;
         }
-        // The response to a request about many partitions is at least as large as the request.
+        // Expect a large response to a large request, which names many partitions. Produce is the
+        // exception: its size comes from its records.
         let is_large =
             is_large_api || (api != ApiKey::Produce && body.len() > LARGE_RESPONSE_BYTES);
         if !is_large || gate::traits(api).is_repeatable {
@@ -164,7 +165,7 @@ impl Shard {
         let (connections, shared) = (&mut self.connections, &mut self.parts.shared_responses);
         connections.count_shared(shared.bytes());
         if connections.unsent.is_full() {
-            // Keep the newest response unless requests wait for memory: more clients may want it.
+            // Free the cached responses. Keep the newest for reuse, unless requests need memory.
             shared.release(!connections.unsent.has_waiting());
             connections.count_shared(shared.bytes());
         }

@@ -82,8 +82,8 @@ impl Unsent {
         if self.is_full() || self.granted.is_some() {
             return None;
         }
-        // Once a client has stalled, alternate between the newest and the oldest request, so that a
-        // new client need not wait for all the clients that never read.
+        // After a client was disconnected for not reading, alternate between the newest and the
+        // oldest request. Otherwise a new client would have to wait for every stalled client.
         let is_for_newest = self.grants_since_stall.is_some_and(|grants| grants % 2 == 0);
         let take = if is_for_newest { VecDeque::pop_back } else { VecDeque::pop_front };
         let (api, work) = self.waiting.pop(take)?;
@@ -93,8 +93,8 @@ impl Unsent {
         Some((api, work))
     }
 
-    /// Call before running `work` from the backlog. If [`Unsent::grant`] returned this work, it
-    /// then skips the memory check.
+    /// Call before running `work` from the backlog. If `work` is the request that [`Unsent::grant`]
+    /// released, it is exempted from the memory check.
     pub(super) fn begin(&mut self, work: Work) {
         if self.granted.take_if(|granted| *granted == work).is_some() {
             self.is_tight = false;

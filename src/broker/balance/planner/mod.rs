@@ -54,7 +54,8 @@ impl TransferOrder {
         mut may_go: impl FnMut(TopicPartition) -> bool,
     ) -> Vec<TopicPartition> {
         let total: u64 = busy.iter().map(|(_, usage)| usage).sum();
-        // Allow 20 % extra, or two equal partitions would not be split for a share just below half.
+        // Allow 20 % more than the share. Otherwise a share of just under 50 % would fit neither of
+        // two equally busy partitions, and nothing would move.
         let mut left =
             (u128::from(total) * u128::from(self.share * 6 / 5) / u128::from(WHOLE)) as u64;
         let mut wanted = (u128::from(total) * u128::from(self.share) / u128::from(WHOLE)) as u64;
@@ -204,7 +205,7 @@ impl Planner {
             return;
         }
         let trial = self.shards[order.source.index()].trial.take();
-        // A trial that merely expired does not delay the next trial.
+        // Pause packing after a load was spread, unless the cause was only the expiry of a trial.
         if order.share < WHOLE && trial.is_none_or(|it| now < it.until) {
             self.packing.extend(now, &self.config);
         }

@@ -21,7 +21,8 @@ use crate::types::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
 /// Builds the record that resets a replica to empty in `log_directory`.
 fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> MetadataRecord {
     let before = image.partition(id).expect("the image named it");
-    // A new leader epoch tells the clients of a standalone broker that their offsets are void.
+    // On a standalone broker, raise the leader epoch, so that clients notice that their offsets are
+    // no longer valid.
     let raise = i32::from(!image.is_member);
     let state = PartitionState {
         log_directory,
@@ -41,8 +42,8 @@ impl Boot {
         for (partition, _) in self.survey.findings.iter().filter(|it| it.1 == Finding::GivenUp) {
             let state = image.partition(partition.id).expect("the image named it");
             records.push(begun_anew(&image, partition.id, state.log_directory));
-            // Make the controller distrust this broker. Otherwise the emptied replica could lead as
-            // the last ISR member, and the other replicas would delete their records.
+            // Register as restored from a backup. Otherwise the controller could elect the emptied
+            // replica as the last ISR member, and its followers would delete their records.
             if state.replicas.len() > 1 {
                 epoch = RESTORED_EPOCH;
             }
@@ -88,7 +89,8 @@ impl Boot {
             }
         }
         if image.is_member {
-            // The controller must not trust the empty replicas, even if this run ends before it registers.
+            // Store a new incarnation id now. The controller then learns that these replicas may
+            // have lost records, even if this run ends before the broker registers.
             broker.epoch = epoch.min(broker.epoch);
             broker.incarnation = Uuid::from_random(|| prng.next_u64());
         }

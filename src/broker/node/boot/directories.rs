@@ -216,8 +216,8 @@ impl Place {
         self.is_new = self.properties.is_none();
         if !self.is_new {
             self.steps.push_back(lock);
-            // Reserve files are created after the directory is synced, so sync again if none
-            // exists.
+            // Files that reserve disk space are created only after the directory is synced. If
+            // there is none, an earlier startup may have crashed before that sync, so repeat it.
             if !self.entries.iter().flatten().any(|entry| entry.name.starts_with(RESERVE_PREFIX)) {
                 self.sync_names();
             }
@@ -354,7 +354,7 @@ impl Boot {
         for index in 0..self.others.places.len() {
             let directory_id = Uuid::from_random(|| prng.next_u64());
             let place = &mut self.others.places[index];
-            // An unreadable directory without an id could contain anything.
+            // Refuse to start if a directory's id cannot be read: it could hold anyone's data.
             let unknown = place.problem.filter(|_| place.properties.is_none());
             let prepared = match unknown {
                 Some(error) => Err(place.cannot_be_used(error)),

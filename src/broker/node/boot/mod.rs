@@ -319,14 +319,15 @@ impl Boot {
         self.entries.iter().any(|entry| entry.name == name)
     }
 
-    /// Returns a partition directory that Millstream cannot have created, if there is one.
-    /// Millstream creates the `wal` directory before any partition, so without `wal` every
-    /// partition directory is foreign.
+    /// Returns a partition directory that another program has created, if there is one. Millstream
+    /// creates the `wal` directory before any partition directory. If `wal` is missing, no
+    /// partition directory can be Millstream's.
     fn partition_of_others(&self, root: &FileName, is_formatted: bool) -> Option<FileName> {
         let is_partition = |entry: &&DirectoryEntry| {
             entry.kind == EntryKind::Directory && partition_named(&entry.name).is_some()
         };
-        // If the first directory is unformatted, partitions elsewhere suggest an unmounted disk.
+        // Search the other log directories only if the first is formatted or Kafka has run.
+        // Otherwise their partitions suggest an unmounted first disk, which the caller reports.
         let others = self.others.readable().filter(|_| is_formatted || self.has_kafka_run());
         let all = std::iter::once((self.directory_id, root, &self.entries[..])).chain(others);
         all.filter(|_| !self.has(WAL)).find_map(|(_, path, entries)| {
@@ -511,9 +512,9 @@ impl Boot {
         }
     }
 
-    /// Handles the listing of `wal` in a directory that has no `meta.properties`. An empty `wal`
-    /// counts as a new directory, because a power loss during the first startup can leave that
-    /// state.
+    /// Handles the listing of the `wal` directory when `meta.properties` is missing. If `wal` is
+    /// empty, the log directory counts as new: a power loss during the first startup can leave an
+    /// empty `wal` without `meta.properties`.
     fn unowned_listed(&mut self, prng: &mut Prng, logs: &[DirectoryEntry]) {
         let root = self.root.clone();
         if !logs.is_empty() {
@@ -556,8 +557,8 @@ impl Boot {
         self.ask_outside(BootRequest::MakeWal, DiskOp::CreateDirectory { path });
     }
 
-    /// Reads the clean-shutdown marker, if there is one. The marker is removed only after all
-    /// startup checks have passed, so that a refused startup does not look like a crash.
+    /// Reads the clean-shutdown marker, if there is one, but does not remove it yet. Startup may
+    /// still fail a check, and without the marker the next startup would assume a crash.
     fn read_marker(&mut self) {
         let root = self.root.clone();
         let clean = self.has(CLEAN_MARKER);
@@ -650,7 +651,7 @@ impl Boot {
                 ));
             }
             Err(SnapshotFault::Damaged) => {
-                // The write-ahead logs may still have all entries since the previous snapshot.
+                // Try the previous snapshot: the write-ahead logs may still have all later entries.
                 self.damaged.get_or_insert(DamagedSnapshot { path, index });
                 self.snapshots.pop();
                 self.read_snapshot();
@@ -671,8 +672,8 @@ impl Boot {
         }
     }
 
-    /// Renames an obsolete write-ahead log before it is deleted. Startup ignores the new name, and
-    /// so never tries to read a partly deleted log.
+    /// Renames an obsolete write-ahead log before it is deleted. If a crash interrupts the
+    /// deletion, the new name keeps the next startup from replaying the remains.
     fn doom_wal(&mut self, wal_id: u64) {
         let from = self.wal_directory(wal_id);
         let to = self

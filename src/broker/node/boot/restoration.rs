@@ -42,7 +42,7 @@ impl Boot {
             (Ok(image), Some(damaged))
                 if image.at.index >= damaged.index || planted(Bug::BelieveOldSnapshot) =>
             {
-                // No entry is missing, and the next snapshot replaces the damaged one.
+                // The replay has restored every entry of the damaged snapshot, so continue.
                 let problem = "damaged; the write-ahead logs have all that was in it".to_owned();
                 let event = Event::LogDamaged { directory: damaged.path.to_string(), problem };
                 self.log(event);
@@ -127,13 +127,14 @@ impl Boot {
                 directories: Arc::clone(&directories),
             });
         }
-        // Keep earlier write-ahead logs until a snapshot covers their metadata entries.
+        // The journal begins by writing a snapshot of `image`. The old write-ahead logs hold its
+        // metadata entries, and must be kept until that snapshot is durable.
         self.begin_journal(Arc::clone(image));
     }
 
-    /// Returns `image` without its records of deleted topics that no write-ahead log mentions. The
-    /// directories of such topics are already renamed for deletion. That is not certain if a log
-    /// directory is offline, so then all records are kept.
+    /// Returns `image` without the ids of deleted topics that are no longer needed. An id is needed
+    /// while a write-ahead log has data of the topic. While a log directory is offline, all ids are
+    /// kept, because that directory may still hold partitions of the deleted topics.
     fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
         let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
         let has_all = self.offline.is_empty();

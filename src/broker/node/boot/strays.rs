@@ -52,8 +52,9 @@ pub(super) struct Strays {
     rest: Option<(Arc<Image>, Sources)>,
 }
 
-/// Whether the directory `name` of the topic `topic` is the leftover of a deletion or of a move.
-/// `is_in_known` is false for a log directory that the last run did not have.
+/// Whether the partition directory `name` was left behind by a topic deletion or a replica move,
+/// and may be deleted. `is_in_known` tells whether the previous run used the log directory that
+/// contains it.
 fn is_waste(
     image: &Image,
     directories: &[FoundDirectory],
@@ -66,7 +67,8 @@ fn is_waste(
         return false;
     }
     let is_named = image.topic(topic).is_some_and(|known| &*known.name == topic_name);
-    // A move epoch above 0 means that the replica has moved or was dropped by this node.
+    // `move_epoch` is above 0 if this node has dropped the replica or begun to move it to another
+    // log directory. In all other cases, only a topic deletion can leave a directory behind.
     let Some(state) = image.partition(id).filter(|it| is_named && is_in_known && it.move_epoch > 0)
     else {
         return image.removed.contains(&topic);
@@ -104,7 +106,7 @@ impl Boot {
             }
         }
         if self.clean {
-            // Remove the marker before any append, so that it never coexists with newer data.
+            // Remove the marker before any append, or a later crash would look like a clean stop.
             let remove = DiskOp::Remove { path: root.join(CLEAN_MARKER) };
             strays.marker_removals.extend([remove, DiskOp::SyncDirectory { path: root }]);
         }
@@ -133,15 +135,15 @@ impl Boot {
         for (partition, finding) in std::mem::take(&mut self.survey.findings) {
             let (parent, name) = (partition.parent, partition.name);
             let mut directories = self.directories.iter_mut();
-            // The log directory may have failed since its partitions were inspected.
+            // Skip the partition if its log directory has failed after the inspection.
             let Some(home) = directories.find(|it| it.directory.path == parent) else { continue };
             if let Finding::StraySegments(files) = finding {
                 self.plan_segments(prng, &parent, &name, &files);
                 continue;
             }
             home.names.remove(&name);
-            // Without logged data, the directory may be left from a deleted topic of the same name:
-            // a new topic gets its first checkpoint only after that directory is renamed.
+            // If the write-ahead logs have no data of the partition, its topic may be new. The
+            // directory may then be left over from a deleted topic that had the same name.
             let is_new = sources.partitions.get(&partition.id).is_none_or(|it| it.is_empty());
             let may_be_leftover = is_new && finding == Finding::StrayDirectory;
             self.strays.unowned.push(Unowned { parent, name, may_be_leftover });
@@ -158,7 +160,8 @@ impl Boot {
         };
         let steps = &mut self.strays.steps;
         steps.extend([StrayStep::Disk(DiskOp::CreateDirectory { path: to.clone() }), sync(parent)]);
-        // Newest first, so that after a crash the rest are still detected as strays.
+        // Move the newest segment first. If a crash interrupts the renames, the next startup still
+        // detects the remaining segments as strays.
         steps.extend(files.iter().rev().map(rename));
         let event = Event::StraySegments { from: from.to_string(), to: to.to_string() };
         steps.extend([StrayStep::Log(event), sync(&to), sync(&from)]);

@@ -43,7 +43,8 @@ impl Boot {
         let is_local = |topic: &str, index| image.has_local_replica(topic, index);
         let mut found = BTreeMap::new();
         for (id, path, entries) in directories {
-            // Earlier releases record an offline directory only in the image.
+            // Also check the metadata: earlier releases did not note in the clean-shutdown marker
+            // that a log directory was offline.
             let was_offline = own.iter().any(|it| it.id == id && !it.is_online);
             let last_use = LastUse {
                 is_closed: self.is_closed && !was_offline,

@@ -20,8 +20,8 @@ impl ClusterNode {
         let mut incarnation = self.incarnation;
         let (membership, mut parts) = self.membership_parts(director, local);
         *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
-        // Setting the incarnation id fences this node's other incarnations, so skip it if
-        // unchanged.
+        // Update the controller only if the incarnation id has changed: the call fences any
+        // registration of this node that has a different id.
         if std::mem::replace(&mut self.incarnation, incarnation) != incarnation {
             self.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
         }

@@ -94,7 +94,8 @@ impl ClusterNode {
         let cluster = settings.cluster.as_ref()?;
         let standalone = stored.filter(|image| !image.is_member && image.at.index > 0);
         let inherited = standalone.map(|image| InheritedImage {
-            // Broker epochs become log offsets, so start the log above all earlier epochs.
+            // In a cluster, a broker's epoch is the offset of its registration. Start the metadata
+            // log above the standalone broker's epochs, so that epochs keep rising.
             end: Offset::new(image.at.index as i64 + 1),
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),

@@ -67,7 +67,7 @@ impl ClusterNode {
                 self.active.iter_mut().for_each(|active| active.committed(now, end));
                 self.took_records(end, epoch);
             }
-            // The quorum resigns in its next tick.
+            // This node is not fit to lead: start no controller. It resigns at the next tick.
             QuorumEvent::Elected if !self.quorum.is_fit_to_lead() => {}
             QuorumEvent::Elected => {
                 let (end, bootstrap) = (self.quorum.log_end(), self.quorum.bootstrap_records());
@@ -103,8 +103,8 @@ impl ClusterNode {
             feature.is_none_or(|it| !(it.level_min..=it.level_max).contains(level))
         });
         let lacking_feature = lacking.map(|(name, level)| (name.clone(), *level));
-        // Below this metadata version controllers do not register, and Kafka's do not change
-        // voters.
+        // Controllers register only from this metadata version on. Below it, the metadata cannot
+        // tell Millstream's controllers from Kafka's, and Kafka's never change the voters.
         let is_early =
             (1..metadata_level::CONTROLLERS).contains(&image.feature_level(METADATA_VERSION));
         let kind = |it: &ControllerNode| (it.id, it.features.contains_key(MILLSTREAM_REPLICATION));
@@ -119,8 +119,9 @@ impl ClusterNode {
         self.report_fitness(end);
     }
 
-    /// Loads a metadata snapshot. Fails if an operator's recovery of the quorum has lost this
-    /// broker's registration: a broker registers only once per run, so it must restart.
+    /// Loads a metadata snapshot. Fails if the operator has recovered the quorum from a log that
+    /// lacks this broker's registration. The broker must then restart, because it registers only
+    /// once per run.
     fn load_snapshot(
         &mut self,
         own: NodeId,

@@ -99,10 +99,11 @@ impl ClusterNode {
     /// controller handled the request.
     pub fn hold_response(&mut self, request: NodeRequest, frame: Vec<u8>, end_before: Offset) {
         let depends_on_log = match request.deferred.api {
-            // A voter needs this response before it can fetch, and so before anything is committed.
+            // Respond at once. A voter needs this response before it can fetch, and nothing commits
+            // until voters fetch, so waiting for a commit would deadlock.
             ApiKey::ApiVersions => false,
-            // Wait only if the heartbeat wrote records: a stalled disk must not end broker
-            // sessions.
+            // Wait for the commit only if the heartbeat wrote records. Otherwise a stalled disk
+            // would delay all heartbeat responses, and the brokers' sessions would expire.
             ApiKey::BrokerHeartbeat => self.quorum.log_end() > end_before,
             _ => true,
         };
@@ -125,8 +126,8 @@ impl ClusterNode {
         Some(request.response(frame))
     }
 
-    /// Drops the held responses, and returns their connections. The next leader determines whether
-    /// the decisions survive, and the senders retry there.
+    /// Drops the held responses, and returns their connections for closing. Only the next quorum
+    /// leader can tell whether those decisions were committed, so the senders must retry there.
     pub fn take_uncommitted(&mut self) -> Vec<ConnectionId> {
         self.requests.held.drain(..).map(|(_, request, _)| request.deferred.connection).collect()
     }

@@ -81,7 +81,7 @@ impl LeavingConnection {
                 && open.outbox.is_empty()
                 && open.pending_writes.is_empty()
                 && open.is_counted == open.is_confirmed
-                // A batch may still be queued although its request has timed out.
+                // Check for queued batches too: a batch can outlive its timed-out request.
                 && !parts.append_order.has(self.connection)
                 && open.paused == Paused { transfer: true, ..Paused::default() }
         })

@@ -215,7 +215,8 @@ impl Shard {
 
     fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
         moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
-        // A delivered answer may trigger new requests. They queue here, as the pause is still on.
+        // Release the held requests before ending the pause. New requests that they trigger then
+        // queue after them, which preserves the order.
         while let Some(message) = self.transfer_host().next_held_question() {
             self.message(now, self.parts.shard, message);
         }

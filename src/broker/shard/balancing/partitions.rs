@@ -152,7 +152,7 @@ impl TransferHost<'_> {
             Some(now.instant.after(patience.min(interval * PATIENCE_INTERVALS_MAX)));
         if transfer.room.is_some() {
             store.set_leaving(transfer.ids.iter().filter_map(|id| store.slot(*id)).collect());
-            // The pause does not stop replicated batches, so stop fetching.
+            // Stop fetching these partitions, or replicated batches would keep them from idling.
             transfer.ids.iter().for_each(|id| self.following.release(now.instant, *id));
         }
     }
@@ -221,7 +221,7 @@ impl TransferHost<'_> {
         self.parts.store.take_over(source, partitions);
         for &id in &*ids {
             self.roles().take(now, id);
-            // The source may have had changes pending for the followers.
+            // Wake the followers' fetches: the source shard may not have sent its last wake-ups.
             self.parts.leading.wake_followers(id);
             self.balancing.meter.reset();
         }
@@ -230,8 +230,9 @@ impl TransferHost<'_> {
             .send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
     }
 
-    /// Sends held questions to their partitions' owners, up to the first question for this shard.
-    /// The shard serves that question and calls again.
+    /// Forwards the requests that were held during the pause to their partitions' owners. Stops at
+    /// the first request for this shard and returns it. The caller serves that request and calls
+    /// again.
     pub(super) fn next_held_question(&mut self) -> Option<Message> {
         loop {
             let held = &mut self.parts.outbound.held;
@@ -251,7 +252,7 @@ impl TransferHost<'_> {
         }
     }
 
-    /// Ends the pause. Call once no question is held any more.
+    /// Ends the pause of the transferred partitions. Call after all held requests are released.
     pub(super) fn resume(&mut self, now: Now, has_moved: bool) {
         self.parts.placement.resume();
         if self.parts.cluster.is_member && self.parts.serving {

@@ -202,7 +202,8 @@ impl Errands {
             *end = membership::high_watermark(response);
             errand.send_at.take_if(|_| end.is_some());
         } else if let Some((result, is_change)) = errand.kind.result(response) {
-            // DescribeQuorum does not show progress: a leader without a majority answers it too.
+            // Record that the controller makes progress. A DescribeQuorum response does not prove
+            // that, because a leader that has lost its majority still answers it.
             if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
             {
                 (self.completed_at, self.away) = (Some(now.instant), None);
@@ -213,8 +214,8 @@ impl Errands {
         }
     }
 
-    /// Begins the review of all errands at the end of an event loop iteration. Returns whether
-    /// there are any.
+    /// Begins a pass over all pending controller calls, at the end of an event loop iteration.
+    /// Returns whether there are any.
     pub(super) fn begin_review(&mut self, now: Now, parts: &mut Parts) -> bool {
         let is_broker = parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
         if is_broker && parts.serving && parts.producer_ids.order(now.instant) {
@@ -227,7 +228,7 @@ impl Errands {
     }
 }
 
-/// The errands, together with the shard state that their review works on.
+/// The pending controller calls (errands), with the shard state needed to send and complete them.
 pub(super) struct ErrandHost<'a> {
     pub(super) errands: &'a mut Errands,
     pub(super) parts: &'a mut Parts,
@@ -243,8 +244,9 @@ impl ErrandHost<'_> {
         Caller { peers: self.peers, parts: self.parts, node: self.node, effects: self.effects }
     }
 
-    /// Continues the review: sends the calls that are due, up to the first errand that ends. The
-    /// shard delivers that errand's result and calls again.
+    /// Continues the pass over the pending controller calls, and sends the calls that are due.
+    /// Stops at the first call that has finished or expired, and returns its result. The caller
+    /// delivers that result and calls this method again.
     pub(super) fn next_result(&mut self, now: Now) -> Option<ErrandResult> {
         while let Some((&key, errand)) = self.errands.all.range(self.errands.unreviewed..).next() {
             self.errands.unreviewed = key + 1;
@@ -271,15 +273,16 @@ impl ErrandHost<'_> {
         None
     }
 
-    /// Whether the request behind the controller call `key` should get an early response, to
-    /// unblock the requests queued after it.
+    /// Whether the client request that waits for controller call `key` should get an early
+    /// response, so that it stops blocking later requests on its connection.
     fn gives_up(&mut self, now: Now, key: u64) -> bool {
         let controller = self.parts.cluster.controller.as_ref().map(|(id, _)| *id);
         let is_overdue = self.errands.is_overdue(key, now.instant, controller);
         let errand = &self.errands.all[&key];
         let gives_up = match &errand.kind {
             ErrandKind::CreateTopics(Some(_), _) => is_overdue || controller.is_none(),
-            // The topics exist, and the client's next request will find them.
+            // The controller has created the topics. If applying that here takes too long, respond
+            // anyway: the client finds them when it retries.
             ErrandKind::Answered(ErrandResult::Command(..), None) => return is_overdue,
             ErrandKind::Forward(deferred, _) => {
                 let since = self.errands.leaderless_since;

@@ -139,14 +139,15 @@ impl Shard {
             ReplicationInput::Replicated(end) => self.parts.store.set_replicated(slot, Some(end)),
             ReplicationInput::Diverged(end) => {
                 self.parts.store.truncate(slot, end, now);
-                // A coordinator cannot tell which of its pending records survive, so reload it.
+                // Unload the partition's coordinator: the truncation may have removed its records.
                 self.uncoordinate_lost(now);
             }
         }
     }
 
     pub(super) fn take_view(&mut self, view: ClusterView) {
-        // Calls to a deposed controller would wait for their timeouts.
+        // If the controller has changed, close the connections to the old one. Otherwise their
+        // calls would fail only at their timeouts.
         if let Some((_, active)) = &view.controller
             && view.controller != self.parts.cluster.controller
         {

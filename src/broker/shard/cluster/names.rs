@@ -52,7 +52,8 @@ impl Caller<'_> {
         let (Some(node), Some(settings)) = (self.node, &self.parts.settings.cluster) else {
             return;
         };
-        // Per host: a number that changes on a node's restart, and whether it has a controller.
+        // For each host name: a number that changes when a node on that host restarts, and whether
+        // a controller runs there.
         let mut hosts = BTreeMap::<&str, (i64, bool)>::new();
         let mut add = |host, generation: i64, is_controller: bool| {
             let entry = hosts.entry(host).or_default();
@@ -71,7 +72,8 @@ impl Caller<'_> {
             let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
             endpoints.iter().for_each(|at| add(&at.host, broker.epoch.get(), false));
         }
-        // Without a quorum leader, always look up controller names: the addresses may be stale.
+        // While no quorum leader is known, resolve the controllers' names every time, because a
+        // stale address may be the cause.
         let is_seeking = node.quorum.leader().is_none();
         for (host, (generation, is_controller)) in hosts {
             let age_max =

@@ -38,7 +38,8 @@ pub(super) fn settings(parts: &Parts) -> Settings {
 }
 
 impl CoordinatorHost<'_> {
-    /// Executes effects up to the first response, and leaves the rest as a step.
+    /// Executes a group coordinator's effects, up to and including the first response. The
+    /// remaining effects are queued as a `Step` and run after that response is delivered.
     pub(super) fn carry_out_for_groups(
         &mut self,
         now: Now,
@@ -65,7 +66,7 @@ impl CoordinatorHost<'_> {
                         self.append_records(now, id, append, &records, options, false)
                         && let Some(groups) = self.coordinators.machine::<Groups>(id)
                     {
-                        // Queue the new effects last, to keep appends in the order of their ids.
+                        // Run the new effects after the queued ones, so that appends stay in order.
                         let mut more = Vec::new();
                         groups.appended(now, append, result, &mut more);
                         effects.extend(more);
@@ -80,7 +81,8 @@ impl CoordinatorHost<'_> {
     pub(super) fn end_group_transaction(&mut self, id: TopicPartition, marker: Marker) {
         let Marker { producer_id, committed, .. } = marker;
         match self.loading(id) {
-            // No offsets are appended during the load, so only a producer's first marker matters.
+            // Keep the marker until the load ends. The producer cannot commit offsets meanwhile, so
+            // its later markers have nothing to end and are ignored.
             Some(loading) => _ = loading.ended.entry(producer_id).or_insert(committed),
             None => self.with_machine(id, |it: &mut Groups, _: &mut Vec<Effect>| {
                 it.end_transaction(producer_id, committed)

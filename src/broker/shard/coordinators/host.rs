@@ -51,8 +51,8 @@ pub(in crate::shard) struct CoordinatorHost<'a> {
 }
 
 impl CoordinatorHost<'_> {
-    /// Runs the steps above `depth` until one yields an answer. The shard delivers that answer and
-    /// calls again.
+    /// Runs queued steps until one yields an answer, or until only `depth` steps are left on the
+    /// stack. The caller delivers the answer and calls again.
     pub(in crate::shard) fn next_answer(
         &mut self,
         now: Now,
@@ -161,7 +161,7 @@ impl CoordinatorHost<'_> {
 
     /// Handles an answer for [`Destination::Coordinators`].
     pub(in crate::shard) fn answered(&mut self, now: Now, key: u64, answer: Answer) {
-        // The coordinator that waited may have been unloaded.
+        // Ignore the answer if the coordinator that waited for it has been unloaded.
         let Some(wait) = self.coordinators.take_wait(key) else { return };
         match (wait, answer) {
             (Wait::Append(id, append, _), Answer::Appended(answer)) => {
@@ -173,7 +173,8 @@ impl CoordinatorHost<'_> {
             }
             (Wait::ReceivedMarker(id, marker, reply), Answer::Appended(answer)) => {
                 let is_written = answer.is_ok();
-                // Steps run last in, first out: the group coordinator learns of the marker first.
+                // Steps form a stack, so this reply goes out after the group coordinator has
+                // handled the marker below.
                 self.deliver(reply, Answer::Appended(answer));
                 if is_written {
                     self.end_group_transaction(id, marker);
@@ -208,7 +209,8 @@ impl CoordinatorHost<'_> {
             _ if entry.lacks_replicas(id.partition.get()) => {
                 return Some(Err(AppendFailure::Unavailable));
             }
-            // A lowered `max.message.bytes` must not keep an open transaction from ending.
+            // Ignore `max.message.bytes` for transaction state: lowering it could otherwise keep an
+            // open transaction from ending.
             _ => APPEND_BYTES_MAX,
         };
         let Some((header, body)) = batch_of(now, records, options, bytes_max) else {

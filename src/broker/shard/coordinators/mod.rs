@@ -99,7 +99,7 @@ impl Coordinators {
         CoordinatorHost { coordinators: self, parts, effects, metrics }
     }
 
-    /// The number of steps that earlier inputs of the host have left.
+    /// The number of queued steps. They belong to outer calls that are still in progress.
     pub(super) fn depth(&self) -> usize {
         self.steps.len()
     }

@@ -61,8 +61,9 @@ impl RemoteTransactions {
         self.has_news.then_some(Instant::new(0))
     }
 
-    /// Takes the queued items for [`Self::send`]. First fails the calls to fenced brokers, so that
-    /// they are retried at the new leaders at once.
+    /// Takes the queued items for [`Self::send`]. Also closes the connections to fenced brokers, so
+    /// that the calls in flight there fail and are retried at the new leaders without waiting for a
+    /// timeout.
     pub(in crate::shard) fn take_queued(
         &mut self,
         caller: &mut Caller<'_>,
@@ -80,8 +81,8 @@ impl RemoteTransactions {
         std::mem::take(&mut self.queued)
     }
 
-    /// Sends as many items as the free lanes take, and queues the rest again. Returns all items if
-    /// the broker is fenced or unknown.
+    /// Sends the items to a broker over its idle connections, and queues the items that do not fit
+    /// again. If the broker is fenced or unknown, sends nothing and returns all items as failed.
     pub(in crate::shard) fn send(
         &mut self,
         now: Now,

@@ -50,7 +50,8 @@ pub(super) fn new_guest(parts: &Parts, partitions: usize) -> Box<Transactions> {
 }
 
 impl CoordinatorHost<'_> {
-    /// Executes the first effect, and leaves the rest as a step.
+    /// Executes a transaction coordinator's first effect, and queues the remaining effects as a
+    /// `Step`.
     pub(super) fn carry_out_for_transactions(
         &mut self,
         now: Now,

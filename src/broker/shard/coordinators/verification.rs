@@ -29,9 +29,9 @@ pub(super) struct PendingVerification {
 }
 
 impl CoordinatorHost<'_> {
-    /// Verifies with the transaction coordinator that partition `id` is part of a batch's
-    /// transaction. Replies with the coordinator's error, or with a grant once the store can decide
-    /// on the batch.
+    /// Asks the transaction coordinator whether partition `id` is part of a batch's transaction.
+    /// Sends a refusal or a grant to `reply`. A grant only lets the batch proceed: the store checks
+    /// it again at the append.
     pub(super) fn verify(
         &mut self,
         now: Now,
@@ -42,7 +42,8 @@ impl CoordinatorHost<'_> {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
         let Some(slot) = led_slot(&self.parts.store, id) else {
-            // Record the refusal, or the producer's next batch could be taken for its first.
+            // Remember the refused batch. Otherwise, if the producer is new to this partition, its
+            // next batch could be accepted before this one is retried.
             if let Some(slot) = self.parts.store.slot(id)
                 && request.header.base_sequence >= 0
             {
@@ -98,12 +99,13 @@ impl CoordinatorHost<'_> {
             let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
             if let TransactionResponse::Refused(error) = response {
                 producers.abandon_verification(guard);
-                // Record the refusal, or the next batch could be taken for the producer's first.
+                // Remember the refused batch. Otherwise, if the producer is new to this partition,
+                // its next batch could be accepted before this one is retried.
                 if error.is_transient() && request.header.base_sequence >= 0 {
                     producers.refused(&request.header, now);
                 }
             } else {
-                // If a marker has invalidated the guard, the store rejects the batch.
+                // If a marker ended the transaction meanwhile, the append will still be rejected.
                 producers.verified(guard, is_v2);
             }
         }

@@ -58,9 +58,9 @@ impl Following {
         }
     }
 
-    /// Stops following a partition that is moving to another shard. Also interrupts this shard's
-    /// waiting fetch, so that its session drops the partition: the leader notifies only one session
-    /// per follower.
+    /// Stops following a partition that is moving to another shard. The leader notifies only one
+    /// fetch session per follower of new records, and that must be the new shard's. So this also
+    /// interrupts this shard's waiting fetch, to remove the partition from its session.
     pub(in crate::shard) fn release(&mut self, now: Instant, id: TopicPartition) {
         if let Some((leader, _)) = self.leader_of(id) {
             self.unfollow(id);
@@ -241,7 +241,8 @@ impl FetcherHost<'_> {
             id,
             self.parts.settings.replication.fetch_backoff,
         ) {
-            // Omit the partition number, since log lines are rate-limited by their text.
+            // Omit the partition number. Log lines are rate-limited by their text, so all
+            // partitions of the topic then share one limit.
             let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
             let problem =
                 format!("cannot replicate topic {topic} from node {}: {why}", self.leader);
@@ -311,7 +312,8 @@ impl FetcherHost<'_> {
             Err(UnfitBatch::BeginsAt(at)) => {
                 return self.repair(id, slot, LogRepair::BeginAnew(at));
             }
-            // The leader has deleted all offsets of this log, so it cannot report the divergence.
+            // The batch overlaps the local log, and the leader has deleted every offset that the
+            // local log has. The leader cannot tell where they diverge, so discard the local log.
             Err(UnfitBatch::Overlaps) if start >= self.log(slot).end => {
                 return self.repair(id, slot, LogRepair::BeginAnew(self.log(slot).end));
             }
@@ -323,7 +325,8 @@ impl FetcherHost<'_> {
         let store = &mut self.parts.store;
         let end = if planted(Bug::FollowerShowsLogEnd) { Offset::new(i64::MAX) } else { end };
         store.set_replicated(slot, Some(end));
-        // Do this now, not only in `settle`, so that all partitions of the response share a commit.
+        // Advance the log start now. `settle` would do it one partition at a time, and wait for a
+        // separate disk commit for each.
         store.follow_log_start(slot, start);
         if !batches.is_empty() && store.is_ending_move(slot) {
             return self.back_off(id, &"it is being moved to another log directory");
@@ -350,8 +353,9 @@ impl FetcherHost<'_> {
         if partition.replica.is_current {
             return false;
         }
-        // If the newest local record is recent, no later tombstone has expired yet. Halving the
-        // retention allows for clock skew.
+        // A tombstone that this replica lacks is newer than the replica's newest record. If that
+        // record is within the retention time (halved for clock skew), no such tombstone has
+        // expired.
         let age_max = partition.settings.cleanup.delete_retention / 2;
         let is_recent = partition.log.checkpoint_to_come().largest.is_some_and(|(newest, _)| {
             Duration::from_millis(self.now.timestamp.get().abs_diff(newest.get())) < age_max

@@ -36,8 +36,9 @@ impl ShardHealth {
         awaited.filter(|_| !is_stalled).map_or(contact, |(_, overdue)| overdue.min(contact))
     }
 
-    /// Checks the followers' contact while the controller session has lapsed, and once after it has
-    /// returned. Returns whether a check ran; a check can strand a leader or end that state.
+    /// While the broker has no controller session, periodically checks that its followers still
+    /// fetch. Checks once more when the session returns. Returns whether a check ran, in which case
+    /// partitions may have stopped or resumed serving clients.
     #[inline]
     pub(in crate::shard) fn watch_session(
         &mut self,
@@ -130,7 +131,8 @@ fn check_contacts(
             partitions.store.dismiss_clients(partitions.store.slot(id).expect("it is led"), now);
             has_stranded = true;
         }
-        // Force a read: otherwise the fetches of an idle partition are not recorded.
+        // Make the followers' sessions read the partition again. They skip idle partitions, so the
+        // next check would otherwise find no recent fetch.
         partitions.leading.wake_followers(id);
     }
     if has_stranded {

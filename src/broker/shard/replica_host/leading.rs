@@ -47,8 +47,8 @@ pub(in crate::shard) fn wake_followers(parts: &mut Parts, effects: &mut Effects)
     }
 }
 
-/// Checks all followers for lag. Also runs when brokers change, since the high watermark and
-/// deletions do not wait for a fenced broker.
+/// Checks all followers for lag. Also call when a broker's state changes: if a follower was fenced,
+/// the high watermark and pending DeleteRecords requests can advance without it.
 pub(in crate::shard) fn check_followers(now: Now, parts: &mut Parts, connections: &Connections) {
     let interval = parts.settings.replication.lag_time_max / CHECKS_PER_LAG_TIME;
     let next_check = now.instant.after(interval.max(CHECK_INTERVAL_MIN));
@@ -78,7 +78,7 @@ impl ReplicaHost<'_> {
     pub(super) fn in_sync_answered(&mut self, now: Now, result: CallResult<'_>) {
         for id in self.parts.leading.leaderships.answered(now.instant, result) {
             self.parts.partitions(now).with_leadership(id, |_, _| ());
-            // The next follower may be ready to join.
+            // Make the followers fetch again: another one may now be able to join the ISR.
             self.parts.leading.wake_followers(id);
         }
         if self.parts.leading.leaderships.take_handover_refusal() {

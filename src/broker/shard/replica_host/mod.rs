@@ -62,7 +62,7 @@ impl ReplicaHost<'_> {
 
     pub(super) fn answered(&mut self, now: Now, lane: Lane, token: u64, result: CallResult<'_>) {
         match lane {
-            // The final checkpoint may already be taken.
+            // Ignore responses during shutdown: a write could come after the final checkpoint.
             _ if self.parts.stopping => {}
             Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
             Lane::Repair => self.copy_answered(result),

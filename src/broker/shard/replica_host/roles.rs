@@ -8,7 +8,7 @@ use crate::shard::Parts;
 use crate::shard::images::partitions_of;
 use crate::types::{Now, TopicPartition, Uuid};
 
-/// The state that leaders and followers keep outside the store, together with the store.
+/// The shard state needed to make a replica a leader or a follower.
 pub(in crate::shard) struct Roles<'a> {
     pub(in crate::shard) following: &'a mut Following,
     pub(in crate::shard) parts: &'a mut Parts,
@@ -37,8 +37,8 @@ impl Roles<'_> {
         }
         let image = std::sync::Arc::clone(&self.parts.image);
         let Some(state) = image.partition(id) else { return };
-        // For a replica that already leads or follows, `review_space` does this and tells its
-        // peers.
+        // Set the disk-full flag only for a replica that has no role yet. For the others,
+        // `review_space` sets it and also informs the leader or the followers.
         if self.following.leader_of(id).is_none() && !self.parts.store.leads(slot) {
             self.note_space(slot);
         }
@@ -52,7 +52,7 @@ impl Roles<'_> {
         }
     }
 
-    /// Removes a partition's leader and follower state outside the store.
+    /// Stops leading or following a partition. Does not change the store.
     pub(in crate::shard) fn give_up(&mut self, id: TopicPartition) {
         self.parts.leading.resign(id);
         self.following.unfollow(id);
@@ -75,9 +75,9 @@ impl Roles<'_> {
         let leaderships = &mut self.parts.leading.leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.give_up(id);
-            // A re-elected leader's log is unchanged, so producers may keep waiting. Internal
-            // topics resign anyway: a reloaded coordinator would miss appends that still wait for
-            // room.
+            // If this broker is re-elected, its log is unchanged, so pending appends may go on. For
+            // an internal topic, fail them anyway: the coordinator reloads, and would miss appends
+            // that are still queued.
             let is_internal = self.parts.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
             if is_internal || !self.parts.store.leads(slot) {
                 self.parts.store.resign(slot, now);
@@ -121,8 +121,9 @@ impl Roles<'_> {
         }
     }
 
-    /// Sets this shard's share of the broker's replication throttle rates. Shards share no counter,
-    /// so the rate is split in proportion to each shard's throttled replicas that are catching up.
+    /// Sets this shard's share of the broker's replication throttle rates. Each shard enforces its
+    /// share on its own. The share is proportional to the shard's number of throttled replicas that
+    /// are catching up.
     pub(in crate::shard) fn share_throttles(&mut self, now: Now) {
         let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
         let (mut led, mut followed) = ([0, 0], [0, 0]);

@@ -53,7 +53,8 @@ impl Roles<'_> {
             return false;
         };
         if self.note_space(slot) {
-            // Force a fetch, so that the change takes effect even for an idle partition.
+            // Trigger a fetch, or an idle partition's leader and followers would not act on the
+            // changed flag.
             match self.following.leader_of(id) {
                 Some(leader) => self.following.follow(now.instant, id, leader),
                 None => self.parts.leading.wake_followers(id),
@@ -66,8 +67,9 @@ impl Roles<'_> {
         {
             return false;
         }
-        // Records written with `acks=1` must reach the new leader first. Internal topics have no
-        // such records and keep being written, so there the high watermark is enough.
+        // The new leader must have all records, or writes with `acks=1` would be lost. Internal
+        // topics have no such writes and their log end keeps moving, so wait only for the high
+        // watermark.
         let awaited_end = match partition.settings.is_internal {
             true => partition.high_watermark().offset,
             false => partition.end().offset,
