@@ -159,11 +159,13 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
 
 /// Whether this cluster node rejects inter-broker requests on `listener`.
 ///
-/// Only the inter-broker listener accepts them, since Millstream brokers learn its name from
-/// ApiVersions. If the cluster has a Kafka broker, all listeners accept them: Kafka uses the
-/// listener in its own configuration, which differs during a rolling change of that setting.
+/// Normally only the inter-broker listener accepts them; Millstream brokers learn its name from
+/// ApiVersions. If the cluster has a Kafka broker, all listeners accept them. A Kafka broker picks
+/// the listener from its own `inter.broker.listener.name`, which differs from this node's during a
+/// rolling change of that setting.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
-    // The local metadata journal stores no features, so a broker without any may be Millstream.
+    // A Kafka broker lists features, but not Millstream's. An empty list proves nothing: a
+    // Millstream broker also has none if its record comes from the node's local metadata log.
     let is_kafka = |it: &Broker| {
         !it.is_fenced
             && !it.features.is_empty()

@@ -26,8 +26,8 @@ pub(crate) const NO_CONTROLLER: &str =
 
 const CONTROLLER_IS_LATE: &str = "the controller has not answered yet: if this lasts, check that a majority of the voters is running";
 
-/// Timeout for a controller call that may block unrelated requests. It is short because responses
-/// leave a connection in order, so a waiting request delays all later responses.
+/// Timeout for a controller call that a client's request waits for. It is short because responses
+/// leave a connection in order: while one request waits, all later responses wait too.
 pub(crate) const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Builds an Envelope call that forwards a client's request, including its header, to the

@@ -49,7 +49,8 @@ impl ProducerIds {
         self.refill(first);
     }
 
-    /// Whether the controller is overdue with a block, so that waiting for another one is futile.
+    /// Whether the prefetch in flight has taken longer than `BRIEF_PATIENCE`. The controller is
+    /// then probably unavailable, and a request should not wait for more ids.
     pub(crate) fn is_overdue(&self, now: Instant) -> bool {
         self.ordered_at.is_some_and(|at| now.since(at) >= BRIEF_PATIENCE)
     }

@@ -85,8 +85,8 @@ impl Inbox {
             shared[..self.held].copy_from_slice(&self.storage[..self.held]);
             return &mut shared[self.held..];
         }
-        // Grow with the received bytes, which keeps copies few. Never allocate the announced length
-        // up front.
+        // Grow in proportion to the bytes received, so that reallocations are few. Allocating the
+        // announced length up front would let a client claim memory without sending data.
         let more = missing.min(self.held.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
         if self.storage.len() < self.held + more {
             self.grow(self.held + more, self.held + missing);
@@ -94,9 +94,12 @@ impl Inbox {
         &mut self.storage[self.held..self.held + more]
     }
 
-    /// Lengthens the buffer to `len`, for a frame of `frame_bytes`. For a large frame, the capacity
-    /// doubles so that it ends at the frame's length. The allocator keeps earlier buffers for a while,
-    /// and any other series would take up to three times the frame instead of two.
+    /// Lengthens the buffer to `len`, for a frame of `frame_bytes`.
+    ///
+    /// For a large frame, the capacity is `frame_bytes` divided by a power of two, so the last
+    /// doubling fits the frame exactly. All buffers together then take twice the frame's size,
+    /// instead of up to three times. That sum matters because the allocator keeps freed buffers for
+    /// a while.
     fn grow(&mut self, len: usize, frame_bytes: usize) {
         if frame_bytes > KEPT_BYTES_MAX && len > self.storage.capacity() {
             let mut capacity = frame_bytes;
@@ -149,7 +152,8 @@ impl Inbox {
         storage.copy_within(handled..held, 0);
         self.storage = storage;
         self.held = held - handled;
-        // Shrink here too: a client that keeps sending small requests never becomes idle.
+        // Shrink a large buffer now. Otherwise only idle connections free theirs, and a client that
+        // keeps sending small requests would hold on to it forever.
         if handled > 0 && self.storage.capacity() > KEPT_BYTES_MAX {
             self.storage.truncate(self.held);
             self.storage.shrink_to_fit();
@@ -168,8 +172,9 @@ fn announced(bytes: &[u8]) -> Option<i32> {
     Some(i32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?))
 }
 
-/// Detects a client that speaks TLS, HTTP or the PROXY protocol. A frame within the size limit
-/// whose API key is 0 is not examined, because it may be a very long Produce request.
+/// Detects a client that speaks TLS, HTTP or the PROXY protocol. Returns `None` if the length is
+/// within the limit and the API key is 0 (Produce): the length prefix of a very long Produce
+/// request can look like the start of such a protocol.
 fn foreign(bytes: &[u8], is_too_long: bool) -> Option<ClientFault> {
     if !is_too_long && bytes.get(LENGTH_BYTES..LENGTH_BYTES + 2).is_none_or(|api| api == [0, 0]) {
         return None;

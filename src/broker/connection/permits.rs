@@ -54,9 +54,9 @@ impl Permits {
         self.bytes_used = self.bytes_used + after - before;
     }
 
-    /// Maximum size of a read from a connection with an empty inbox. The read may end in an
-    /// incomplete frame, which is kept without a permit, so reads are small once the memory is used
-    /// up.
+    /// Maximum size of a read from a connection with an empty inbox. A read may end in the middle
+    /// of a frame, and the connection keeps those bytes without a permit. Reads are therefore small
+    /// once the request memory is used up.
     pub fn read_bytes_max(&self) -> usize {
         if self.bytes_used < self.bytes_max { usize::MAX } else { 2 * SMALL_FRAME_BYTES }
     }

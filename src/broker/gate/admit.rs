@@ -16,9 +16,9 @@ use crate::types::{ClientFault, ConnectionId};
 /// The reason to disconnect a client, and its text for the log.
 pub type Refusal = (ClientFault, &'static str);
 
-/// Size limit for requests other than Produce, since only records are large. Handling the topics,
-/// partitions or settings of a longer request would stall the core. Kafka has a single limit,
-/// `socket.request.max.bytes`.
+/// Size limit for requests other than Produce, the only request that carries records. Handling the
+/// many topics, partitions or settings of a longer request would stall the core. Kafka has a single
+/// limit, `socket.request.max.bytes`.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// The decoded header of a request.
@@ -158,7 +158,7 @@ impl Gate<'_> {
             self.check_party(session, asked, body)?;
         }
         let service = table::service(asked.api, listener)
-            // ApiVersions answers an unknown version with the known ones (KIP-511).
+            // Admit ApiVersions in any version: its response lists the supported ones (KIP-511).
             .filter(|it| it.versions.contains(&asked.version) || asked.api == ApiKey::ApiVersions)
             .filter(|_| !is_enveloped || table::is_forwarded(asked.api));
         match service.map(|it| it.route) {
@@ -177,7 +177,8 @@ impl Gate<'_> {
         body: &[u8],
     ) -> Result<(), Refusal> {
         session.has_carried_data |= table::traits(asked.api).is_of_data_path;
-        // The first Fetch shows whether the peer is a follower. Check later ones only for quotas.
+        // Recognizing a follower means decoding its Fetch, so do that only for the first Fetch.
+        // With quotas, check every Fetch, because brokers must not be throttled.
         let looks = asked.api != ApiKey::Fetch
             || !std::mem::replace(&mut session.has_fetched, true)
             || self.has_quotas;

@@ -56,13 +56,12 @@ impl Kind {
     }
 
     /// Approximate memory use of the request's per-partition state, which can be large even for a
-    /// small request. `None` if the request waits for the controller, whose command holds a copy of
-    /// the whole request.
+    /// small request. `None` means that the caller should estimate it from the request's size.
     pub fn memory_bytes(&self) -> Option<usize> {
         match self {
             Self::Produce(produce) => Some(produce.memory_bytes()),
             Self::Fetch(fetch) => Some(fetch.memory_bytes()),
-            // The fetch session's own size limit already bounds this memory.
+            // Not counted here: this memory is bounded by the size limit of the fetch session.
             Self::FollowerFetch(_) => Some(0),
             Self::Other(pending) => pending.memory_bytes(),
         }
@@ -118,7 +117,8 @@ impl Operation {
         let wait = match &self.kind {
             Kind::Fetch(fetch) => fetch.waited_nanos(),
             Kind::FollowerFetch(_) => u64::MAX,
-            // Group members wait for each other, so the whole delay counts as waiting.
+            // These requests wait for other group members, so count all their time as an intended
+            // wait rather than as processing.
             _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup) => u64::MAX,
             _ => 0,
         };

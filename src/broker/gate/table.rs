@@ -72,8 +72,8 @@ pub enum Route {
     Controller(ControllerHandler),
     /// The metadata quorum decodes the request and responds.
     Quorum,
-    /// The request is an Envelope. The forwarded request inside must be admitted and routed in
-    /// turn.
+    /// The request is an Envelope. The forwarded request inside it still has to be admitted and
+    /// routed.
     Envelope,
 }
 
@@ -258,7 +258,7 @@ static TABLE: &[Row] = &[
         .data_path()
         .needs(Write, TransactionalId)
         .local(0..=5, end_txn::handle),
-    // Kafka also accepts CLUSTER_ACTION, which brokers have.
+    // Kafka accepts ALTER, as listed here, or else CLUSTER_ACTION, which brokers have.
     row(ApiKey::WriteTxnMarkers, Changes)
         .needs(Alter, Cluster)
         .local(1..=2, write_txn_markers::handle),
@@ -437,7 +437,7 @@ pub(super) fn service(api: ApiKey, listener: ListenerKind) -> Option<&'static Se
 }
 
 /// Returns a listener's APIs and versions. Standby controllers list the same APIs as the active
-/// controller, because a Kafka broker gives up permanently if an API is missing.
+/// controller, because a Kafka broker stops retrying if a controller lacks an API that it needs.
 pub fn served(listener: ListenerKind) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     TABLE.iter().filter_map(move |row| Some((row.api, row.service(listener)?.versions.clone())))
 }
@@ -502,7 +502,8 @@ fn as_a_command(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'
 pub fn without_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match service(frame.api, ListenerKind::Controller).map(|it| it.route) {
         Some(Route::Controller(handler)) => handler(ctx, frame, Err(ControlError::NotController)),
-        // The broker's handlers of the quorum's APIs report that there is no leader.
+        // The quorum's APIs have no controller handler. Their broker handlers respond that the
+        // cluster has no active controller.
         _ => broker_handler(frame.api)(ctx, frame),
     }
 }

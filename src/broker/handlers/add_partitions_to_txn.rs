@@ -121,7 +121,7 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
                 AddPartitionsToTxnResult { transactional_id, topic_results: Array::new(own) }
             })
             .collect();
-        // Each version has only one of the two fields.
+        // Fill both fields: the encoder writes only the one that the response's version has.
         let response = AddPartitionsToTxnResponse {
             results_by_transaction: Array::new(&transactions),
             results_by_topic_v3_and_below: Array::new(&topics),

@@ -28,7 +28,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         );
     }
     let (node, at, now) = (ctx.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
-    // Entry indexes start at 1 and offsets at 0, so the last index is the log end offset.
+    // Metadata entries are numbered from 1 but Kafka offsets from 0, so the number of the last
+    // entry equals the log end offset.
     let end = at.index as i64;
     let first = ctx.store.directories().next();
     let voters = [ReplicaState {

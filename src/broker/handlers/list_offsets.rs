@@ -134,7 +134,8 @@ impl ListOffsets {
                 Ask::Find { target, current_leader_epoch }
             }
         };
-        // The partition's shard answers in order, so the bounds arrive before the search result.
+        // A `read_committed` search also needs the last stable offset, so ask for the bounds first.
+        // The partition's shard answers in order, so they arrive before the search result.
         if self.read_committed
             && matches!(ask, Ask::Find { .. })
             && let Some(bounds) = ctx.ask(id, Ask::Bounds { current_leader_epoch }, index)
@@ -170,9 +171,9 @@ impl PartitionApi for ListOffsets {
 }
 
 impl OffsetItem {
-    /// Converts the answer of the partition's shard into a result. A `read_committed` search by
-    /// timestamp gets two answers: for the first, the partition's bounds, this stores the last
-    /// stable offset and returns `None`.
+    /// Converts an answer from the partition's shard into a result. A `read_committed` search by
+    /// timestamp gets two answers. The first holds the partition's bounds: this method then stores
+    /// the last stable offset and returns `None`.
     fn take(
         &mut self,
         answer: Answer,

@@ -70,7 +70,7 @@ impl Respond<TransactionResponse> for ListTransactions {
                         transaction_state: listed.status.name(),
                     }));
                 }
-                // A broker lists only the partitions that it coordinates.
+                // Not an error: another broker now coordinates this partition and lists its ids.
                 TransactionResponse::Refused(TransactionError::NotCoordinator) => {}
                 TransactionResponse::Refused(error) => {
                     error_code =

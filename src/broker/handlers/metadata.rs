@@ -29,9 +29,9 @@ const REPORTED_MAX: usize = 100;
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
-/// Returns the broker to report as the controller, to which clients send admin requests. Any broker
-/// can forward them to the real controller. This broker is preferred, because its later responses
-/// then reflect the changes at once.
+/// Returns the broker id to report as the controller. Clients send admin requests there, and any
+/// broker can forward them to the real controller. This broker names itself if it can, so that a
+/// client sees its own changes in this broker's next responses.
 pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
     let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
     nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()

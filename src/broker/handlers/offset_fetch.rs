@@ -117,7 +117,7 @@ impl Respond for OffsetFetch {
                 for topic in topics.iter_mut().filter(|topic| topic.id == Uuid::ZERO) {
                     topic.id = ctx.topics.by_name(&topic.name).map_or(Uuid::ZERO, |e| e.topic.id);
                 }
-                // A deleted topic has no id to report.
+                // These versions name topics by id only, so omit deleted topics, which have no id.
                 topics.retain(|topic| topic.id != Uuid::ZERO);
             }
         }

@@ -135,7 +135,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
     if parts > PARTITIONS_MAX {
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
-    // Require room for the whole request, so that it never has to be split.
+    // Check for room for all batches up front, so that a request is never appended only in part.
     if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
         return Handled::NoRoom;
     }
@@ -306,9 +306,9 @@ impl Produce {
         self.append(ctx, route, &validated, log_append_time, reply)
     }
 
-    /// Rejects a batch for lack of in-sync replicas. If the batch has a producer id, the
-    /// partition's shard is notified, because that shard checks the sequence of the producer's next
-    /// batch.
+    /// Rejects a batch for lack of in-sync replicas. If the batch has a producer id, the rejection
+    /// is also reported to the partition's shard, which needs it to check the sequence number of
+    /// the producer's next batch.
     #[cold]
     fn refuse_unreplicated(
         &self,

@@ -49,7 +49,8 @@ pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
         accepted_compression_types: Array::new(&accepted),
         push_interval_ms: subscribed.interval_ms,
         telemetry_max_bytes: ctx.settings.network.telemetry_bytes_max,
-        // Monitoring needs cumulative values, since it may read at any time.
+        // Ask for cumulative values. Only the latest push is kept, so deltas between two scrapes
+        // would be lost.
         delta_temporality: false,
         requested_metrics: Array::new(&metrics),
         ..Default::default()

@@ -11,8 +11,8 @@ use super::{FIRST_CONNECTION, Lane, NameLookup, PeerEffect, Peers};
 use crate::protocol::CallFailure;
 use crate::types::{Address, ConnectionId, Instant, NodeId};
 
-/// Time limit for one connection attempt. After this time, an attempt without waiting calls ends at
-/// once, and any other attempt ends when its next call times out.
+/// Time limit for one connection attempt. If no call waits for the connection, the attempt ends
+/// exactly at this limit. Otherwise it ends at the first call timeout after the limit.
 const SETUP_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts to open a standby connection, which is to replace a blocked one.
 const SPARE_PAUSE: Duration = Duration::from_millis(250);
@@ -41,9 +41,9 @@ impl Dialing {
 
     /// Records `failure` if it is more informative than the failures at earlier addresses.
     ///
-    /// Callers treat `Refused` as proof that the peer's process is gone. A timeout therefore
-    /// outranks it, since the process may still run at that address. `Unreachable`, such as for
-    /// IPv6 on a host without IPv6, ranks lowest.
+    /// Callers treat `Refused` as proof that the peer's process is gone. `TimedOut` outranks
+    /// `Refused`, because the process may still run at the address that timed out. `Unreachable`
+    /// ranks lowest: it may only mean that this host has no IPv6.
     fn note(&mut self, failure: CallFailure) {
         let weight = |failure| match failure {
             CallFailure::Unreachable => 0,
@@ -118,7 +118,8 @@ impl Peers {
             (ChannelNews::Ready(check), _) => {
                 return self.names.promote(via, at, check == PeerCheck::Verified);
             }
-            // Follow one redirect only: a broker never redirects from its inter-broker listener.
+            // Follow only the first redirect. It leads to the inter-broker listener, which never
+            // redirects.
             (ChannelNews::OtherListener(listener), Some(node)) if *via == channel.peer.address => {
                 self.names.promote(via, at, true);
                 return self.redirect(now, connection, listener_of(node, &listener));
@@ -178,9 +179,9 @@ impl Peers {
         self.names.refresh(now, host, (Some(generation), age_max), &mut self.effects);
     }
 
-    /// Aborts the pending calls of `lane` with [`CallFailure::Closed`]. It first opens a standby
-    /// connection and waits until that is ready, so that the next call can be sent at once. Call
-    /// repeatedly until it returns `true`.
+    /// Aborts the pending calls of `lane` with [`CallFailure::Closed`] by closing their connection.
+    /// A replacement connection is opened first, so that the next call can be sent at once. Returns
+    /// `false` until the replacement is ready; call repeatedly until the result is `true`.
     pub fn clear_lane(&mut self, now: Instant, lane: Lane) -> bool {
         let (in_use, spare) = (self.of_lane(lane, false), self.of_lane(lane, true));
         let Some(connection) = in_use else { return true };

@@ -117,7 +117,8 @@ impl Handshake {
     }
 
     fn versions_answered(&mut self, body: &[u8], version: i16) -> Option<HandshakeStep> {
-        // UNSUPPORTED_VERSION is encoded as version 0. Every version begins with the error code.
+        // Read only the error code, which comes first in every version. Decoding the whole body
+        // could fail, because an UNSUPPORTED_VERSION response is always encoded as version 0.
         let error = ErrorCode::from_code(i16::from_be_bytes(*body.first_chunk()?))?;
         let names_peer = version == IDENTITY_VERSION;
         match error {
@@ -161,8 +162,8 @@ impl Handshake {
         if error_code == 0 {
             self.check = PeerCheck::Verified;
         }
-        // Check the cluster id only for brokers (they serve Metadata). For a controller, the
-        // quorum's fetches check it.
+        // Only brokers serve Metadata, and only brokers need DescribeCluster to check their cluster
+        // id. A controller's cluster id is checked by the quorum's Fetch requests.
         let is_broker = self.served.iter().any(|(key, _)| *key == ApiKey::Metadata.key());
         match is_broker && self.serves(ApiKey::DescribeCluster, 0) {
             true => HandshakeStep::Ask(Call::new(0..=0, &DescribeClusterRequest::default())),

@@ -44,9 +44,9 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Whether this kind of connection carries requests that name their intended recipient. Quorum
-    /// requests name the cluster and voter, and the quorum needs to see their rejection. They are
-    /// therefore sent even to the wrong node, and the connection is closed afterwards.
+    /// Whether this lane's requests name their intended recipient. Quorum requests do: they carry
+    /// the cluster id and the voter id. They are sent even to the wrong node, because the quorum
+    /// needs to see that node's rejection. The connection is closed afterwards.
     fn names_addressee(self) -> bool {
         matches!(self, Self::Quorum(_))
     }
@@ -136,7 +136,8 @@ impl Peers {
         token: u64,
     ) {
         let mut found = self.find(lane, &to.address);
-        // Several nodes can share one address, so reconnect if another node is meant.
+        // Several nodes can share one address. If the open connection was made for a different
+        // node, close it and connect again.
         let is_other = |it: &mut ConnectionId| self.channels[it].peer.identity != to.identity;
         if let Some(other) = found.take_if(|it| !lane.names_addressee() && is_other(it)) {
             self.close(other, CallFailure::Closed);

@@ -171,7 +171,8 @@ impl KnownName {
         }
         self.former.append(&mut self.found);
         self.former.retain(|it| !found.contains(it));
-        // Drop from the back: the address at which the node last responded, if any, is first.
+        // Limit the former addresses. Truncating keeps the first one, which is where the node last
+        // responded, if it ever did.
         self.former.truncate(FORMER_ADDRESSES_MAX);
         self.found = found.to_vec();
         self.drop_unknown();

@@ -24,7 +24,8 @@ const PATIENCE: Duration = Duration::from_millis(3);
 /// How long a call that the leader should answer promptly may run before it can be interrupted.
 const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
 /// After a partition is added, fetches use the short `EAGER_WAIT` for this long. Partitions are
-/// added in bursts, and interrupting a long fetch for the next one would lose the fetch session.
+/// added in bursts. A long fetch would have to be interrupted for each further partition, and every
+/// interruption loses the fetch session.
 const EAGER_FOR: Duration = Duration::from_millis(300);
 const EAGER_WAIT: Duration = Duration::from_millis(10);
 
@@ -110,7 +111,8 @@ impl ReplicaFetcher {
         self.partitions.is_empty()
     }
 
-    /// Starts fetching a partition, or restarts from its log end offset.
+    /// Starts fetching a partition. If it is already being fetched, fetching restarts at the local
+    /// log end offset.
     pub fn follow(&mut self, now: Instant, id: TopicPartition, leader_epoch: LeaderEpoch) {
         if self.partitions.get(&id).is_none_or(|it| it.leader_epoch != leader_epoch) {
             self.unfollow(id);

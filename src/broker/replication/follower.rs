@@ -9,8 +9,8 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, BatchesEnd};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Largest offset accepted from a leader. It leaves room to grow: checkpoints can store offsets
-/// below twice this value.
+/// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value,
+/// which leaves the partition's log room to grow.
 const OFFSET_MAX: Offset = Offset::new(1 << 61);
 
 /// A change that a log needs before it can follow its leader.
@@ -59,9 +59,11 @@ impl<'a> FollowerLog<'a> {
     /// in sync since startup and that no clean election can choose it.
     pub fn of(partition: &'a Partition, is_dispensable: bool) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
-        // An interrupted compaction may have gone past the first dirty offset, up to here.
+        // Compaction never touches the active segment. An interrupted run may have got as far as
+        // that segment without advancing `first_dirty_offset`.
         let sealed_end = partition.end().place.segment_base_offset;
-        // After a crash, the high watermark may be lower than the one that compaction used.
+        // Compaction stops at the high watermark, but a crash may have set the high watermark back.
+        // A dispensable replica can be copied again safely, so it assumes the worst: the log end.
         let committed_end = if is_dispensable { end } else { partition.high_watermark().offset };
         let compacted_end = match partition.settings.cleanup.compact {
             true => partition.first_dirty_offset.max(sealed_end.min(committed_end)),
@@ -72,10 +74,11 @@ impl<'a> FollowerLog<'a> {
         Self { leader_epoch, start, end, epochs, compacted_end, lacks_space }
     }
 
-    /// Returns the position to fetch from, normally the log end. If the leader's log starts in the
-    /// middle of a batch, an empty local log begins at that batch's base offset, which the leader
-    /// would reject as out of range. An empty log therefore fetches from `leader_start` if that is
-    /// higher.
+    /// Returns the position to fetch from, normally the local log end offset.
+    ///
+    /// An empty log fetches from `leader_start`, the leader's log start offset, if that is higher.
+    /// This matters if `leader_start` lies in the middle of a batch. The empty log then begins at
+    /// that batch's base offset, and the leader would reject a fetch from there as out of range.
     pub fn position(&self, leader_start: Offset) -> FetchPosition {
         let last_epoch = self.epochs.latest();
         FetchPosition {
@@ -89,8 +92,9 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// Returns the repair for a log that diverges from the leader's, whose `epoch` ends at `end`.
-    /// If this log lacks that epoch, the next fetch reports a further divergence (KIP-279).
+    /// Returns the repair for a local log that diverges from the leader's. In the leader's log,
+    /// `epoch` ends at offset `end`. If the local log lacks that epoch, one repair may not be
+    /// enough, and the next fetch reports another divergence (KIP-279).
     pub fn diverged(&self, epoch: LeaderEpoch, end: Offset) -> Option<LogRepair> {
         let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
         self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))
@@ -99,12 +103,13 @@ impl<'a> FollowerLog<'a> {
     fn cut_at(&self, offset: Offset) -> Option<LogRepair> {
         match offset {
             _ if offset < Offset::ZERO => None,
-            // An empty log may still remember an epoch that the leader does not have.
+            // Restart the log if no records would remain. Do so even if it is already empty,
+            // because it may still remember a leader epoch that the leader does not have.
             _ if offset < self.start || self.start == self.end => {
                 Some(LogRepair::BeginAnew(offset))
             }
-            // Compaction may have removed older values in favour of the records to be truncated, so
-            // copy the whole log again.
+            // The records to be truncated may have replaced older values that compaction then
+            // removed. Truncating would lose those keys, so copy the whole log again.
             _ if offset < self.compacted_end => Some(LogRepair::BeginAnew(self.start)),
             _ => (offset < self.end).then_some(LogRepair::Truncate(offset)),
         }
@@ -147,8 +152,9 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// Whether the leader has compacted the records after this log's end. If so, tombstones and
-    /// transaction markers for records in this log may be gone.
+    /// Whether `batches` skip offsets, which shows that the leader has compacted records that this
+    /// follower has not fetched yet. The removed records may include tombstones and transaction
+    /// markers that apply to records in the follower's log.
     pub fn is_overtaken_by_compaction(&self, batches: &[u8]) -> bool {
         let mut end = self.end;
         Batches::new(batches).any(|batch| {
@@ -167,8 +173,8 @@ impl<'a> FollowerLog<'a> {
         if header.leader_epoch > self.leader_epoch {
             return Err(UnfitBatch::LaterEpoch);
         }
-        // An empty log must restart at the batch if that begins earlier, or too late for the
-        // segment's 32-bit index.
+        // An empty log must restart at the batch's base offset in two cases: the batch begins
+        // before the log does, or it ends too far ahead for the segment's 32-bit relative offsets.
         let distance = header.last_offset().get() - end.get();
         if end == self.start && distance >= 0 && (base < end || distance > i64::from(i32::MAX)) {
             return Err(UnfitBatch::BeginsAt(base));

@@ -105,7 +105,8 @@ impl Leaderships {
         let Some(leadership) = self.by_partition.get_mut(&id) else { return };
         let is_current = result.leader_epoch == leadership.epoch.get()
             && result.partition_epoch >= leadership.partition_epoch;
-        // A new image may already have ended the proposal that this result belongs to.
+        // Ignore the result if its proposal is no longer in flight: a metadata update may have
+        // decided the proposal before this response arrived.
         let sent = leadership.proposal.as_mut().filter(|it| it.stage == ProposalStage::Sent);
         let Some(proposal) = sent else { return };
         let is_handover = proposal.is_handover;

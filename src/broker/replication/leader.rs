@@ -74,9 +74,9 @@ impl FollowerProgress {
         self.caught_up_at.is_some_and(|at| facts.now.since(at) <= facts.lag_max)
     }
 
-    /// Whether the follower may join the ISR (KIP-841, KIP-903). Its broker epoch must be the
-    /// registered one, because a position reported before a restart says nothing about the current
-    /// disk.
+    /// Whether the follower may join the ISR (KIP-841, KIP-903). The broker epoch of its fetch must
+    /// be the registered one. A fetch with an older epoch was sent before a restart, in which the
+    /// follower may have lost records.
     fn is_eligible(&self, image: &Image) -> bool {
         image.brokers.get(&self.id.node).is_some_and(|broker| {
             !broker.is_fenced && !broker.is_shutting_down && broker.epoch == self.id.broker_epoch
@@ -204,10 +204,11 @@ impl Leadership {
         self.followers.iter().any(|it| it.id.node == node && self.waits_for(facts, it))
     }
 
-    /// Whether the high watermark waits for `follower`. It waits for every ISR member, even if the
-    /// member's removal is pending, and for every follower whose addition is pending. It also waits
-    /// for a caught-up follower that may join, which might otherwise never reach the high
-    /// watermark.
+    /// Whether the high watermark waits for `follower`. It waits for:
+    /// - every ISR member, even if the member's removal is pending;
+    /// - every follower whose addition to the ISR is pending;
+    /// - every caught-up follower that is eligible for the ISR. Such a follower must reach the high
+    ///   watermark to join, and might never do so if the high watermark kept moving ahead.
     fn waits_for(&self, facts: &LeaderFacts<'_>, follower: &FollowerProgress) -> bool {
         match (follower.is_in_sync, self.is_proposed(follower.id.node)) {
             (true, false) => self.proposal.is_none() || !planted(Bug::ShrinkBeforeController),
@@ -245,13 +246,14 @@ impl Leadership {
         }
     }
 
-    /// Updates whether the leader is stranded, that is, must stop serving because another leader
-    /// may have been elected. Returns `true` if it has just become stranded.
+    /// Updates whether the leader is stranded: it must stop serving because another leader may have
+    /// been elected. Returns `true` if it has just become stranded.
     ///
-    /// `fetched_since` is `None` while the broker's session with the controller is valid. Without a
-    /// session, the leader keeps serving only while all ISR followers have fetched since that time,
-    /// because a follower that stops fetching may be the new leader. Followers proposed for the ISR
-    /// count too, since the controller's response may have been lost.
+    /// `fetched_since` is `None` while the broker's session with the controller is valid. Otherwise
+    /// the leader keeps serving only if every ISR follower has fetched at or after that time. A
+    /// follower that stops fetching may be the new leader. Followers proposed for the ISR must have
+    /// fetched too, because the controller may have admitted them and its response may have been
+    /// lost.
     pub fn check_contact(&mut self, fetched_since: Option<Instant>) -> bool {
         let terms = self.terms();
         self.is_stranded = fetched_since.is_some_and(|since| {
@@ -283,7 +285,8 @@ impl Leadership {
             follower.last_fetch = None;
             follower.caught_up_at.take_if(|_| !follower.is_in_sync);
         } else if follower.is_in_sync && Some(offset) < follower.log_end {
-            // A late request from an earlier connection.
+            // An in-sync follower's offset never goes back, so this is a late request from an
+            // earlier connection. Ignore it.
             return;
         }
         let is_stuck =
@@ -298,7 +301,8 @@ impl Leadership {
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
-        // A follower with a full disk joins only if that blocks no additional writes.
+        // A full follower in the ISR would block acks=all writes. Admit it only if it has the whole
+        // log and those writes fail anyway, because the leader is full or the ISR is too small.
         let is_welcome = !position.lacks_space
             || offset >= facts.log_end
                 && (facts.lacks_space || self.in_sync_count() < self.in_sync_min());
@@ -356,8 +360,9 @@ impl Leadership {
         is_due
     }
 
-    /// Proposes to remove lagging followers from the ISR. Fetches of an idle partition are not
-    /// recorded, so a follower at the log end offset counts as caught up until `next_check`.
+    /// Proposes to remove lagging followers from the ISR. A follower at the log end offset counts
+    /// as caught up until `next_check`. It would otherwise seem to lag on an idle partition, whose
+    /// fetches are not recorded.
     pub fn check_lag(&mut self, facts: &LeaderFacts<'_>, next_check: Instant) {
         for follower in self.followers.iter_mut().filter(|it| it.is_in_sync) {
             if follower.log_end == Some(facts.log_end) {

@@ -46,7 +46,7 @@ pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leader
         leader_epoch: leadership.epoch.get(),
         new_isr: Array::new(&members.0),
         new_isr_with_epochs: Array::new(&members.1),
-        // A leader needs no recovery after an unclean election: always RECOVERED (KIP-704).
+        // Always RECOVERED (KIP-704): this leader has no recovery work after an unclean election.
         leader_recovery_state: 0,
         partition_epoch: leadership.partition_epoch,
     });
@@ -85,7 +85,8 @@ pub(super) fn fetch(
         fetch_offset: position.offset.get(),
         last_fetched_epoch: position.last_epoch.get(),
         log_start_offset: position.log_start.get(),
-        // 0 signals a full disk. Kafka and older Millstream leaders still send one batch.
+        // Asking for 0 bytes tells the leader that this follower's disk is full. Kafka and older
+        // Millstream leaders do not know this signal and still send one batch.
         partition_max_bytes: if position.lacks_space {
             0
         } else {

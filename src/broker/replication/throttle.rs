@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Unused rate accumulates as credit for up to this many seconds, because a throttled replica can
-/// use the rate only once per fetch.
+/// Unused rate accumulates as credit for up to this many seconds. A throttled replica transfers
+/// data only once per fetch, and would otherwise lose the rate of the time in between.
 const CREDIT_SECONDS: f64 = 1.0;
 /// Limit on the debt that in-sync replicas can build up, in seconds' worth of the rate. Their
 /// traffic counts against the rate but is never throttled. Kafka's quota window has the same

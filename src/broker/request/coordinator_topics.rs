@@ -60,7 +60,8 @@ impl CoordinatorKind {
                 (states.partitions, states.replication_factor, states.segment_bytes_max)
             }
         };
-        // A Millstream controller chooses the factor itself, and raises it as brokers join.
+        // If no replication factor is set, leave it to a Millstream controller, which raises it as
+        // brokers join.
         let grows = replicas.is_none() && image.has_millstream_controller();
         let replicas = replicas.unwrap_or(image.brokers.len().min(REPLICAS_MAX) as i16);
         let setting = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));

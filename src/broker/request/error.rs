@@ -96,7 +96,8 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::NotEnoughReplicas,
             Cow::Borrowed("fewer replicas are in sync than min.insync.replicas demands"),
         ),
-        // Producers retry after this code, in order, and keep their epoch.
+        // NOT_ENOUGH_REPLICAS is used only because it makes the producer resend its batches in
+        // order, without bumping its epoch.
         AppendError::AwaitsEarlierBatch => (
             ErrorCode::NotEnoughReplicas,
             Cow::Borrowed("an earlier batch of this producer has to be sent again first: retry"),
@@ -200,9 +201,9 @@ pub(crate) fn transaction_error_code(
     api: ApiKey,
     version: i16,
 ) -> ErrorCode {
-    // The first versions with PRODUCER_FENCED and TRANSACTION_ABORTABLE. Produce and
-    // TxnOffsetCommit never get PRODUCER_FENCED: the cause may be a mere transaction timeout, which
-    // the producer finds out by asking the coordinator (KIP-588).
+    // The first API versions that may return PRODUCER_FENCED and TRANSACTION_ABORTABLE. Produce and
+    // TxnOffsetCommit never return the fatal PRODUCER_FENCED, because the transaction may only have
+    // timed out. The producer asks its coordinator to find out (KIP-588).
     let (fenced_from, abortable_from) = match api {
         ApiKey::Produce => (i16::MAX, 11),
         ApiKey::TxnOffsetCommit => (i16::MAX, 4),
@@ -214,7 +215,7 @@ pub(crate) fn transaction_error_code(
             ErrorCode::ConcurrentTransactions
         }
         TransactionError::NotLeader if api == ApiKey::Produce => ErrorCode::NotLeaderOrFollower,
-        // Producers retry after this code without looking for another leader.
+        // NOT_ENOUGH_REPLICAS is used only because it makes the producer retry at the same leader.
         _ if error.is_transient() && api == ApiKey::Produce => ErrorCode::NotEnoughReplicas,
         TransactionError::Loading if api != ApiKey::TxnOffsetCommit || version >= 2 => {
             ErrorCode::CoordinatorLoadInProgress

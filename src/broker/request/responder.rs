@@ -7,8 +7,8 @@ use crate::io::MemoryRange;
 use crate::log::Part;
 use crate::protocol::{Response, Writer, write_response};
 
-/// Number of bytes at the start of a shared response that each client gets its own copy of: the
-/// length, header and throttle time of a Metadata response.
+/// Number of bytes at the start of a shared response that are copied for each client. They cover
+/// the length, header and throttle time of a Metadata response.
 const OWN_HEAD_BYTES: usize = 16;
 
 /// Buffer for one response: the encoded bytes and the parts to insert into them.

@@ -66,8 +66,9 @@ pub(crate) fn list_reassignments(
     }
 }
 
-/// Runs `standalone`, the standalone broker's handler, and executes its command on the active
-/// controller.
+/// Serves an admin request on the controller listener by reusing `standalone`, the handler of a
+/// standalone broker. That handler queues a command. This function runs the command on the active
+/// controller and passes the result back to the handler, which writes the response.
 pub(crate) fn command(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,

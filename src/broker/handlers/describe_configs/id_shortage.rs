@@ -38,7 +38,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 impl Respond<TransactionResponse> for DescribeShortage {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
         let (mut expired_early, mut refused) = (0, 0);
-        // A coordinator that is loading or has moved has no shortage to report.
+        // Skip error answers: they come from coordinators that are still loading or have moved.
         for answer in answers {
             if let TransactionResponse::Shortage(shortage) = answer {
                 expired_early += shortage.expired_early;

@@ -132,7 +132,8 @@ impl FollowerFetch {
         }
         let session = ctx.leading.sessions.of(self.connection);
         if self.until <= ctx.now.instant {
-            // Reread the non-idle partitions: their high watermarks may have moved.
+            // The wait is over. Read the non-idle partitions again, so that the response has their
+            // current high watermarks.
             self.items.iter().filter(|it| !it.is_idle).for_each(|it| session.set_due(it.id));
         }
         let mut bytes_left = self.bytes_max;
@@ -188,7 +189,8 @@ impl FollowerFetch {
                 item.is_idle = is_idle;
                 Ok(bounds)
             }
-            // The leader epoch changed during the disk read.
+            // The leader epoch rose while the disk read was in flight, so the follower's epoch is
+            // stale.
             Answer::Read(Ok(read))
                 if (0..read.bounds.leader_epoch.get()).contains(&position.leader_epoch.get()) =>
             {
@@ -209,8 +211,8 @@ impl FollowerFetch {
                 bounds.log_start != log_start
                     || (has_moved && ctx.settings.replication.is_rack_aware)
             }
-            // Send a partition's first offsets at once, but only in a fetch session: without a
-            // session they are always new, so the fetch would never wait.
+            // The follower has not been sent this partition's offsets yet, so respond at once.
+            // Without a session (id 0) that is true of every fetch, and no fetch would ever wait.
             (Ok(_), None) => session.id != 0,
         };
     }

@@ -113,8 +113,8 @@ impl FetchItem {
     }
 
     /// Whether the fetch offset is before the newest segment. A read stops at the end of its
-    /// segment although more data exists, so such a fetch must not wait for new data. Kafka does
-    /// the same (`DelayedFetch`, case D).
+    /// segment, so it may return too few bytes although the log has more. Such a fetch must respond
+    /// at once instead of waiting for new data. Kafka does the same (`DelayedFetch`, case D).
     fn is_behind(&self) -> bool {
         let wanted = self.wanted.offset;
         self.result
@@ -140,7 +140,8 @@ where
     };
     let mut place = None;
     if ctx.cluster.is_member {
-        // Each version has one of the two fields; the other one is -1.
+        // Old versions have `replica_id` and new ones `replica_state`. The absent field reads as
+        // -1.
         let replica_id = if request.replica_id == -1 {
             request.replica_state.replica_id
         } else {
@@ -378,7 +379,8 @@ impl Fetch {
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
             return Progress::Done;
         }
-        // Wake when any of the n partitions gains 1/n of the missing bytes; one of them must.
+        // Ask each of the n partitions to wake this fetch once it gains 1/n of the missing bytes.
+        // By the time all missing bytes have arrived, at least one partition has gained that much.
         let missing = self.bytes_min - bytes;
         let share = missing.div_ceil(self.items.len() as u64);
         self.phase = Phase::Watching;
@@ -408,7 +410,8 @@ impl Fetch {
             self.items.retain(|item| {
                 let (topic, partition) = (&item.wanted.topic, item.wanted.partition);
                 let Some(Ok(read)) = &item.result else {
-                    // Reset the cached offsets, so that recovery from the error counts as a change.
+                    // Reset the offsets that the session remembers. Otherwise an incremental
+                    // response could omit the partition after it has recovered.
                     session.is_news(topic, partition, -1, -1);
                     return true;
                 };
@@ -424,7 +427,8 @@ impl Fetch {
         self.write(ctx, correlation_id, session_id);
     }
 
-    /// Enforces `bytes_max`, which the reads of several shards together may exceed.
+    /// Drops reads until the response fits in `bytes_max`. Other shards read independently of each
+    /// other, so their results together may exceed the limit.
     fn trim(&mut self) {
         let mut left = self.bytes_max;
         let mut first = true;
@@ -432,7 +436,8 @@ impl Fetch {
             let bytes = item.response_bytes();
             let Some(Ok(read)) = &mut item.result else { continue };
             if bytes > left && !first {
-                // A truncated read might hold no whole batch, so drop it; the client refetches.
+                // Drop the whole read, because a part of it might hold no complete batch. The
+                // client fetches these records again.
                 read.parts.clear();
                 continue;
             }

@@ -242,7 +242,7 @@ fn a_leader_without_a_session_is_stranded_while_an_in_sync_follower_is_silent() 
     // No other replica can be elected.
     let mut led = Led::new(&[1]);
     expect(&mut led, Some(600), false);
-    // The controller may have admitted this follower, and then elected it.
+    // Follower 2 is now proposed for the ISR, so the controller may have admitted and elected it.
     led.fetch(2, 10);
     expect(&mut led, Some(600), true);
 }
