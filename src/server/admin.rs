@@ -94,7 +94,7 @@ async fn accept(listener: TcpListener, observer: Arc<Observer>, leaders: AskLead
     let places = Arc::new(());
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // File descriptors may be exhausted temporarily.
+            // File descriptors may have run out. Pause, so that the retries do not spin.
             tokio::time::sleep(Duration::from_secs(1)).await;
             continue;
         };
@@ -120,7 +120,7 @@ async fn converse(
     let mut http = hyper::server::conn::http1::Builder::new();
     // No keep-alive, so that idle clients do not use up the connection limit.
     let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
-    // Errors on a client's connection do not concern the broker.
+    // Ignore timeouts and I/O errors: they affect only this client.
     let _ = tokio::time::timeout(time, http).await;
 }
 

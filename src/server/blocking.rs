@@ -100,8 +100,8 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {
-            // Retry without `O_DIRECT`. Durability is the same: each write is synchronous or
-            // followed by a sync.
+            // The file system rejects `O_DIRECT`, so open the file without it. Writes stay durable,
+            // because each one is either synchronous or followed by a sync.
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::warn!(

@@ -115,8 +115,8 @@ impl Broker {
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
         let (rings, processors) = (configs.len(), processors());
-        // Pin threads only if there is one shard per processor. Otherwise, brokers that run few
-        // shards because of a CPU quota would all be pinned to the first processor.
+        // Pin threads only if there is one shard per processor. A CPU quota leads to fewer shards,
+        // and all such brokers on a machine would then crowd onto its first processors.
         let is_pinned = rings == processors.len();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
@@ -259,6 +259,6 @@ fn connections_max() -> usize {
 fn pin(cpu: usize) {
     let mut set = CpuSet::new();
     set.set(cpu);
-    // A core that cannot be pinned still works.
+    // Ignore errors: a thread that cannot be pinned still works.
     let _ = sched_setaffinity(None, &set);
 }

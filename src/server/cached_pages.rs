@@ -19,8 +19,8 @@ const LARGE_PAGE_BYTES: u64 = 2 << 20;
 /// at most one piece, which bounds how long the send blocks the core.
 pub(super) const PIECE_BYTES: u64 = 256 << 10;
 const PIECE_PAGES_MAX: usize = PIECE_BYTES as usize / PAGE_BYTES_MIN;
-/// Number of file pieces per file that are remembered as cached. This suffices for as many readers
-/// at different positions.
+/// Number of pieces per file that are remembered as cached. Each reader needs one, so this many
+/// readers can be at different positions.
 const PIECES_MAX: usize = 64;
 /// Minimum length of a file's memory mapping. It covers any segment, since `segment.bytes` is a
 /// signed 32-bit number, and unused address space costs nothing.
@@ -57,8 +57,8 @@ impl CachedPages {
             return true;
         }
         let Some(map) = self.map(file) else { return false };
-        // Remember a piece only if the range reaches its end. In a piece that is still being
-        // appended to, later writes may drop pages from the cache.
+        // Remember the piece as cached only if the range reaches the piece's end. Otherwise the
+        // piece may still be appended to, and those writes may drop its pages from the cache.
         let is_end = (position + len).is_multiple_of(PIECE_BYTES);
         if is_end && map.is_resident(position + len - PIECE_BYTES, PIECE_BYTES) {
             known.store(found, Ordering::Relaxed);
@@ -80,7 +80,8 @@ impl CachedPages {
     /// send.
     pub(super) fn bring(&self, file: BorrowedFd<'_>, position: u64, len: u64) {
         let len = len.min(COLD_BYTES_MAX);
-        // Mark the range as cached even on failure: the send then reports the error.
+        // Mark the range as cached even if loading fails. The send then goes ahead and reports the
+        // error, instead of asking for the range to be loaded again forever.
         let remember = || {
             let first = position / PIECE_BYTES;
             for piece in first..((position + len) / PIECE_BYTES).max(first + 1) {

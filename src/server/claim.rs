@@ -96,13 +96,13 @@ impl Claim {
         Ok(Self { lock, sockets: all, bound })
     }
 
-    /// Checks that the metadata log is in `root`, since `metadata.log.dir` is ignored. If Apache
-    /// Kafka left the log elsewhere, the node would start without it, and a controller would create
-    /// an empty cluster.
+    /// Checks that the metadata log is in `root`, the data directory. Millstream ignores
+    /// `metadata.log.dir`, where Apache Kafka may have left that log. Without this check the node
+    /// would start without its metadata, and a controller would create an empty cluster.
     ///
     /// # Errors
     ///
-    /// Returns a message with the log's location and the remedy.
+    /// Returns a message with the metadata log's location and the remedy.
     pub fn check_metadata_log(settings: &BrokerSettings, root: &str) -> Result<(), String> {
         let Some(elsewhere) = settings.metadata_log_directory() else { return Ok(()) };
         let has = |directory: &str, name: &str| Path::new(directory).join(name).exists();
@@ -173,7 +173,8 @@ fn open(
     loop {
         tried += 1;
         match open_once(addresses, cores, network) {
-            // The port that was free at the first address is taken at another one.
+            // The kernel chose a port for the first address that is taken on another address. Try
+            // again with a new port.
             Err(StartError::Address(address, error))
                 if addresses.iter().all(|address| address.port() == 0)
                     && error.kind() == io::ErrorKind::AddrInUse
@@ -225,8 +226,8 @@ fn listen(
     network: &NetworkSettings,
     patience: Duration,
 ) -> io::Result<Opened> {
-    // `SO_REUSEPORT` would also share the address with another broker of the same user. Only an
-    // exclusive bind detects that the address is in use.
+    // Bind without `SO_REUSEPORT` first, to detect an address that is in use. With the option, the
+    // bind would succeed even if another broker of the same user listens there.
     try_alone(address, patience)?;
     let mut address = address;
     let mut sockets = Vec::new();
@@ -235,7 +236,7 @@ fn listen(
         if let Some(bound) = socket.local_addr()?.as_socket() {
             address.set_port(bound.port());
         }
-        // Accepted sockets inherit both buffer sizes.
+        // Set the buffer sizes on the listening socket: accepted sockets inherit them.
         if let Some(bytes) = network.send_buffer_bytes.filter(is_chosen) {
             socket.set_send_buffer_size(bytes as usize)?;
         }
@@ -251,8 +252,8 @@ fn listen(
     Ok((address, sockets.into_iter().map(OwnedFd::from).collect()))
 }
 
-/// Checks that the address is free by binding it exclusively. Retries for `patience`, since a
-/// killed broker's address stays in use until the kernel has torn down that broker's io_uring
+/// Checks that the address is free by binding it exclusively. Retries for up to `patience`, because
+/// a killed broker's address stays in use until the kernel has torn down that broker's io_uring
 /// instances.
 fn try_alone(address: SocketAddr, patience: Duration) -> io::Result<()> {
     let start = std::time::Instant::now();

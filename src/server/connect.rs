@@ -36,7 +36,8 @@ pub(super) fn connect(address: SocketAddr) -> Result<OwnedFd, CallFailure> {
 
 fn open(address: SocketAddr) -> io::Result<OwnedFd> {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    // If nothing listens on a local port, TCP can connect a socket to itself.
+    // If nothing listens on a local port, the kernel may pick that same port as the source and
+    // connect the socket to itself. Treat that as a refused connection.
     if stream.local_addr()? == address {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }

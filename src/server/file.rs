@@ -114,7 +114,8 @@ impl Closer {
     }
 
     fn close(&self, descriptor: OwnedFd) {
-        // If the thread is gone, the process is exiting, and the descriptor is closed here.
+        // Sending fails only if the closing thread has exited. Dropping the error then closes the
+        // descriptor on this thread.
         let _ = self.0.send(descriptor);
     }
 }

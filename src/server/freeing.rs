@@ -12,8 +12,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bytes freed per truncation. This is a multiple of the largest page in the page cache, because
-/// truncating within a page zeroes the rest of that page, which a socket may still be sending.
+/// Bytes freed per truncation. This is a multiple of the largest page in the page cache, so that no
+/// page is truncated in the middle. That would zero the rest of the page, which a socket may still
+/// be sending.
 const STEP_BYTES: u64 = 2 << 20;
 /// The only system page size with which files are freed gradually. With a larger one, pages of the
 /// page cache may exceed `STEP_BYTES`.
@@ -36,7 +37,7 @@ const F_SETSIG: libc::c_int = 10;
 
 static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
     let (sender, receiver) = sync_channel(FILES_MAX);
-    // Without the thread nothing can be queued, and all files are freed at once.
+    // Ignore a failure to start the thread: queuing then fails, and files are freed at once.
     let _ = thread::Builder::new().name("freeing".to_owned()).spawn(move || run(&receiver));
     sender
 });
@@ -79,8 +80,9 @@ fn is_large(metadata: &fs::Metadata) -> bool {
     metadata.is_file() && metadata.len() >= FILE_BYTES_MIN
 }
 
-/// Reopens the file for writing if it is large, unlinked and not open elsewhere. The checks protect
-/// backups, which may hold a hard link to the file or may still be reading it.
+/// Reopens the file for writing, so that it can be truncated. Returns `None` unless the file is
+/// large, unlinked and not open elsewhere. The checks protect backups, which may hold a hard link
+/// to the file or may still be reading it.
 fn abandoned(file: File) -> Option<File> {
     file.metadata().ok().filter(|it| is_large(it) && it.nlink() == 0)?;
     let writable =
@@ -90,8 +92,9 @@ fn abandoned(file: File) -> Option<File> {
     let control = |command, value: libc::c_int| unsafe {
         libc::fcntl(writable.as_raw_fd(), command, value) == 0
     };
-    // The kernel grants a write lease only if the file is not open elsewhere. Choose a harmless
-    // signal first, since the default signal for a broken lease would end the process.
+    // Test whether the file is open elsewhere by taking a write lease, which the kernel then
+    // refuses. Switch the lease's signal to the harmless SIGURG first: the default signal would end
+    // this process if another process opened the file during the lease.
     let is_sole = control(F_SETSIG, libc::SIGURG)
         && control(libc::F_SETLEASE, libc::F_WRLCK)
         && control(libc::F_SETLEASE, libc::F_UNLCK);
@@ -100,7 +103,7 @@ fn abandoned(file: File) -> Option<File> {
 
 fn run(queue: &Receiver<File>) {
     while let Ok(file) = queue.recv() {
-        // After an error, closing frees the rest.
+        // If truncating fails, dropping the file frees its remaining blocks at once.
         let _ = shrink(&file);
     }
 }

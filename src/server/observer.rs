@@ -93,8 +93,8 @@ impl Observer {
         loop {
             let left = end.checked_duration_since(Instant::now())?;
             let mut reports = self.ask(left, Question::Report)?;
-            // While partitions move between shards, one may be in two reports or in none. Retry
-            // until all shards have the same placement version.
+            // A partition that is moving between shards may be in two reports or in none. Retry
+            // until all shards report the same version of the partition-to-shard assignment.
             let version = reports.first()?.shard.placement_version;
             if version.is_some() && reports.iter().all(|it| it.shard.placement_version == version) {
                 reports.sort_by_key(|report| report.shard.shard);
@@ -120,7 +120,7 @@ impl Observer {
         }
         let (answer, answers) = channel();
         for ((questions, waker), records) in self.cores.iter().zip(&by_core) {
-            // A core that has exited simply yields no result.
+            // Ignore a failed send: that core has exited, and its timestamps are omitted.
             let _ = questions.send(Question::Timestamps(records.clone(), answer.clone()));
             waker.wake();
         }

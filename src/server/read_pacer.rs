@@ -90,8 +90,8 @@ impl ReadPacer {
         if granted > 0 {
             self.busy_until = now.after(BUSY);
         }
-        // If the last call was long ago, the commits since then may be too old to justify a
-        // reservation.
+        // Reserve the device only if the last update was recent. After a long gap, the newly
+        // counted commits may have finished long ago and should not slow reads now.
         if elapsed <= RESERVATION_MAX {
             let reserved = (load.commit_nanos - seen.commit_nanos) * RESERVATION_PER_COMMIT_TIME;
             let until = self.reserved_until.max(now).after(Duration::from_nanos(reserved));
@@ -139,7 +139,7 @@ mod tests {
     fn reads_are_fast_beside_rare_or_fast_commits() {
         assert_eq!(read_beside(0, 0, 0), 1000);
         assert!(read_beside(10, 500, 1) > 950);
-        // Each commit reserves 180 µs, which is one step of four.
+        // Each commit reserves 180 µs, which blocks one of the four 250 µs steps between commits.
         assert_eq!(read_beside(1000, 30, 1), 750);
     }
 

@@ -64,8 +64,8 @@ pub enum Completion<T> {
     Send(u64, SendOutcome),
 }
 
-/// Poll events for reading: data, and the peer's half-close. The half-close needs its own bit
-/// because it causes no separate event if it arrives together with data.
+/// Poll events for reading: data, and the peer's half-close. Without `POLLRDHUP`, a half-close that
+/// arrives together with data would go unnoticed, because it causes no second event.
 const READABLE: libc::c_short = libc::POLLIN | libc::POLLRDHUP;
 /// Poll result bit for the peer's half-close.
 const ENDED: i32 = libc::POLLRDHUP as i32;
@@ -165,7 +165,7 @@ impl<T> Ring<T> {
             .build(submission_entries(completion_entries))?;
         let mut enter_flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
         if ring.params().is_feature_no_iowait() {
-            // Do not account a core's wait for clients as I/O wait.
+            // Without this flag, the kernel would report a core's idle time as iowait.
             enter_flags |= EnterFlags::NO_IOWAIT;
         }
         Ok(Self {
@@ -263,8 +263,8 @@ impl<T> Ring<T> {
     pub fn unwatch(&mut self, token: u64) {
         self.watched.remove(&token);
         for kind in [KIND_READABLE, KIND_WRITABLE] {
-            // `PollRemove` would fail if the poll is about to fire, and the poll would then keep
-            // the closed socket open.
+            // Use `AsyncCancel`, not `PollRemove`, which fails if the poll is about to fire. The
+            // surviving poll would keep the socket open after its descriptor is closed.
             let entry = opcode::AsyncCancel::new(kind << KIND_SHIFT | token).build();
             self.push(entry.user_data(KIND_REMOVAL << KIND_SHIFT));
         }

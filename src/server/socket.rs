@@ -84,7 +84,7 @@ impl Socket {
         (idle, interval): (Duration, Duration),
         outgoing: Option<OutgoingSlot>,
     ) -> Self {
-        // A socket without keepalive still works.
+        // Ignore errors: a socket without keepalive still works.
         let _ = sockopt::set_tcp_keepidle(&descriptor, idle)
             .and_then(|()| sockopt::set_tcp_keepintvl(&descriptor, interval))
             .and_then(|()| sockopt::set_tcp_keepcnt(&descriptor, KEEPALIVE_PROBES))
@@ -134,7 +134,7 @@ impl Socket {
                     return self.send_file(file, position, len);
                 }
                 Piece::File { .. } => {
-                    // Keep the header in the same TCP segment as the file data.
+                    // File data follows. `MSG_MORE` lets these bytes share a TCP segment with it.
                     flags |= SendFlags::MORE;
                     break;
                 }
@@ -156,7 +156,7 @@ impl Socket {
         let mut offset = position;
         let len = usize::try_from(piece).expect("bounded above");
         match rustix::fs::sendfile(self.descriptor.as_fd(), source, Some(&mut offset), len) {
-            // The file has been truncated.
+            // Unexpected end of file: the file was truncated after the response was built.
             Ok(0) => Moved::Unreadable { file: file.clone(), position, errno: libc::EIO },
             Ok(bytes) => Moved::FileBytes(bytes),
             Err(error) if is_of_socket(error) => moved_by(error.into()),

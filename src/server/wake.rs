@@ -40,7 +40,8 @@ impl Waker {
     pub(super) fn wake_sleeper(&self) -> bool {
         let was_asleep = self.0.asleep.swap(false, Ordering::SeqCst);
         if was_asleep {
-            // This fails only if the counter is full, and then a wakeup is pending.
+            // Ignore errors: the write fails only if the eventfd's counter is full, and then a
+            // wakeup is already pending.
             let _ = rustix::io::write(self.0.descriptor.as_fd(), &1u64.to_ne_bytes());
         }
         was_asleep

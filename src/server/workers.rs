@@ -46,9 +46,9 @@ pub(super) enum Done {
 
 type Order = (Work, Sender<Done>, Waker);
 
-/// The DNS lookups of all cores. At most one lookup per name is in flight. Every core gets every
-/// result, so that during a name server outage a core can still reach a node that only other cores
-/// have looked up.
+/// The DNS lookups of all cores. At most one lookup per name is in flight. Every result goes to
+/// every core. During a name server outage, a core can thus still reach a node that only other
+/// cores have looked up.
 #[derive(Debug, Default)]
 struct Lookups {
     pending: BTreeSet<String>,
@@ -120,7 +120,7 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 Done::Warm { connection, device_bytes: counting_device_reads(bring).1 }
             }
         };
-        // The core may have ended meanwhile.
+        // Sending fails if the core has exited meanwhile; the result is then dropped.
         if results.send(done).is_ok() {
             waker.wake();
         }

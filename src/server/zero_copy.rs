@@ -160,8 +160,8 @@ impl ZeroCopySends {
 }
 
 impl Drop for ZeroCopySends {
-    /// Leaks the pending sends' memory: a socket keeps sending after its ring is gone, and reusing
-    /// the memory would change those bytes.
+    /// Leaks the memory of pending sends. The kernel may keep sending from it after the ring is
+    /// gone, so freeing and reusing it would corrupt the bytes that clients receive.
     fn drop(&mut self) {
         for mut send in self.sends.drain() {
             send.socket = None;

@@ -67,7 +67,8 @@ impl ClientMetrics {
     }
 
     fn take(&self, pushed: &PushedMetrics, now: Instant) {
-        // Ignore an undecodable push: the client already has its response.
+        // Drop a push that cannot be decoded. The error cannot be reported, because the response
+        // has already been sent.
         let Some((metrics, bytes)) = read(pushed) else { return };
         let mut clients = self.clients(now);
         clients.remove(&pushed.instance);
@@ -106,7 +107,7 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     let (mut families, mut bytes) = (Families::new(), 0);
     let scopes = data.resource_metrics.into_iter().flat_map(|resource| resource.scope_metrics);
     for NamedMetric { name, gauge, sum } in scopes.flat_map(|scope| scope.metrics) {
-        // No client sends histograms or summaries yet.
+        // Only sums and gauges are read. No client sends histograms or summaries yet.
         let Some(series) = sum.or(gauge) else { continue };
         let name = name_of(&name);
         for NumberPoint { as_double, as_int, attributes } in series.data_points {

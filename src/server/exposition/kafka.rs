@@ -58,8 +58,8 @@ impl Page {
         self.head(name, "gauge", "Partitions of a topic.");
         for of_topic in partitions.chunk_by(|one, other| one.topic.name == other.topic.name) {
             let (topic, first) = (&of_topic[0].topic, of_topic[0].partition.get() as usize);
-            // Only one node reports a topic: the leader of the lowest-numbered partition that has a
-            // leader.
+            // Report a topic only if this node leads its lowest-numbered partition that has a
+            // leader. Otherwise several nodes would report the same topic.
             let is_other = |leader: NodeId| leader.get() >= 0 && leader != reports[0].shard.node;
             if topic.partitions.iter().take(first).any(|state| is_other(state.leader)) {
                 continue;
@@ -100,7 +100,8 @@ impl Page {
                 None => topics.push((topic, [committed, behind])),
             }
         }
-        // A gauge's name must not end in `_sum`, so those metrics are untyped.
+        // Prometheus reserves the suffix `_sum` for histograms and summaries, so the metrics with
+        // that suffix are declared untyped rather than as gauges.
         for (name, kind, help, samples, place) in [
             ("current_offset", "gauge", "Committed offset of a partition.", &partitions, 0),
             ("current_offset_sum", "untyped", "Committed offsets of a topic.", &topics, 0),

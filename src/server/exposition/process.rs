@@ -44,8 +44,9 @@ fn number(text: &str, key: &str) -> Option<u64> {
     value.split_whitespace().next()?.parse().ok()
 }
 
-/// The process start time in Unix seconds. Computed once, since the kernel's boot time changes when
-/// the clock is set, and alerts would mistake that for a broker restart.
+/// The process start time in Unix seconds. It is derived from the kernel's boot time, which shifts
+/// when the clock is set. Alerts would mistake such a shift for a broker restart, so the value is
+/// computed only once.
 fn start_time() -> Option<f64> {
     static START_TIME: OnceLock<Option<f64>> = OnceLock::new();
     *START_TIME.get_or_init(|| {

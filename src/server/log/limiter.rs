@@ -45,7 +45,8 @@ impl<K: Ord> Limiter<K> {
         if let Some(known) = self.subjects.get_mut(&subject) {
             return known.admit(now).map(|same| LeftOut { same, others: 0 });
         }
-        // Scan all subjects at most once a minute, however many clients fail.
+        // Make room by dropping subjects that have gone quiet. This scans all subjects, so do it
+        // only when the shared rate limit is due, not for every failing client.
         if self.subjects.len() >= SUBJECTS_MAX && self.others.is_due(now) {
             self.forget_silent(now);
         }

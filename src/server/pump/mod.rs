@@ -42,8 +42,9 @@ const TOKEN_FIRST_LISTENER: u64 = 1;
 /// Limit on connections accepted per listening socket in one event loop turn, so that other work is
 /// not starved.
 const ACCEPTS_MAX: usize = 64;
-/// Delay before accepting is retried after file descriptors ran out. A closing connection triggers
-/// a retry at once, but a closing file frees its descriptor without notifying this loop.
+/// Delay before accepting is retried after file descriptors ran out. Closing a connection triggers
+/// a retry at once. The timer is needed because a closed file frees its descriptor without
+/// notifying this loop.
 const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings that connections are not accepted.
 const COMPLAINT: Duration = Duration::from_secs(60);
@@ -166,8 +167,8 @@ impl Pump {
     fn turn(&mut self) -> io::Result<()> {
         let mut timeout = self.timeout();
         if timeout != Some(Duration::ZERO) {
-            // Work that arrives after this call wakes the core. The check below finds work that
-            // arrived before it.
+            // Announce the sleep before the last check for work, so that no wakeup is lost. Earlier
+            // work is found by the check, and later work wakes the core.
             self.core.waker.falls_asleep();
             if self.has_work() {
                 timeout = Some(Duration::ZERO);
@@ -215,8 +216,8 @@ impl Pump {
     }
 
     /// Drains all pending io_uring completions. Newer kernels return only about 20 per call, oldest
-    /// first. With one call per event loop turn, a completion from the disk or from another node
-    /// would wait one turn for every 20 busy clients, which is too slow when turns are long.
+    /// first. With only one call per event loop turn, a disk completion queued behind 200 busy
+    /// clients would wait ten turns. That is too slow when turns are long.
     fn collect_all(&mut self, completions: &mut Vec<Completion<Name>>) -> io::Result<()> {
         let (end, mut known) = (clock::instant().after(PHASE_MAX), 0);
         while completions.len() > known && clock::instant() < end {
@@ -251,9 +252,9 @@ impl Pump {
     /// The remaining clients go first in the next event loop turn.
     fn read_ready(&mut self, mut now: Now) -> Now {
         let mut left = self.ready.len();
-        // In the second pass the shard defers expensive requests to its backlog, so that cheap
-        // requests get through. That pass gets a full time budget, however long the first pass
-        // took.
+        // Read in up to two passes, each with its own time budget. If the first runs out of time,
+        // the shard defers expensive requests during the second, so that cheap requests still get
+        // through.
         for _ in 0..2 {
             let end = now.instant.after(PHASE_MAX);
             while left > 0
@@ -297,8 +298,8 @@ impl Pump {
 
     fn answer_questions(&mut self, now: Now) {
         if self.core.shard.placement().version().is_none() {
-            // Partitions are moving between shards: the observer would discard a report, and
-            // building one would prolong the move.
+            // Answer later: partitions are moving between shards. The observer would discard a
+            // report built now, and building it would slow the move.
             return;
         }
         let mut report = None;
@@ -501,7 +502,8 @@ impl Pump {
                 Err(rustix::io::Errno::CONNABORTED | rustix::io::Errno::INTR) => continue,
                 Err(error) => return self.accept_later(now, error),
             };
-            // Small responses must not wait for the ACK of the previous one.
+            // Disable Nagle's algorithm, which would delay a small response until the last one is
+            // ACKed.
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
@@ -511,7 +513,8 @@ impl Pump {
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
             self.core.shard.handle(now, Input::Opened { connection, peer, listener });
         }
-        // More connections may be queued, and the poll reports only new arrivals.
+        // `ACCEPTS_MAX` was reached, so continue in the next turn. The poll would not fire again
+        // for connections that are already queued.
         self.accepting = true;
     }
 

@@ -29,9 +29,9 @@ const ZERO_COPY_PIECE_BYTES_MIN: usize = 4 << 10;
 /// little the socket accepts.
 const ZERO_COPY_BYTES_MAX: usize = 512 << 10;
 
-/// Budget of bytes sent from files per event loop turn, while producers are active (busy) and while
-/// they are not (quiet). A small budget lowers the latency of completed commits and new requests,
-/// which wait for these sends. A large budget saves CPU, since responses are split less often.
+/// Budget of bytes sent from files per event loop turn: one while producers are active (busy), and
+/// one while they are not (quiet). Commits and new requests wait for these sends, so a small budget
+/// lowers their latency. A large budget saves CPU, because responses are split less often.
 const BUSY_TURN_FILE_BYTES: u64 = 256 << 10;
 const QUIET_TURN_FILE_BYTES: u64 = 16 << 20;
 /// Regardless of the byte budget, file sends may take this multiple of the time that the event loop
@@ -57,16 +57,16 @@ pub(crate) struct SendLimits {
 }
 
 impl SendLimits {
-    /// Computes one core's limits. A client that stops reading keeps the memory of a zero-copy send
-    /// pinned indefinitely. All cores together therefore pin at most a quarter of one core's memory
-    /// for in-memory tails, and a quarter of `ulimit -l`, half of which is left to the io_uring
-    /// queues.
+    /// Computes one core's limits. Pinned memory must be bounded, because a client that stops
+    /// reading keeps a zero-copy send pinned indefinitely. All cores together pin at most:
+    /// - a quarter of the memory in which one core keeps its partitions' newest records;
+    /// - a quarter of `ulimit -l`. The io_uring queues may take another half of that limit.
     pub(crate) fn of(config: &ShardConfig) -> Self {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
         let share = |bytes: usize| bytes / 4 / usize::from(config.shards);
         let pinned_max = Pinned {
-            // Pinned buffers may also hold responses, so stay within 1/8 of the request memory as
-            // well.
+            // A zero-copy send can also pin response buffers, which count as request memory. Cap
+            // the pinned bytes at 1/8 of that memory too.
             buffer_bytes: share(config.store.tail_bytes_max).min(config.request_memory_bytes / 8),
             locked_bytes: share(lockable),
         };
@@ -265,7 +265,8 @@ impl Pump {
             if socket.blocked || outbox.is_empty() {
                 return;
             }
-            // A connection gets one zero-copy send per loop turn, so copy while turns are long.
+            // A zero-copy send blocks the connection until its completion arrives in the next event
+            // loop turn. While turns are long, that limits throughput, so copy instead.
             if may_pin
                 && !self.was_long
                 && socket.zero_copy_tries > 0
@@ -320,8 +321,8 @@ impl Pump {
         }
     }
 
-    /// Records a read error during a send. The response's length is already sent, so the connection
-    /// must close; the client's next fetch gets an error.
+    /// Records a read error during a send. The caller must close the connection, because the
+    /// response's length has already been sent. The client's next fetch then gets an error.
     fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
         RuntimeFile::failed(file, position, errno);
         self.read_failures += 1;
