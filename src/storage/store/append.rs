@@ -162,9 +162,9 @@ pub(super) struct Commits {
     pub(super) woken: Vec<Waiter>,
     /// Appends that wait for room, in arrival order. New appends queue after them.
     queued: VecDeque<Queued>,
-    /// Appends held back because their partition is finishing a move to another log directory, or
-    /// has too many unsynced bytes that bypass the write-ahead log. These appends do not block
-    /// appends to other partitions.
+    /// Appends that wait for a reason specific to their partition: it is finishing a move to
+    /// another log directory, or too many of its bytes await a segment sync. These appends do not
+    /// block appends to other partitions.
     held_back: VecDeque<Queued>,
     /// Set if [`Store::has_room`] has deferred a request since the last [`StoreEvent::Room`].
     pub(super) requests_wait: bool,
@@ -254,7 +254,8 @@ impl Store {
             return Outcome::Answered(Err(error));
         }
         if self.commits.has_queued() {
-            // Queue after earlier appends: the sequence can only be checked once they are done.
+            // Wait behind the queued appends. They may include this producer's earlier batches, so
+            // checking the sequence number now could report a false gap.
             self.wait_for(Lack::Commit, 0);
             return Outcome::NoRoom;
         }
@@ -448,8 +449,8 @@ impl Store {
         }
     }
 
-    /// Moves held-back appends to the front of the queue, since they arrived before all queued
-    /// ones.
+    /// Moves the held-back appends to the front of the queue for room. They arrived before every
+    /// append in that queue, so this keeps the arrival order.
     pub(super) fn release_appends(&mut self) {
         while let Some(last) = self.commits.held_back.pop_back() {
             self.commits.queued.push_front(last);
@@ -488,16 +489,18 @@ impl Store {
     }
 
     /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
-    /// refused at once, or will join the queue. If not, [`StoreEvent::Room`] follows.
+    /// refused at once, or will join the queue. If not, the request is deferred until
+    /// [`StoreEvent::Room`].
     ///
-    /// Requests are served in arrival order. If appends are queued, the request joins them instead
-    /// of waiting for an empty queue, which other cores could keep filled forever. Freed room goes
-    /// first to the requests that were deferred.
+    /// If appends are queued, the request joins them. It does not wait for an empty queue, because
+    /// other cores could keep the queue filled forever. If the queue is empty and earlier requests
+    /// were deferred, this request is deferred too, so that it cannot take their room.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         if self.commits.has_queued() {
             return true;
         }
-        // Cap the need at half the memory; the batches of a larger request then wait one by one.
+        // Ask for at most half the memory, or a huge request might never proceed. Its batches then
+        // wait for room one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.chunks.bytes_max() / 2);
         let lack = self.lacks(bytes).or(self.commits.requests_wait.then_some(Lack::Commit));
         if let Some(lack) = lack {
@@ -575,7 +578,8 @@ impl Store {
         let before = partition.log.unreserved_bytes();
         let full_chunks = partition.log.full_chunks();
         let (producers, header) = (&partition.producers, &prepared.header);
-        // Write a snapshot even if it is empty, or a truncation would search earlier segments.
+        // A new segment gets a producer snapshot even if there are no producers. Without one, a
+        // truncation would have to scan earlier segments to rebuild the producer state.
         let snapshot = || Some(producers.snapshot());
         let filled = partition.log.append(
             prepared.place,
@@ -589,8 +593,8 @@ impl Store {
         if header.attributes.is_transactional()
             && !producers.has_open_transaction(header.producer_id)
         {
-            // Reserve write-ahead log room for the new transaction's marker. The next checkpoint
-            // recounts.
+            // This batch opens a transaction: reserve write-ahead log room for its end marker. The
+            // next checkpoint recomputes the reservation from the transactions still open.
             self.wal.add_carried();
         }
         partition.appended(prepared, bytes.1, now);
@@ -623,7 +627,8 @@ impl Store {
         logged.lsn
     }
 
-    /// Handles a duplicate batch. Its response waits until the original is final.
+    /// Handles a retry of a batch that is already in the log. The retry is acknowledged only when
+    /// the original batch could be.
     fn duplicate(
         &mut self,
         slot: u32,
@@ -665,11 +670,11 @@ impl Store {
         let reserved = partition.log.reserved_ahead() >= bytes as u64;
         let space = self.directories.space_of(partition.log.log_directory());
         if !reserved && !space.has_room(bytes as u64) {
-            // Reserve space in the segment file, so that the append need not use the device's
-            // reserve.
+            // Too many appended bytes have no disk space reserved yet. Reserve space in this
+            // partition's segment file, and make the append wait.
             let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
             self.partitions[slot as usize].log.reserve(&mut queue);
-            // A log without a segment cannot do so, and waits for other logs to free that reserve.
+            // A partition without a segment cannot reserve; it waits until others have done so.
             return Some(Lack::Checkpoint);
         }
         let lack = if bypasses { None } else { self.lacks_log(with_carried(bytes)) };
@@ -677,10 +682,10 @@ impl Store {
     }
 
     /// Copies the segment's partial last block into the newest file of the write-ahead log. Set
-    /// `holds` if the block's only durable copy is in the segment: segment writes then wait until
-    /// the new entry is durable.
+    /// `holds` if the block's only durable copy is in the segment. Segment writes then wait until
+    /// the new copy is durable, so that a torn rewrite of the block loses nothing.
     pub(super) fn carry(&mut self, slot: u32, holds: bool) -> Option<Logged> {
-        // Without room, the next checkpoint tries again.
+        // If the write-ahead log has no room for the copy, the next checkpoint tries again.
         if !self.wal.has_room(BLOCK_BYTES, Urgency::MakesRoom) {
             return None;
         }
@@ -735,13 +740,14 @@ impl Store {
     /// Whether the write-ahead log has room for a metadata entry or log start offset entry of
     /// `bytes`. If not, retry in a later event loop turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        // On a full device the entry may use the log's reserve: it may be a deletion that frees
-        // space.
+        // On a full device the entry may use the write-ahead log's reserved room, because the entry
+        // may record a deletion that frees disk space.
         let is_full =
             self.wal.is_starved() || self.checkpointer.is_in_vain() || self.directories.are_full();
         let has_room = self.wal.has_room(bytes, Urgency::MakesRoom)
             && (is_full || self.wal.can_carry_after(bytes));
-        // Request a checkpoint: on a shard without appends, nothing else would free log room.
+        // Only a checkpoint frees write-ahead log room, and on an idle shard no append would
+        // request one.
         if !has_room && !self.waits_for_checkpoint() {
             self.wait_for(Lack::Checkpoint, bytes);
         }
@@ -776,7 +782,8 @@ impl Store {
     pub(super) fn has_room_again(&mut self) -> bool {
         let mut bytes = ROOM_BYTES.min(self.config.wal.commit_bytes_max);
         if self.wal.is_starved() {
-            // The log cannot grow, so wait until the largest waiting append fits.
+            // The write-ahead log cannot grow, so a retry helps only once the largest waiting
+            // append fits in the existing files.
             bytes = bytes.max(self.room_wanted_bytes);
         }
         let bytes = bytes.min(self.chunks.bytes_max() / 2);

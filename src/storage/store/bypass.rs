@@ -121,8 +121,9 @@ impl Bypass {
         self.busy.keys().copied()
     }
 
-    /// Whether a checkpoint must wait for the partition's segment sync, because no state of the
-    /// partition is available before that.
+    /// Whether a checkpoint must wait for the partition's segment sync. While a partition bypasses
+    /// the write-ahead log, a checkpoint can record only a state that the partition has logged, and
+    /// a state is logged only after a segment sync.
     pub(super) fn awaits_segment(&self, slot: u32, log: &Log) -> bool {
         let group = self.busy.get(&slot).and_then(|it| it.group.as_ref());
         group.is_some_and(|group| log.synced() < group.synced)
@@ -150,8 +151,8 @@ impl Bypass {
         }
     }
 
-    /// Drops the state from the write-ahead log, because a checkpoint records the partition's
-    /// current state instead.
+    /// Forgets the partition's state that was last written to the write-ahead log, because a newer
+    /// state replaces it.
     pub(super) fn recorded(&mut self, slot: u32) {
         self.logged.remove(&slot);
     }
@@ -164,9 +165,11 @@ impl Bypass {
 }
 
 impl Store {
-    /// Whether an append of `bytes` bypasses the write-ahead log for now. While a commit is in
-    /// flight the append has to wait anyway, so a busy partition defers the choice until that
-    /// commit ends and the total size of its appends is known.
+    /// Whether an append of `bytes` bypasses the write-ahead log for now.
+    ///
+    /// While a commit is in flight, a new append has to wait anyway. A busy partition's appends are
+    /// then kept out of the write-ahead log provisionally. When the commit ends, their total size
+    /// decides whether they are logged after all or synced in their segment.
     pub(super) fn bypasses(&mut self, slot: u32, bytes: usize) -> bool {
         if self.bypass.has(slot) {
             return true;
@@ -186,9 +189,10 @@ impl Store {
             && !partition.must_carry()
     }
 
-    /// Whether a batch is large enough for its own segment sync, and the disk is busy enough to
-    /// justify the wait. For a partition on another disk than the write-ahead log's, the size alone
-    /// decides: otherwise that one disk would limit the throughput of all.
+    /// Whether a batch should bypass the write-ahead log and get its own segment sync. The batch
+    /// must be large. If the partition shares the write-ahead log's disk, that disk must also be
+    /// busy. On another disk the size alone decides, so that the write-ahead log's disk does not
+    /// limit the throughput of all disks.
     fn is_worth_a_sync(&self, slot: u32, bytes: usize) -> bool {
         let logged_bytes = self.wal.staged().1 + self.wal.committing_bytes();
         let load_bytes = match self.is_beside_wal(slot) {
@@ -209,7 +213,8 @@ impl Store {
     /// Notes that a commit of `bytes` is durable.
     pub(super) fn watch_saturation(&mut self, bytes: usize, now: Instant) {
         let load_bytes = bytes + self.wal.staged().1 + self.bypass.pending_bytes();
-        // While partitions bypass a saturated log, commits are small, so count waiting appends too.
+        // Once partitions bypass a saturated write-ahead log, few bytes may be pending although the
+        // load is still high. So a large number of waiting appends also counts as load.
         let is_loaded = load_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
             || (self.bypass.saturation.wants_relief() && self.waiting_appends().0 >= GROUPS_LOGGED);
         self.bypass.saturation.committed(self.figures.last_commit_time, is_loaded, now);
@@ -222,8 +227,9 @@ impl Store {
         self.config.group_bytes_min / if relieves_log { RELIEVING_GROUP_SHARE } else { 1 }
     }
 
-    /// Whether the partition may start to bypass the write-ahead log. Its first batch is always
-    /// logged, which reserves log room for copies of its partial last block.
+    /// Whether the partition may start to bypass the write-ahead log. Its first batch never does:
+    /// logging that batch reserves the write-ahead log room that is later needed to copy the
+    /// segment's partial last block.
     pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         partition.needed_generation().is_some() && !partition.must_carry()
@@ -235,9 +241,12 @@ impl Store {
         self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(slot, it))
     }
 
-    /// Whether too many bytes wait for the next segment sync. Held-back batches use memory that all
-    /// requests share, which one slow disk could exhaust. So a partition on another disk than the
-    /// write-ahead log's has no such limit, and its batches wait in the in-memory tail instead.
+    /// Whether too many of the partition's bytes wait for its next segment sync, so that further
+    /// appends are held back.
+    ///
+    /// The limit applies only on the write-ahead log's disk. Held-back batches occupy memory that
+    /// all requests share, and one slow disk could exhaust it. On other disks, batches therefore
+    /// wait in the partition's in-memory tail instead.
     fn is_full(&self, slot: u32, it: &Bypassing) -> bool {
         it.waiting_bytes >= self.config.wal.commit_bytes_max * WAITING_COMMITS_MAX
             && self.is_beside_wal(slot)
@@ -255,7 +264,8 @@ impl Store {
         for (slot, it) in &mut busy {
             let was_full = self.is_full(*slot, it);
             self.end_group(*slot, it);
-            // End the group at once if an earlier sync covers it: no disk result would follow.
+            // An earlier sync may already cover the new group. No disk result would then arrive to
+            // end the group, so try to end it at once.
             while it.group.is_none()
                 && !it.waiting.is_empty()
                 && self.begin_group(*slot, it, has_begun)
@@ -280,7 +290,8 @@ impl Store {
             |group: &mut Group| synced >= group.synced || is_starved || planted(Bug::LogUnsynced);
         let Some(group) = it.group.take_if(is_due) else { return };
         let is_synced = synced >= group.synced || planted(Bug::LogUnsynced);
-        // Requeue the appends if the state is stale (the log start moved) or the disk is full.
+        // Put the appends back if the group's encoded state is out of date (the log start offset
+        // moved during the sync), or if a full disk prevented the sync.
         if group.sequence != partition.sequence || !is_synced {
             it.waiting_bytes += group.bytes;
             group.appends.into_iter().rev().for_each(|append| it.waiting.push_front(append));
@@ -292,7 +303,8 @@ impl Store {
             return;
         }
         let partition = &mut self.partitions[slot as usize];
-        // The state and the block must be in one commit, or a crash could leave a gap.
+        // Log the state and the partial last block in one commit. Otherwise a crash could keep the
+        // state but lose the records in that block.
         self.wal.keep_together(bytes, Urgency::MakesRoom);
         let sequence = partition.sequence.next();
         let meta = |kind, place: Place| EntryMeta {
@@ -328,8 +340,9 @@ impl Store {
     }
 
     /// Whether a partition's state of `bytes` can be written to the write-ahead log now. Normally
-    /// it waits for room like an append. If a checkpoint needs it (`is_wanted`), it may use the
-    /// room reserved for copies of partial last blocks, since it replaces the partition's copy.
+    /// the state waits for room like an append. If a checkpoint needs the state (`is_wanted`), it
+    /// may use the room reserved for copying each segment's partial last block. The partition needs
+    /// no separate copy of its block then.
     pub(super) fn has_state_room(&mut self, bytes: usize, is_wanted: bool) -> bool {
         let Some(lack) = self.lacks_log(bytes) else { return true };
         if lack > Lack::Commit {
@@ -339,9 +352,11 @@ impl Store {
     }
 
     /// Starts syncing the waiting appends in their segment, as one group. Returns `false` if they
-    /// are too small for that; they then go into the write-ahead log with one of the next two
-    /// commits. Small appends that do not fit even into an empty commit (`has_begun`) are synced
-    /// anyway.
+    /// are too small to be worth a sync; they then go into the write-ahead log with one of the next
+    /// two commits.
+    ///
+    /// `has_begun` means that a commit has just begun, so the next commit is empty. Small appends
+    /// that do not fit even into that empty commit are synced in their segment anyway.
     fn begin_group(&mut self, slot: u32, it: &mut Bypassing, has_begun: bool) -> bool {
         let partition = &self.partitions[slot as usize];
         let state_costs = state_costs(partition);
@@ -349,7 +364,8 @@ impl Store {
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
             if self.wal.is_committing() && !has_begun {
-                // Decide when the commit in flight ends: more appends may have arrived by then.
+                // Wait for the commit in flight to end. By then, enough appends may have arrived to
+                // be worth a segment sync.
                 return false;
             }
             let lack = self.log_waiting(slot, it);
@@ -386,8 +402,8 @@ impl Store {
                     }
                     return Some(lack);
                 }
-                // After a sync the batch may have been evicted from memory, and then cannot be
-                // logged.
+                // The batch is copied from memory. If a segment sync has allowed its eviction, it
+                // can no longer go into the write-ahead log.
                 let batch = self.partitions[slot as usize].log.in_memory(place, bytes);
                 let Some(batch) = batch else { return Some(Lack::Checkpoint) };
                 self.log_batch(slot, place, &batch, &[]);
@@ -399,9 +415,9 @@ impl Store {
         None
     }
 
-    /// For a checkpoint: takes the state that a partition which bypasses the write-ahead log last
-    /// wrote there. If it wrote none since the previous checkpoint, requests one for the next
-    /// checkpoint.
+    /// For a checkpoint of a partition that bypasses the write-ahead log: takes the partition's
+    /// last logged state. If the partition has logged no state since the previous checkpoint,
+    /// returns `None` and requests a state for the next checkpoint.
     pub(super) fn take_logged_state(&mut self, slot: u32) -> Option<Vec<u8>> {
         self.bypass.want_state(slot);
         let state = self.bypass.logged.remove(&slot)?;
@@ -417,7 +433,8 @@ impl Store {
         let replies = grouped.chain(it.waiting).filter_map(|append| append.answer);
         let answers = replies.map(|(reply, _)| StoreEvent::Appended(reply, Err(error)));
         self.events.extend(answers);
-        // The partition's state now differs from the logged one, so it needs a new sequence.
+        // The state in memory includes the failed appends, but the last logged state does not.
+        // Advance the sequence number, so that two different states never share one.
         let partition = &mut self.partitions[slot as usize];
         partition.sequence = partition.sequence.next();
         self.release_appends();

@@ -115,8 +115,8 @@ impl Checkpointer {
         }
     }
 
-    /// Registers a new partition. It counts as changed, since it may depend on a previous run's
-    /// write-ahead log.
+    /// Registers a new partition and marks it as changed. Its state may so far be only in a
+    /// previous run's write-ahead log, so the next checkpoint must record it.
     pub(super) fn added(&mut self, slot: u32) {
         if self.records.len() <= slot as usize {
             self.records.resize(slot as usize + 1, None);
@@ -213,8 +213,8 @@ impl Store {
         let freed = generation > self.checkpointer.metadata_generation || generation.is_none();
         self.checkpointer.metadata_generation = generation;
         if freed && self.waits_for_checkpoint() {
-            // The previous checkpoint had to keep the files with that metadata; the next can free
-            // them.
+            // A new metadata snapshot has made old write-ahead log files unnecessary. Run a
+            // checkpoint now to free them for the waiting appends.
             self.checkpointer.hurry();
         }
     }
@@ -281,9 +281,9 @@ impl Store {
         checkpointer.last_free_bytes = self.wal.free_bytes();
         checkpointer.hurried = false;
         let mut changed = std::mem::take(&mut checkpointer.changed);
-        // Also wait for partitions that bypass the write-ahead log and are still syncing. On a
-        // stalled disk, checkpoints would otherwise repeat, free nothing, and use up the log's
-        // reserve.
+        // Also wait for the segment syncs of partitions that bypass the write-ahead log. If such a
+        // sync stalls, checkpoints that did not wait would repeat without freeing a file, and each
+        // would use up more of the write-ahead log's reserved room.
         let awaits_segment =
             |slot: &u32| self.bypass.awaits_segment(*slot, &self.partitions[*slot as usize].log);
         changed.extend(self.bypass.slots().filter(awaits_segment));
@@ -336,7 +336,8 @@ impl Store {
                 }
                 under_way.push(slot);
             }
-            // A partition that bypasses the write-ahead log may never be fully synced.
+            // A partition that bypasses the write-ahead log may always have new unsynced appends.
+            // So wait only for its current segment sync, not until all its bytes are synced.
             let is_synced = |slot: &u32| {
                 let log = &self.partitions[*slot as usize].log;
                 match self.bypass.has(*slot) {
@@ -372,8 +373,8 @@ impl Store {
         let partition = &self.partitions[slot as usize];
         self.checkpointer.resting.push((slot, partition.sequence));
         if !partition.log.is_clean() {
-            // A segment began while its predecessor was being synced. The next checkpoint must sync
-            // it, even without further appends.
+            // A new segment was started during the sync and is not synced yet. Keep the partition
+            // marked as changed, so that the next checkpoint syncs it even without further appends.
             self.checkpointer.changed.push(slot);
         }
     }
@@ -385,16 +386,19 @@ impl Store {
         record::encode(&mut self.checkpointer.builder, partition, &log, partition.sequence)
     }
 
-    /// Copies a segment's partial last block into the newest write-ahead log file, if only an
-    /// earlier copy of that block keeps an old file from being recycled.
+    /// Copies a segment's partial last block into the newest write-ahead log file, if the partition
+    /// needs an older write-ahead log file only for that block. The older file can then be
+    /// recycled.
     fn carry_old_block(&mut self, slot: u32) {
-        // Compare with the checkpoint's start, so that copies made since then never count as old.
+        // A file counts as old if it precedes the one that was newest when this checkpoint began.
+        // So a block that this checkpoint has already copied is not copied again.
         let Checkpointer { last_generation, drained, metadata_generation, .. } = self.checkpointer;
         let partition = &self.partitions[slot as usize];
         let needed =
             partition.needed_generation().filter(|needed| *needed < last_generation.max(1));
         let Some(needed) = needed else { return };
-        // The copy frees nothing while previous runs, metadata or transfers need the oldest file.
+        // Copying helps only if the oldest write-ahead log file can then be recycled. It cannot
+        // while recovery needs previous runs' logs, or metadata or a transfer needs that file.
         let oldest = self.wal.oldest_generation();
         let mut kept = metadata_generation.into_iter().chain(self.transfers.kept_generation());
         let frees = drained && kept.all(|generation| generation > oldest);
@@ -422,7 +426,8 @@ impl Store {
         let needed =
             || self.partitions.iter().filter_map(|(_, partition)| partition.needed_generation());
         self.wal.set_carried(needed().count() + self.marker_reserve());
-        // After a clean stop nothing is replayed at all.
+        // The final checkpoint points past the newest write-ahead log file, so that startup replays
+        // nothing after a clean stop.
         let closed = u64::from(self.checkpointer.stop == StopPhase::Closing);
         let newest = self.wal.newest_generation() + closed;
         let metadata = self.checkpointer.metadata_generation;
@@ -431,7 +436,8 @@ impl Store {
         }
         let departed = self.transfers.departed_generation();
         let needed = needed().chain(metadata).chain(departed).min().unwrap_or(newest);
-        // A partition that needs generation 0 still depends on a previous run's write-ahead log.
+        // Generation 0 stands for the write-ahead logs of previous runs. This checkpoint makes them
+        // unnecessary if nothing needs that generation.
         let drains = needed > 0;
         let mut generation = needed.max(self.wal.oldest_generation());
         if planted(Bug::RecycleBeforeSync) {
@@ -459,7 +465,7 @@ impl Store {
     ) -> Result<(), StoreFault> {
         let refused = matches!(result, Err(DiskError::Full));
         if refused && self.checkpointer.stop == StopPhase::Running {
-            // The previous checkpoint is still valid. This one is rewritten when there is space.
+            // The device is full. The previous checkpoint stays valid; retry when there is space.
             self.checkpointer.number -= 1;
             self.checkpointer.phase = Phase::Idle;
             self.checkpointer.refused = true;
@@ -481,9 +487,11 @@ impl Store {
         self.figures.checkpointed(self.checkpointer.last_begin, now.instant);
         self.checkpointer.last_end = now.instant;
         self.checkpointer.phase = Phase::Idle;
-        // Partitions that bypass the write-ahead log may still release log room that they hold.
+        // Do not give up on freeing room while partitions bypass the write-ahead log: once they log
+        // their state, a later checkpoint can recycle the files that they still need.
         let is_last = self.bypass.is_empty() && self.wal.is_starved();
-        // Another checkpoint helps if this one gained room or left changes behind.
+        // Another checkpoint is worth trying if this one increased the free room in the write-ahead
+        // log, or if some partitions still have unrecorded changes.
         let has_gained = freed && self.wal.free_bytes() > self.checkpointer.last_free_bytes;
         let another_helps = has_gained || !self.checkpointer.changed.is_empty();
         if self.waits_for_checkpoint() && another_helps && self.wal.wants_files() {

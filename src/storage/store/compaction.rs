@@ -135,8 +135,9 @@ fn before(now: Timestamp, lag: Duration) -> Timestamp {
 }
 
 impl Partition {
-    /// The next segment timestamp that must be loaded to check the dirty segments against the
-    /// compaction lag limits. These timestamps are unknown for segments found at startup.
+    /// The next segment timestamp to load from disk, if one is missing. Dirty segments are checked
+    /// against the compaction lag limits by their timestamps, which are not in memory for segments
+    /// found at startup.
     pub(super) fn compaction_lack(&self, now: Timestamp) -> Option<Lack> {
         let cleanup = &self.settings.cleanup;
         let by_age =
@@ -175,8 +176,9 @@ impl Dirt {
         let lag_min = cleanup.compaction_lag_min;
         let (young, late) = (before(now, lag_min), before(now, cleanup.compaction_lag_max));
         let (mut dirt, mut all) = (Self::default(), Self::default());
-        // Only stable, durable records may supersede others. At least one such record must follow
-        // the compacted segments, or the log's last offsets might be left without a batch.
+        // Compact only below the last stable offset and the durable end. A record beyond them could
+        // still be aborted or lost, so it must not supersede an older one. Also leave at least one
+        // record after the compacted segments, so that the log always ends with a batch.
         for segment in partition.log.compactable().take_while(|it| it.end_offset < visible) {
             let dirty = segment.end_offset > partition.first_dirty_offset;
             let largest = segment.largest_timestamp(Some(young));
@@ -368,7 +370,7 @@ impl Store {
         {
             let slot = under_way.slot;
             if under_way.is_orphaned {
-                // The partition was deleted; its directory is removed with all temporary files.
+                // The partition was deleted. Its temporary files are removed with its directory.
                 self.compactor.under_way = None;
                 return;
             }
@@ -395,8 +397,8 @@ impl Store {
                     self.compaction_ended(slot);
                     let partition = &mut self.partitions[slot as usize];
                     partition.first_dirty_offset = partition.first_dirty_offset.max(end);
-                    // Checkpoint the dirty offset, or an idle partition would be compacted again
-                    // after every crash.
+                    // Have the next checkpoint record the new first dirty offset. Otherwise an idle
+                    // partition would be compacted again after every crash.
                     self.checkpointer.changed(slot);
                     // Skip the backoff: there may be more to do.
                     self.compactor.looked = None;

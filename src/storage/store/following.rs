@@ -25,8 +25,9 @@ impl Store {
         self.append_as(&AppendClass::Follower { after, is_bulk: false }, slot, batch, None, now)
     }
 
-    /// Whether the partition is finishing a move to another log directory. Fetched batches would
-    /// have to wait until the move ends, and would block all other partitions of their fetcher.
+    /// Whether the partition is finishing a move to another log directory, which pauses its
+    /// appends. The fetcher must not append then: the batches would wait for the move, and stall
+    /// all other partitions of that fetcher.
     pub fn is_ending_move(&self, slot: u32) -> bool {
         self.moves.hold_back(slot)
     }
@@ -88,8 +89,8 @@ impl Store {
         start <= partition.log.start_offset() || self.move_log_start(slot, start, None)
     }
 
-    /// Whether the follower may report its log start and log end offsets, which the leader treats
-    /// as acknowledged.
+    /// Whether the follower may report its log start and log end offsets in a fetch. The leader
+    /// takes them as acknowledged, so the changes that led to them must be stored first.
     pub fn is_settled(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         let Unsettled { queued, end, log_start } = partition.unsettled;

@@ -21,8 +21,8 @@ impl Store {
         self.directories().filter(move |it| it.is_full || is_log_full).map(|it| it.directory.id)
     }
 
-    /// Handles an append while the device is full: it succeeds or is refused at once, since a batch
-    /// that waited for space would block all others.
+    /// Handles an append while the device is full. The append succeeds or is refused at once. It
+    /// never waits for space, because it would block all appends queued after it.
     pub(super) fn append_to_full_device(
         &mut self,
         class: &AppendClass,
@@ -53,7 +53,8 @@ impl Store {
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }
-        // A transaction's end may exceed the memory limit: checkpoints may be unable to free any.
+        // Proceed even if no memory can be freed. A transaction must be able to end, and on a full
+        // device checkpoints may never free memory.
         self.make_memory(slot, bytes);
         let bypasses = self.bypass.has(slot);
         if !bypasses {
@@ -78,7 +79,8 @@ impl Store {
         }
         let log = &self.partitions[slot as usize].log;
         let space = self.directories.space_of(log.log_directory());
-        // Bytes that cannot reach their segment would block every checkpoint, and shutdown.
+        // Admit the batch only if its segment can get the disk space. A batch that cannot be
+        // written to its segment would block every checkpoint, and shutdown.
         let has_space = log.has_reserved(bytes as u64) || !log.is_starved() && space.has_reserve();
         lack.is_none() && !self.log_lacks_space && has_space && space.lend(slot, bytes as u64)
     }

@@ -23,8 +23,8 @@ impl Store {
         }
         let log = &mut self.partitions[slot as usize].log;
         log.limit_chunks(ChunkSize::SMALLEST);
-        // A huge batch needs only half the memory to be free, so one at a time may exceed the
-        // limit.
+        // Require at most half the memory to be free, or a huge batch might never fit. One such
+        // batch at a time may therefore exceed the limit.
         let memory = log.memory_needed(bytes).min(self.chunks.bytes_max() / 2);
         self.chunks.has_room(memory) || self.memory_is_least()
     }
@@ -53,7 +53,8 @@ impl Store {
     }
 
     /// Whether the in-memory tails are at their minimum of one block per partition. Nothing more
-    /// can be evicted then, so enforcing the limit would block all appends forever.
+    /// can be evicted then. Appends must proceed despite the memory limit, or they would wait
+    /// forever.
     fn memory_is_least(&self) -> bool {
         self.chunks.bytes_used() <= self.partitions.len() * BLOCK_BYTES
     }
@@ -65,9 +66,9 @@ impl Store {
         self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));
     }
 
-    /// Evicts the oldest chunks for reuse while the in-memory tails grow faster than
-    /// [`Chunks::excess_bytes`] allows. Unsynced chunks are skipped, so appends never wait for
-    /// this.
+    /// Slows the growth of the in-memory tails: while they exceed their allowed growth
+    /// ([`Chunks::excess_bytes`]), evicts the oldest chunks so that their memory is reused.
+    /// Unsynced chunks are skipped, so appends never wait for this.
     ///
     /// [`Chunks::excess_bytes`]: crate::log::Chunks::excess_bytes
     fn limit_growth(&mut self, now: Instant) {

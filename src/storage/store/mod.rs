@@ -350,7 +350,8 @@ impl Store {
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let checkpoint = self.checkpoint_deadline().filter(|_| self.recovered);
-        // Moves wait for directory removals, whose completion resumes them without a timer.
+        // No move begins while a directory is being removed. A timer is not needed meanwhile,
+        // because the removal's disk result resumes the moves.
         let moves = self.moves.deadline().filter(|_| !self.is_removing());
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
@@ -386,7 +387,7 @@ impl Store {
     /// Ends an event loop turn by committing all of the turn's write-ahead log entries together.
     /// The commit is delayed briefly if no client waits for it.
     pub fn end_turn(&mut self, now: Now) {
-        // An append may have run out of room since the last tick.
+        // An append may have run out of room since the last tick and requested a checkpoint.
         self.continue_checkpoint(now);
         self.continue_bypass(false);
         if self.commit_is_due(now) {
@@ -422,7 +423,8 @@ impl Store {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
-            // The store created these files, so their directory must have been replaced.
+            // The store created the write-ahead log and checkpoint files itself. If they are not
+            // found, the log directory was removed, renamed or mounted over.
             StoreFault::Wal(DiskError::NotFound) | StoreFault::Checkpoint(DiskError::NotFound) => {
                 StoreFault::Replaced(self.directories.place(FIRST).path.clone())
             }
@@ -531,13 +533,15 @@ impl Store {
             && index != FIRST
             && Space::is_look(token)
         {
-            // An idle directory gets no writes, so a failed free space check takes it offline.
+            // Treat a failed free space check as a disk failure. An idle directory gets no writes,
+            // so nothing else would reveal that its disk has failed.
             return self.directory_failed(index, *error);
         }
         let (space, mut queue) = self.directories.space(index, &mut self.requests);
         let may_have_space = space.completed(token, result, &mut queue);
         if space.is_replaced() {
-            // The path now leads to another directory, so a restart would not find further writes.
+            // The directory was removed, renamed or mounted over. Stop using it: a restart looks at
+            // the configured path, and would not find the records written to the open files.
             if index == FIRST {
                 return Err(StoreFault::Replaced(self.directories.place(index).path.clone()));
             }

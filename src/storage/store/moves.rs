@@ -211,7 +211,7 @@ impl Store {
         {
             under_way.awaits_log = false;
             self.moves.next_turn = under_way.next_turn(self.moves.bytes_per_second, now.instant);
-            // The rate limit applies only while appends are not waiting.
+            // Skip the rate limit in the last stages of a move, because appends wait for them.
             if under_way.stage == Stage::Copying && self.moves.next_turn > now.instant {
                 return;
             }
@@ -260,7 +260,7 @@ impl Store {
     }
 
     /// Called when all queued files are copied: queues newly sealed segments, or advances the
-    /// stage. Returns `false` if the move must wait for the log.
+    /// stage. Returns `false` if the move must wait for a segment to be sealed.
     fn all_is_copied(&mut self) -> bool {
         let under_way = self.moves.under_way.as_mut().expect("it copies");
         let (slot, stage) = (under_way.slot, under_way.stage);
@@ -282,7 +282,8 @@ impl Store {
         }
         under_way.awaits_log = true;
         if log.is_starved() {
-            // The source device is full. Keep the copy, and finish once the rest can be written.
+            // The source device is full, so the last segment cannot be sealed now. Keep the copy,
+            // stop pausing appends, and finish the move once there is space.
             under_way.stage = Stage::Copying;
             self.release_appends();
             return false;
@@ -299,13 +300,14 @@ impl Store {
     pub(super) fn seal_log(&mut self, slot: u32) {
         if !self.partitions[slot as usize].log.is_sealing() && self.may_end_active(slot) {
             self.end_active(slot);
-            // Sealing may have logged the partial last block; a checkpoint frees that log room.
+            // Sealing may have copied the segment's partial last block into the write-ahead log.
+            // Mark the partition as changed, so that a checkpoint frees the room of that copy.
             self.checkpointer.changed(slot);
         }
     }
 
-    /// Abandons a partition's move and drops its copy, unless the metadata may already name the new
-    /// directory. The move begins again later.
+    /// Abandons a partition's move and removes the copied files; the move begins again later. Does
+    /// nothing once the copy is complete, because the metadata may already name the new directory.
     pub(super) fn interrupt_move(&mut self, slot: u32) {
         let under_way = self.moves.under_way.as_ref();
         if under_way.is_some_and(|it| it.slot == slot && it.stage < Stage::Deciding) {
@@ -403,7 +405,8 @@ impl Store {
             log.claim(false);
             let to = log.directory().to_string();
             self.events.push(StoreEvent::Log(Event::Moved { from, to }));
-            // If the new directory has failed meanwhile, the old one has the only readable copy.
+            // Remove the partition's old files only if both directories are online. If the new
+            // directory has failed meanwhile, the old files are the only readable copy.
             let is_spare = self.directories.is_online(&old) && self.directories.is_online(&target);
             if let Some((parent, name)) = on_disk.filter(|_| is_spare) {
                 let unique = self.moves.unique(self.wal.id());

@@ -60,9 +60,9 @@ impl Kept {
         self.records.push(store.record_of(slot));
         let partition = &store.partitions[slot as usize];
         let entry = |Unsynced { place, bytes, is_batch }| {
-            // Use the lowest sequence numbers that the last truncation leaves valid. Older logs may
-            // have some of these bytes too, and recovery must not replay a later part first. The
-            // checkpoint record already covers all changes.
+            // Older write-ahead logs may hold some of these bytes too, and recovery must not replay
+            // later bytes before earlier ones. So these entries get the lowest sequence numbers
+            // that are valid after the last truncation, and are replayed first.
             let (kind, sequence) =
                 if is_batch { (EntryKind::Append, 1) } else { (EntryKind::Carry, 0) };
             let meta = EntryMeta {
@@ -77,8 +77,9 @@ impl Kept {
         self.entries.extend(partition.log.unsynced().into_iter().map(entry));
     }
 
-    /// Adds a partition's data from previous runs, unchanged. Duplicate entries are dropped: after
-    /// an interrupted startup, both an archive and the logs that it was made from exist.
+    /// Adds a partition's data from previous runs to the archive. Duplicate entries are dropped.
+    /// They occur after an interrupted startup, which leaves both an archive and the write-ahead
+    /// logs that it was made from.
     fn take_source(&mut self, mut source: PartitionSource) {
         let place = |it: &ReplayedEntry| {
             let EntryMeta { sequence, kind, segment_base_offset, position, .. } = it.meta;
@@ -109,7 +110,8 @@ impl Store {
         error: DiskError,
     ) -> Result<(), StoreFault> {
         let directory = self.directories.place(index).clone();
-        // The limit on open files affects all directories.
+        // Both cases are fatal: the first directory holds the write-ahead log, and the limit on
+        // open files affects every directory, not only this one.
         if index == FIRST || error == DiskError::TooManyOpenFiles {
             return Err(StoreFault::Log(directory.path, error));
         }
@@ -132,7 +134,8 @@ impl Store {
     fn take_offline(&mut self, index: usize) {
         self.give_move_up_to(index);
         let inside = self.slots.values().copied().filter(|slot| {
-            // `Store::end_move` handles a partition that is complete in another directory too.
+            // Skip a partition whose move has a complete copy in another directory. It may continue
+            // there; `Store::end_move` decides.
             let is_inside = self.partitions[*slot as usize].log.log_directory().index == index;
             is_inside && !self.moves.is_deciding(*slot)
         });
@@ -188,7 +191,8 @@ impl Store {
         let Some(mut kept) = self.offline.waiting.pop_front() else { return };
         let spare_bytes = self.directories.space(FIRST, &mut self.requests).0.spare_bytes();
         if self.recovered && spare_bytes < kept.bytes() {
-            // The attempt would fill the device, and other partitions' appends would be refused.
+            // The archive does not fit, so retry later. Writing it now would fill the device, and
+            // appends to healthy partitions would be refused.
             self.offline.is_refused = true;
             return self.offline.waiting.push_front(kept);
         }
@@ -196,7 +200,8 @@ impl Store {
             (kept.records, kept.entries) = Default::default();
         }
         self.offline.archives += 1;
-        // The write-ahead log's id is random, so nearby ids do not collide with other shards'.
+        // Derive the archive's id from the write-ahead log's. That id is random, so adding a
+        // counter is very unlikely to give an id that another shard uses.
         let wal_id = self.wal.id().wrapping_add(self.offline.archives);
         let (records, entries) = (kept.records.clone(), kept.entries.clone());
         let archive = Archive::new(wal_id, &self.config.wal_parent, records, entries);
@@ -229,7 +234,8 @@ impl Store {
         let (archive, _) = self.offline.under_way.as_mut().expect("it asked");
         match archive.completed(result) {
             Ok(()) => self.continue_archive(),
-            // Retry later. During startup this is fatal instead, or the broker would hang silently.
+            // The device is full: retry when it has space. During startup the error is fatal
+            // instead, because waiting would make the broker hang without a message.
             Err(DiskError::Full) if self.recovered => {
                 let (archive, kept) = self.offline.under_way.take().expect("just seen");
                 self.offline.waiting.push_front(kept);

@@ -37,8 +37,8 @@ impl Pace {
 }
 
 impl Store {
-    /// Whether to commit the staged entries now. Any entry other than an already acknowledged
-    /// append is committed at once.
+    /// Whether to commit the staged write-ahead log entries now. A commit is delayed only if all
+    /// its entries are appends that were already acknowledged from memory.
     pub(super) fn commit_is_due(&self, now: Now) -> bool {
         let (entries, bytes) = self.wal.staged();
         self.pace.unawaited == 0

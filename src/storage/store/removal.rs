@@ -75,7 +75,8 @@ impl Store {
         let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
         let removal = &mut self.removals.under_way[key as usize];
         match (token, result, removal.stray_in) {
-            // No space for the rename. Remove in place, so a new partition finds no old files.
+            // The device has no space for the rename. Remove the directory under its current name,
+            // so that a new partition of that name does not find the old files.
             (TOKEN_RENAME, Err(DiskError::Full), None) => {
                 let path = removal.original.clone();
                 queue.push(TOKEN_REMOVE_IN_PLACE, DiskOp::RemoveDirectory { path });
@@ -96,8 +97,8 @@ impl Store {
                         let (from, to) = (original.to_string(), renamed.to_string());
                         self.events.push(StoreEvent::Log(Event::StrayDirectory { from, to }));
                     }
-                    // Without the rename, the next partition of this name would overwrite the
-                    // files.
+                    // The directory must be kept, but renaming it failed. Fail its log directory,
+                    // or a new partition of the same name would overwrite the files.
                     (Err(error), Some(index)) => self.directory_failed(index, error)?,
                 }
             }
@@ -130,7 +131,8 @@ impl Store {
     fn close(&mut self, id: TopicPartition, is_stray: bool, now: Now) {
         let Some(slot) = self.slot(id) else { return };
         if self.roles.is_member {
-            // Queued appends must not reach a later replica of the partition.
+            // Refuse the queued appends now. If the partition were assigned to this node again,
+            // they would otherwise be appended to the new replica.
             self.refuse_queued(slot, now);
         }
         self.retire(slot);

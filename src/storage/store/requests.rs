@@ -74,7 +74,8 @@ impl Store {
             Owner::Compaction(slot) | Owner::Scrub(slot) if self.is_beside_wal(slot) => {
                 Some(WorkClass::Maintenance)
             }
-            // Charge only a move's writes: a read's length may far exceed a small file's size.
+            // Pace only a move's writes. A read is charged by its requested length, which for a
+            // small file is far more than the bytes actually read.
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
                 let is_to_wal = |target| self.directories.share_device(target, FIRST);
                 (self.is_beside_wal(slot) || self.moves.target().is_some_and(is_to_wal))

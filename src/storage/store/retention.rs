@@ -125,7 +125,7 @@ impl Store {
     fn look(&mut self, slot: u32, id: TopicPartition, now: Now) {
         let partition = &mut self.partitions[slot as usize];
         let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-        // Remove the segments that the previous run left behind.
+        // Remove segments below the log start offset, such as those a previous run left behind.
         partition.log.remove_old(&mut queue);
         let mut lack = partition.compaction_lack(now.trusted);
         let cleanup = &partition.settings.cleanup;
@@ -145,7 +145,7 @@ impl Store {
     }
 
     fn expire(&mut self, slot: u32, expired: &Expired) {
-        // Without room, the next check tries again.
+        // If the write-ahead log has no room to seal the active segment, the next check retries.
         if expired.with_active && !self.may_end_active(slot) {
             return;
         }
@@ -155,9 +155,9 @@ impl Store {
         }
     }
 
-    /// Prepares for sealing the active segment: copies its partial last block into the write-ahead
-    /// log if sealing would overwrite the block's only durable copy. Returns `false` if the log has
-    /// no room for that.
+    /// Prepares for sealing the active segment. Sealing rewrites the segment's partial last block,
+    /// so the block is first copied into the write-ahead log if it has no other durable copy.
+    /// Returns `false` if the write-ahead log has no room for the copy.
     pub(super) fn may_end_active(&mut self, slot: u32) -> bool {
         !self.partitions[slot as usize].must_carry() || self.carry(slot, true).is_some()
     }
@@ -212,7 +212,7 @@ impl Store {
         }
         let log = &mut self.partitions[slot as usize].log;
         if log.layout() != layout {
-            // The result may be from replaced files.
+            // Segment files changed during the read, so its result may be stale. Start over.
             return self.look(slot, id, now);
         }
         let failed = match question {
@@ -275,7 +275,8 @@ impl Store {
         reply: Option<Reply>,
     ) -> bool {
         let payload = start.get().to_le_bytes();
-        // Records that bypass the write-ahead log must be durable before they can be deleted.
+        // Do not move the log start past records that bypass the write-ahead log and are not yet
+        // durable. After a crash, the log start could otherwise be beyond the log end.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
         if (self.bypass.has(slot) && !is_known)
             || self.is_truncating(slot)
@@ -348,7 +349,8 @@ impl Store {
             let moved = self.move_log_start(slot, start, Some(reply));
             return if moved { Ok(Deletion::Pending) } else { Err(DeleteError::NoRoom) };
         }
-        // An earlier deletion may have moved the log start and not be durable yet.
+        // The log start is already at or past `start`. If the deletion that moved it there is not
+        // durable yet, the response must wait until it is.
         match self.retention.moves.iter().rev().find(|moved| moved.id == id) {
             None => Ok(Deletion::Done(before)),
             Some(last) => {

@@ -43,9 +43,11 @@ impl Store {
         !self.roles.is_member || now < self.roles.session_until
     }
 
-    /// Turns a sequence or transaction error into a retriable one in two cases: the batch follows
-    /// one that the producer will resend, or this leader has no controller session, so a newer
-    /// leader may have the missing batches.
+    /// Turns a sequence or transaction error into a retriable one in two cases:
+    ///
+    /// - An earlier batch of the producer is missing, and the producer will resend it.
+    /// - This leader has no controller session. A newer leader may exist and have the missing
+    ///   batches.
     #[cold]
     pub(super) fn soften_refusal(
         &mut self,
@@ -145,7 +147,8 @@ impl Store {
             ReplicaRole::Leader(it) if it.lacks_in_sync && !is_leader_only => {
                 AppendError::NotEnoughReplicas
             }
-            // No session and too few followers: another leader may have been elected unnoticed.
+            // Without a controller session and with too few in-sync followers, this broker may have
+            // been replaced as leader without knowing it.
             ReplicaRole::Leader(it) if !has_session && it.lacks_in_sync => AppendError::NotHere,
             ReplicaRole::Leader(_)
                 if !has_session && is_leader_only && planted(Bug::RefuseWithoutSession) =>

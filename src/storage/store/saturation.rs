@@ -32,9 +32,9 @@ pub(super) struct LogSaturation {
 }
 
 impl LogSaturation {
-    /// Updates the saturation level for a commit that `took` this long. The commit counts only if
-    /// many bytes are pending (`is_loaded`), since a high-latency disk is slow even when it is not
-    /// saturated.
+    /// Updates the saturation level for a commit that `took` this long. A slow commit raises the
+    /// level only if many bytes are pending (`is_loaded`). Otherwise a lightly loaded disk with
+    /// high latency would count as saturated.
     pub(super) fn committed(&mut self, took: Duration, is_loaded: bool, now: Instant) {
         let elapsed = now.since(std::mem::replace(&mut self.last_commit, now));
         self.slow_commits += u64::from(took >= SLOW_COMMIT);

@@ -113,8 +113,8 @@ impl DiskScheduler {
         };
     }
 
-    /// Grants new credit. Unused credit expires: saving it up would allow the burst that pacing
-    /// prevents.
+    /// Grants new credit. Unused credit expires. If it accumulated, background requests could later
+    /// run in one large burst and delay a commit.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
         let maintenance =
@@ -152,7 +152,8 @@ impl DiskScheduler {
             self.log_credit -= self.cost(&request.op) as i64;
             out.push(request);
         }
-        // Maintenance writes go to the page cache, so splitting them would gain nothing.
+        // Unlike the writes above, maintenance writes are not split. They only fill the page cache,
+        // so smaller writes would not shorten the wait of a commit.
         while self.maintenance_credit > 0
             && let Some(request) = self.queues[WorkClass::Maintenance as usize].pop_front()
         {

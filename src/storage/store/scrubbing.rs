@@ -36,8 +36,9 @@ struct ScrubTask {
 }
 
 impl ScrubTask {
-    /// Whether the scrub can be interrupted. It must have passed `from` first: without an index it
-    /// begins at the start of the segment, and would repeat the same work after each interruption.
+    /// Whether the scrub can be interrupted: it is between two reads and has advanced past `from`.
+    /// Without an index, a scrub has to read from the start of the segment to reach `from`. If it
+    /// were interrupted before that, it would start over each time and might never advance.
     fn may_stop(&self) -> bool {
         self.scrub.is_between_windows() && self.scrub.offset() > self.from
     }
@@ -163,8 +164,8 @@ impl Store {
     }
 
     /// Counts repeated disk reads of one offset, and schedules a scrub there if a consumer seems
-    /// stuck. The broker sends file contents unchecked, so such retries are its only sign of a
-    /// wrong checksum.
+    /// stuck. The broker does not verify checksums when it serves fetches from files. A consumer
+    /// that fetches the same offset again and again is the only hint of a corrupt batch.
     pub(super) fn note_cold_read(&mut self, slot: u32, offset: Offset) {
         let partition = &mut self.partitions[slot as usize];
         let (last, count) = partition.cold_reads;
@@ -197,7 +198,8 @@ impl Store {
         let Scrubber { pass, pass_at, interval, .. } = &mut self.scrubber;
         *pass_at = now.after(*interval);
         pass.extend(self.partitions.iter().map(|(_, it)| (it.id, it.log.start_offset())));
-        // Progress is not persisted, so each run starts at a different partition.
+        // Scrub progress is lost at a restart. Begin at a partition chosen by this run's random id,
+        // so that frequent restarts do not always scrub the same partitions.
         pass.rotate_left(self.config.wal_id as usize % pass.len().max(1));
     }
 
@@ -222,8 +224,8 @@ impl Store {
             }
             ScrubWant::Disk(op) => {
                 if let DiskOp::Read { len, .. } = op {
-                    // Cap the pause: a damaged batch length may cause a huge read and delay the
-                    // repair.
+                    // Cap the bytes that count for the rate limit. A corrupt length field can cause
+                    // a huge read, and the pause after that read would delay the repair.
                     let (bytes, rate) = (SUSPECT_BYTES.min(len as u64), scrubber.bytes_per_second);
                     scrubber.paused_until =
                         now.after(Duration::from_micros(bytes * 1_000_000 / rate));

@@ -148,9 +148,9 @@ impl Space {
         self.reserve == Reserve::Held || self.free.is_some_and(is_free)
     }
 
-    /// Charges a log's `bytes` to the share of the reserve that a full device lends. Returns
-    /// `false` if the share is used up. Each log is also charged once for the space that it
-    /// reserves ahead.
+    /// Lends `bytes` of the reserve file's space to a partition while the device is full. Returns
+    /// `false` if the share that may be lent is used up. A partition's first loan also includes the
+    /// space that its segment preallocates.
     pub(super) fn lend(&mut self, slot: u32, bytes: u64) -> bool {
         let share = self.free.map_or(0, |free| self.reserve_of(free) / LENT_SHARE);
         let ahead = if self.borrowers.contains(&slot) { 0 } else { RESERVATION_BYTES_MIN * 3 / 2 };
@@ -167,8 +167,8 @@ impl Space {
         self.unreserved = self.unreserved + after - before;
     }
 
-    /// Handles a failed reservation by releasing the reserve, so that admitted appends get their
-    /// space.
+    /// Notes that a partition could not reserve disk space for its segment. Frees the reserve
+    /// file's space, so that the appends already accepted can still be written.
     pub(super) fn starved(&mut self, slot: u32, queue: &mut DiskQueue<'_>) {
         if !self.starved.contains(&slot) {
             self.starved.push(slot);
@@ -207,8 +207,8 @@ impl Space {
     }
 
     /// Handles a disk result. Returns `true` if requests that failed on a full device are worth
-    /// retrying. Any free space is enough for that, since admitted appends need far less than the
-    /// whole reserve.
+    /// retrying. That is so as soon as any space is free: the appends already accepted need far
+    /// less space than the whole reserve file.
     pub(super) fn completed(
         &mut self,
         token: u32,
@@ -239,8 +239,8 @@ impl Space {
                     self.release(queue);
                     return self.reserve == Reserve::Missing;
                 }
-                // Allocate now if the free space is known: the device may fill before the next
-                // check.
+                // Allocate the reserve now if the free space is known. By the next free space
+                // check, the device could be full.
                 self.restock(queue);
             }
             (TOKEN_RESERVE, Ok(_)) => self.reserve = Reserve::Held,
@@ -249,7 +249,7 @@ impl Space {
                 self.reserve = Reserve::Released;
                 return true;
             }
-            // Other errors only cost the reserve, without which appends are refused earlier.
+            // Other errors are not fatal: the store continues without the reserve.
             (_, _) => self.reserve = Reserve::Missing,
         }
         false

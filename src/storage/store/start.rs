@@ -30,9 +30,10 @@ pub struct PartitionSource {
 }
 
 impl PartitionSource {
-    /// Drops the data of generations before `generation`, which belongs to replicas that this node
-    /// has removed. If the current generation has no checkpoint record, it gets an empty one, which
-    /// makes recovery remove the earlier replica's files.
+    /// Drops the data of this node's earlier replicas of the partition. `generation` is the current
+    /// replica's number; it rises each time the partition is removed from this node. If the current
+    /// replica has no checkpoint record, it gets an empty one, which makes recovery remove the
+    /// earlier replica's files.
     pub fn keep_generation(&mut self, id: TopicPartition, generation: u32) {
         self.generation = generation;
         let sequence = first_sequence(generation);
@@ -74,9 +75,11 @@ impl fmt::Display for DamagedRecord {
 }
 
 impl Sources {
-    /// Merges all replayed write-ahead logs. A later run may have logged a fence, the last LSN that
-    /// it accepted from an earlier log. Entries after a fence are dropped: they were never
-    /// acknowledged, and that run reused their offsets.
+    /// Merges all replayed write-ahead logs.
+    ///
+    /// Each run logs a *fence* for every earlier write-ahead log: the last LSN that the run
+    /// accepted from it. Entries after a fence are dropped. They were never acknowledged, and their
+    /// offsets may have been reused since.
     ///
     /// # Errors
     ///
@@ -248,7 +251,8 @@ impl Store {
                 self.add(Partition::new(id, log, epoch, returning.settings));
                 continue;
             }
-            // Files without any entry or checkpoint: a write-ahead log may have been removed.
+            // The partition has a directory, but no checkpoint or write-ahead log mentions it. A
+            // write-ahead log may have been deleted, together with acknowledged records.
             self.may_have_lost |= returning.has_directory && returning.source.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
@@ -280,7 +284,8 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), RecoveryFault> {
-        // The recovery may have ended on a failed log directory, with other requests in flight.
+        // Ignore a late result. A recovery ends as soon as its log directory fails, even if it
+        // still has requests in flight.
         let Some(under_way) = recovery.under_way.get_mut(&key) else { return Ok(()) };
         if let Some(home) = self.log_directory(under_way.returning.log_directory) {
             let home = home.index;
@@ -324,8 +329,8 @@ impl Store {
         log
     }
 
-    /// Ends the recovery. Logs the fences, which record how far earlier logs were accepted, as the
-    /// first entries of the new write-ahead log.
+    /// Ends the recovery. Begins the new write-ahead log with the `fences`: for each earlier
+    /// write-ahead log, its id and the last LSN accepted from it.
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
         assert!(self.is_open() && !self.recovered);
         self.recovered = true;
@@ -415,7 +420,8 @@ fn apply(
         EntryKind::Append => {
             let header =
                 BatchHeader::decode(&entry.payload).map_err(|_| RecoveryError::Corrupt(place))?;
-            // A follower's offsets may have gaps; only the sequence shows a missing entry.
+            // Detect a missing entry by its sequence number. A gap in the offsets proves nothing,
+            // because a follower's log may have valid gaps.
             let is_gap = header.base_offset > log.end_offset && planted(Bug::RefuseGaps);
             if !follows || header.base_offset < log.end_offset || is_gap {
                 return Err(RecoveryError::Gap(place));
@@ -463,7 +469,8 @@ mod tests {
         entries.map(|entry| (entry.meta.sequence.get(), entry.meta.kind))
     }
 
-    /// If replayed first, a block would restore its batches as raw bytes, without index entries.
+    /// A logged copy of a segment's partial last block holds raw bytes. If it were replayed before
+    /// the batches in it, those batches would get no index entries.
     #[test]
     fn a_carried_block_is_replayed_after_the_batches_that_it_holds() {
         let [first, block, second] =

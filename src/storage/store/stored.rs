@@ -71,7 +71,8 @@ impl StoredPartition {
         self.unrecorded = Some(0);
     }
 
-    /// Notes a truncation. Earlier checkpoints may name segments that no longer exist.
+    /// Notes a truncation. Also lowers the segment recorded by the last checkpoint, because the
+    /// truncation may remove that segment.
     pub(super) fn truncated(&mut self) {
         self.truncation_sequence = self.sequence.next();
         self.recorded_segment = self.recorded_segment.min(self.log.synced().segment_base_offset);
@@ -115,8 +116,9 @@ impl StoredPartition {
         self.logged.extend(block.map(|place| (generation, place)));
     }
 
-    /// Notes that a checkpoint records the state from the write-ahead log file `generation` instead
-    /// of the current state. That state is synced up to `segment`; later changes may exist.
+    /// Notes that a checkpoint records an earlier state of the partition: the one that was logged
+    /// in the write-ahead log file `generation`. In that state, the partition's log is synced up to
+    /// `segment`. The partition still counts as changed.
     pub(super) fn recorded_as_logged(&mut self, generation: u64, segment: Offset) {
         self.unrecorded = Some(generation);
         self.recorded_need = None;
@@ -144,7 +146,8 @@ impl StoredPartition {
     /// segments.
     fn unsynced_generation(&mut self) -> Option<u64> {
         let synced = self.log.synced();
-        // Drop a log file once all of the partition's bytes in that file are synced.
+        // Stop tracking a write-ahead log file once all of this partition's bytes in it are synced
+        // in the segments.
         while self.logged.get(1).is_some_and(|(_, start)| *start <= synced) {
             self.logged.remove(0);
         }

@@ -22,7 +22,7 @@ impl Store {
             return;
         }
         for id in std::mem::take(&mut self.removals.sealing) {
-            // Its log directory may have failed meanwhile.
+            // The partition is gone if its log directory has failed meanwhile.
             let Some(slot) = self.slot(id) else { continue };
             if !self.is_truncating(slot) && !self.bypass.has(slot) {
                 if self.partitions[slot as usize].log.is_sealed_whole() {

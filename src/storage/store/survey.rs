@@ -19,16 +19,17 @@ pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
     kafka_checkpoints(entries).next().is_some()
 }
 
-/// The names of Kafka's non-empty checkpoint files. Startup renames them once it has accepted the
-/// directory. Otherwise later startups would attribute this broker's own torn writes to Kafka.
+/// The names of Kafka's non-empty checkpoint files. These files show that Kafka has used the
+/// directory, so startup renames them once it has accepted the directory. Otherwise a later startup
+/// would mistake this broker's own torn writes for records of Kafka.
 pub fn kafka_checkpoints(entries: &[DirectoryEntry]) -> impl Iterator<Item = &str> {
     let filled = entries.iter().filter(|entry| entry.len > EMPTY_CHECKPOINT_BYTES);
     filled.map(|entry| &*entry.name).filter(|name| KAFKA_CHECKPOINTS.contains(name))
 }
 
-/// The startup error if `names` in the log `directory` include partitions that Kafka has added. If
-/// startup only set them aside, they would be served empty once the cluster assigns them to this
-/// node.
+/// The startup error if the log `directory` has partitions that Apache Kafka created; `names` are
+/// its entries. Renaming those partitions and continuing would be unsafe: if the cluster later
+/// assigned them to this node, the node would serve them empty.
 pub fn refuse_partitions_of_kafka<'a>(
     directory: &FileName,
     mut names: impl Iterator<Item = &'a str>,

@@ -128,8 +128,8 @@ impl Transfers {
 }
 
 impl Store {
-    /// Whether a partition may be transferred to another shard: no long-running work would keep it
-    /// busy once its requests are paused.
+    /// Whether a partition may be transferred to another shard. It must have no long-running work,
+    /// such as a compaction or a repair, that would continue after its client requests are paused.
     pub fn may_transfer(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         let (id, log) = (partition.id, &partition.log);
@@ -240,7 +240,8 @@ impl Store {
             let id = partition.id;
             let is_online = self.directories.is_online(partition.log.log_directory());
             self.chunks.count(partition.log.tail_bytes());
-            // Reserve log room for its partial last block and for each open transaction's marker.
+            // Reserve write-ahead log room for a copy of the segment's partial last block, and for
+            // the end marker of each open transaction.
             (0..=partition.producers.open_transaction_count()).for_each(|_| self.wal.add_carried());
             let slot = self.insert(partition);
             self.partitions[slot as usize].arrived();
@@ -266,9 +267,9 @@ impl Store {
         self.continue_offline();
     }
 
-    /// Notes for each transferred-in partition whether the checkpoint about to be written no longer
-    /// needs the source shard's write-ahead log. That is also true of a deleted or archived
-    /// partition.
+    /// Notes for each partition that came from another shard whether the checkpoint about to be
+    /// written can recover it without that shard's write-ahead log. A partition that has since been
+    /// deleted or gone offline and been archived does not need that log either.
     pub(super) fn cover_arrivals(&mut self) {
         for arrival in &mut self.transfers.arrivals {
             let partition = self.partitions.get(arrival.slot as usize);
@@ -277,8 +278,9 @@ impl Store {
         }
     }
 
-    /// Called when a checkpoint is durable. Notifies the source shards of the transferred-in
-    /// partitions for which neither checkpoint file needs the source's write-ahead log any more.
+    /// Called when a checkpoint is durable. For each partition that came from another shard,
+    /// notifies that shard once neither of this store's two checkpoint files needs that shard's
+    /// write-ahead log.
     pub(super) fn release_sources(&mut self) {
         let arrivals = &mut self.transfers.arrivals;
         for arrival in arrivals.iter_mut() {
@@ -288,7 +290,8 @@ impl Store {
         let covered = arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len());
         let count = self.events.len();
         self.events.extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
-        // The next checkpoint can free the files that were kept for the released partitions.
+        // Unfinished transfers kept checkpoints from freeing write-ahead log files. If a transfer
+        // has just finished, another checkpoint may free room for the waiting appends.
         let has_room_to_gain = self.events.len() > count && self.waits_for_checkpoint();
         let is_urgent = |it: &Arrival| it.is_covered || it.checkpoints < PROMPT_CHECKPOINTS;
         if has_room_to_gain || self.transfers.arrivals.iter().any(is_urgent) {

@@ -126,7 +126,7 @@ impl Store {
         let offset = self.truncations.offsets[&slot];
         while !running.is_refused {
             let partition = &self.partitions[slot as usize];
-            // Wait for pending requests and commits: truncation would make their positions stale.
+            // Wait for disk requests and commits: they refer to bytes that truncation may remove.
             let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
             let is_quiet = is_durable && self.outstanding(slot) == 0;
             let new_start = self.truncations.new_starts.get(&slot).copied();
@@ -185,7 +185,7 @@ impl Store {
                         break;
                     }
                     self.shortened(slot);
-                    // Back in `Claiming` the truncation ends, or repeats for a lower offset.
+                    // `Claiming` ends the truncation, or repeats it for a lower offset.
                     TruncationStage::Claiming
                 }
             };

@@ -32,8 +32,9 @@ impl Usage {
     }
 }
 
-/// Whether a partition may move to another shard. Internal partitions stay with their coordinators.
-/// Compacted partitions stay spread out, since a shard compacts only one at a time.
+/// Whether a partition may move to another shard. An internal partition must stay on the shard of
+/// its coordinator. A compacted partition stays too: a shard compacts one partition at a time, so
+/// gathering several on one shard would slow their compaction.
 pub(super) fn is_transferable(partition: &Partition) -> bool {
     !partition.settings.is_internal && !partition.settings.cleanup.compact
 }

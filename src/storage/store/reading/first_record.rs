@@ -45,7 +45,8 @@ impl FirstRecordSearch {
     /// Advances as far as possible without I/O. The result is `None` if no batch before the end has
     /// records.
     pub(super) fn step(&mut self, log: &Log) -> Result<ReadStep<Option<BatchHeader>>, ReadError> {
-        // Detect a truncation here: a new read would report the missing batches as damage.
+        // The log was truncated during the search. Report that here, because the next read would
+        // mistake the missing batches for damage.
         if self.end > log.end_offset() {
             return Err(ReadError::Truncated);
         }

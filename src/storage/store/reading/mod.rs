@@ -217,7 +217,8 @@ impl Store {
         let load = job.waits_for.take().expect("a load was under way");
         let slot = job.slot;
         if job.layout != self.partitions[slot as usize].log.layout() {
-            // The result may be from replaced files, so the job restarts.
+            // Segment files were replaced or removed during the load, so its result may be stale.
+            // Discard the result and run the job again.
             self.reading.queued.push_front(key);
             return self.run_queued();
         }
@@ -225,7 +226,8 @@ impl Store {
             (Load::Bytes { segment_base_offset, position, len }, Ok(DiskDone::Read(bytes))) => {
                 let is_short = bytes.len() < len;
                 job.kind.loaded(load, bytes);
-                // The file was truncated externally; a retry would return no more.
+                // A short read means that another process truncated the file. Report damage,
+                // because a retry would return no more bytes.
                 is_short.then_some(ReadError::Corrupt(Place { segment_base_offset, position }))
             }
             (Load::Bytes { .. }, Err(error)) => Some(ReadError::Disk(error)),

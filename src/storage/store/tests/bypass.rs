@@ -18,7 +18,8 @@ impl Busy {
         let slot = world.add_partition();
         world.settle();
         world.store.config.checkpoint_bytes = WAL_BYTES_MAX / 8;
-        // Of six batches per turn, one skips the write-ahead log but is too small for its own sync.
+        // Of six 1 KiB batches per turn, one then bypasses the write-ahead log. That batch alone is
+        // below this threshold, so it does not get a segment sync.
         world.store.config.group_bytes_min = 1200;
         Self { world, slot, asked: Vec::new(), stalled: None }
     }
@@ -157,9 +158,9 @@ fn batches_for_a_stalled_second_disk_wait_in_their_tail() {
     busy.end(20);
 }
 
-/// Each checkpoint lets busy partitions log their state in the write-ahead log's reserve. Repeated
-/// checkpoints that free nothing would exhaust that reserve, and the stalled partition could never
-/// log its own state.
+/// At each checkpoint, busy partitions may write their state into the write-ahead log's reserved
+/// room. If checkpoints kept running while a disk is stalled, they would free nothing and use up
+/// that room. The stalled partition could then never write its own state.
 #[test]
 fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     let mut busy = with_two_disks();
@@ -223,8 +224,9 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     busy.end(6000);
 }
 
-/// Freeing write-ahead log files first needs room in that log: for the partial last block of an
-/// idle partition, and for the state of a busy one.
+/// Before a checkpoint can free old write-ahead log files, it must write new entries: a copy of the
+/// idle partition's last, partly filled segment block, and the busy partition's state. Room for
+/// these must remain while the checkpoint is slow.
 #[test]
 fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     let mut busy = Busy::new();

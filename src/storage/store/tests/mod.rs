@@ -51,7 +51,8 @@ impl World {
     fn new() -> Self {
         let mut world = Self::starting(0);
         world.store.recovered(&[]);
-        // Metadata without a snapshot keeps checkpoints from freeing files.
+        // Pretend that the first write-ahead log file has metadata that is in no snapshot yet.
+        // Checkpoints must then keep that file and all later ones.
         world.store.set_metadata_generation(Some(1));
         world.settle();
         world
@@ -199,7 +200,8 @@ impl World {
                 Outcome::NoRoom => {}
             }
             self.store.events().clear();
-            // No `Room` event follows for a held-back batch, so watch its cause instead.
+            // A batch held back by its partition's bypass limit gets no `StoreEvent::Room`. Poll
+            // that limit instead.
             let was_held_back = self.store.bypass_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
@@ -281,8 +283,8 @@ fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
     assert!(is_refused);
 }
 
-/// Each partition has a partial last block that must be copied into the write-ahead log, and
-/// together these blocks exceed the log's capacity.
+/// Each partition's segment ends in a partly filled block, which must be copied before an old
+/// write-ahead log file can be freed. Together these copies would not fit in the write-ahead log.
 #[test]
 fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
     let mut world = World::new();
@@ -348,8 +350,8 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
     assert_eq!([0, 1].map(|sequence| world.append(slot, sequence)), [Outcome::Pending; 2]);
 }
 
-/// A checkpoint may free nothing because the file to be freed came into use while it ran. The next
-/// checkpoint frees it.
+/// A checkpoint cannot free a write-ahead log file that received entries while the checkpoint ran,
+/// so it may free nothing. The next checkpoint frees that file.
 #[test]
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
@@ -369,7 +371,8 @@ fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() 
     }
 }
 
-/// An append that needs slightly more room than exists must not get endless room events.
+/// An append needs slightly more room than the write-ahead log can ever offer. It must be refused,
+/// instead of being told to retry forever.
 #[test]
 fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     let mut world = World::new();
@@ -382,7 +385,8 @@ fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     assert!(appends.any(|appended| appended == Err(AppendError::StorageFull)));
 }
 
-/// A copy-on-write file system needs space even to overwrite a zeroed file.
+/// On a copy-on-write file system, a commit can fail for lack of space even though it overwrites a
+/// preallocated file.
 #[test]
 fn a_commit_without_space_waits_for_it_and_appends_are_refused_meanwhile() {
     let mut world = World::new();
@@ -429,8 +433,8 @@ fn a_duplicate_is_answered_when_the_original_is_durable() {
     assert!(matches!(world.append(slot, 0), Outcome::Answered(Ok(_))));
 }
 
-/// Each partition keeps a partial block in the write-ahead log. With many partitions, those blocks
-/// alone exceed the log's configured size.
+/// The write-ahead log keeps a copy of each partition's last, partly filled segment block. With
+/// many partitions, those copies alone exceed the write-ahead log's configured size.
 #[test]
 fn partitions_whose_blocks_fill_the_log_are_appended_to_nevertheless() {
     let counts = [20, 60, 100, 140, 200, 300, 600];
@@ -471,7 +475,8 @@ fn what_is_acknowledged_from_memory_shares_a_commit_a_little_later() {
     world.now.instant = due;
     world.settle();
     assert_eq!(commits(&world), before + 1);
-    // The commit for a disk-durability append also covers pending memory-durability appends.
+    // An append that needs a commit at once also commits the delayed append before it, which was
+    // acknowledged from memory.
     assert!(matches!(world.append(memory, 3), Outcome::Answered(Ok(_))));
     assert_eq!(world.append(disk, 0), Outcome::Pending);
     world.settle();
@@ -549,7 +554,7 @@ fn a_partition_that_is_always_dirty_does_not_keep_others_from_being_compacted() 
         world.now.instant = world.now.instant.after(Duration::from_secs(3601));
         world.settle();
     }
-    // Each partition stays dirty, since its compaction was refused.
+    // The test disk refuses every compaction, so all partitions stay dirty and must take turns.
     world.refused.dedup();
     assert_eq!(world.refused[..6], [slots, slots].concat());
 }

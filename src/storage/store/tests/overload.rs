@@ -12,7 +12,7 @@ fn without_room() -> (World, u32, i32) {
     let slot = world.add_partition();
     world.settle();
     world.store.config.group_bytes_min = ALWAYS_LOGGED;
-    // The first request makes the log create files that are large enough for it.
+    // Asking for room once makes the write-ahead log create files large enough for such a request.
     world.store.has_room(3 * KIB);
     world.settle();
     assert!(is_told_of_room(&mut world) && world.store.has_room(3 * KIB));

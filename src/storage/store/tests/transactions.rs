@@ -106,7 +106,8 @@ fn coordinators_use_a_quarter_of_the_reserve_each_time_the_device_is_full() {
             sequence += i32::from(world.append_of(1, internal, sequence, &[7; KIB]) != refused);
             world.settle();
         }
-        // The reserve is 1 MiB, and a log is also charged for the space that it reserves ahead.
+        // A quarter of the 1 MiB reserve may be lent. Preallocation for the segment takes part of
+        // that, which leaves room for about 150 batches.
         assert!((140..160).contains(&(sequence - before)), "{before} to {sequence}");
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 const SOURCE: ShardId = ShardId::FIRST;
 const TARGET: ShardId = ShardId::new(1);
 
-/// A store whose checkpoints free its files.
+/// A store whose checkpoints can recycle write-ahead log files, because no metadata needs them.
 fn store() -> World {
     let mut world = World::new();
     world.store.set_metadata_generation(None);

@@ -324,8 +324,8 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
 }
 
-/// An unclean election may truncate a log at any offset. The log must still end with a batch, since
-/// consumers could not get past a gap at its end.
+/// An unclean election may truncate a log at any offset, including one in a gap left by compaction.
+/// The log must still end with a batch, because consumers could not get past a gap at its end.
 #[test]
 fn a_compacted_log_ends_with_a_batch_wherever_it_is_cut() {
     for seed in 0..4 {
