@@ -103,8 +103,8 @@ pub fn check_alterable(
 
 /// Returns the reason why a connection limit would have no effect, or `None` if the limit works.
 ///
-/// Values that are already stored skip this check, so a stored override list that contains a host
-/// name still applies to its IP addresses.
+/// Only new values are checked. If a stored override list contains a host name, the list is still
+/// used for the entries that are IP addresses.
 pub(super) fn limit_problem(name: &str, text: &str) -> Option<String> {
     if let Some(of_listener) = name.strip_prefix("listener.name.") {
         let (_, setting) = of_listener.split_once('.')?;

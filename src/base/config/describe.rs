@@ -16,9 +16,9 @@ use super::value::Value;
 pub const NO_EFFECT: &str = "No effect here: ";
 /// A read-only broker setting that reports the Millstream version.
 pub const VERSION: &str = "millstream.version";
-/// Names of two read-only pseudo-settings that report counters while memory for transactional ids
-/// is running out: ids that expired early, and rejected requests. DescribeConfigs returns them only
-/// if the request asks for exactly these two names.
+/// Names of two read-only pseudo-settings that report a shortage of memory for transactional ids.
+/// The first counts ids that expired early, the second counts rejected requests. DescribeConfigs
+/// returns them only if the request asks for exactly these two names.
 pub const ID_SHORTAGE: [&str; 2] =
     ["millstream.transactional.ids.expired.early", "millstream.transactional.ids.refused"];
 
@@ -228,8 +228,8 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
 }
 
 /// Lists the values of the broker setting `name` and of its synonyms from every source, in order of
-/// precedence. As in Kafka, the list starts at the first entry called `name`: synonyms that rank
-/// higher are omitted, even if they take effect.
+/// precedence. As in Kafka, entries before the first one called `name` are omitted, even if one of
+/// them is the effective value.
 fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
     let names = definitions::synonyms(name);
     let mut synonyms = Vec::new();

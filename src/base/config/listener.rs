@@ -211,8 +211,9 @@ fn advertised(
     Ok((!advertised.is_empty()).then_some(advertised))
 }
 
-/// Whether `listeners` was set in a source with higher precedence than `setting`, such as the
-/// command line over the file. If so, `setting` may refer to listeners that were replaced.
+/// Whether `listeners` comes from a source with higher precedence than `setting` does, such as the
+/// command line over the file. In that case, `setting` may still name the file's listeners, which
+/// no longer exist.
 fn replaces(reader: &Reader<'_>, setting: &str) -> bool {
     reader.place("listeners").distance() < reader.place(setting).distance()
 }
@@ -249,8 +250,8 @@ impl Protocols {
 
     /// The protocol of a client listener. Rejects protocols that are not supported.
     fn of(&self, reader: &Reader<'_>, name: &str) -> Result<SecurityProtocol, SettingError> {
-        // A listener from the command line may be missing from the file's protocol map. Its name is
-        // then read as the protocol.
+        // The file's protocol map may lack a listener that was given on the command line. In that
+        // case, treat the listener's name (such as `PLAINTEXT`) as its protocol.
         let by_itself =
             || SecurityProtocol::from_name(name).filter(|_| replaces(reader, PROTOCOL_MAP));
         match self.by_name.get(name).copied().or_else(by_itself) {

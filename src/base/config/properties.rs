@@ -75,7 +75,8 @@ impl Properties {
             return Err(failed(1, "longer than 1 MiB"));
         }
         let mut properties = Vec::new();
-        // Windows editors add a byte order mark, which is not part of the first name.
+        // Strip the byte order mark that Windows editors add, or it would become part of the first
+        // name.
         for (line, text) in logical_lines(text.strip_prefix('\u{feff}').unwrap_or(text)) {
             let (name, value) = split(&text);
             let name = unescape(name).map_err(|problem| failed(line, &problem))?;
@@ -94,7 +95,8 @@ impl Properties {
         let refuse = |problem: &str| {
             Err(PropertiesError { file: file.into(), line: 1, problem: problem.to_owned() })
         };
-        // UTF-16 without a byte order mark has a zero byte next to each ASCII letter.
+        // Detect UTF-16 by its byte order mark, or by the zero byte that it has in each ASCII
+        // letter.
         if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") || bytes.contains(&0) {
             return refuse("the file is UTF-16 or not a text: save it as UTF-8");
         }

@@ -17,7 +17,8 @@ pub fn check_quota(definition: &Definition, value: f64) -> Result<(), String> {
     if value.fract() != 0.0 {
         return Err(format!("{name}={value}: expected a whole number"));
     }
-    // `i64::MAX` is inexact as an `f64`; accepting a slightly larger value is harmless.
+    // Converting `i64::MAX` to `f64` rounds it up, so a slightly too large value passes. That is
+    // harmless.
     if value > most as f64 {
         return Err(format!("{name}={value}: expected at most {most}"));
     }

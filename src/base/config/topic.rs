@@ -159,9 +159,9 @@ impl TopicSettings {
         Self::over(broker.layers(), overrides)
     }
 
-    /// Resolves stored overrides, which may conflict with broker settings that have changed since.
-    /// Drops only the conflicting overrides: falling back to all defaults could shorten the topic's
-    /// retention and delete records.
+    /// Resolves a topic's stored overrides, dropping any that conflict with the current broker
+    /// settings. The other overrides are kept, because falling back to all defaults could shorten
+    /// the topic's retention and delete records.
     pub fn resolve_fitting(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Self {
         Self::resolve(overrides, broker).unwrap_or_else(|_| {
             let kept = fitting(overrides, |kept| Self::resolve(kept, broker).is_ok());
@@ -210,7 +210,8 @@ pub(super) fn value_of(
         return Some(Found { name, text, place });
     }
     let mut found = inherited(layers, definition)?;
-    // The broker setting accepts any negative number for "no limit", but the topic setting only -1.
+    // The broker setting accepts any negative number for "no limit". Convert it to -1, the only
+    // negative value that the topic setting accepts.
     let number = found.text.trim().parse::<i64>();
     if definition.name == "retention.ms" && number.is_ok_and(|number| number < 0) {
         found.text = "-1".to_owned();
@@ -252,7 +253,8 @@ fn durability(
     reader: &Reader<'_>,
     overrides: &BTreeMap<String, String>,
 ) -> Result<Durability, SettingError> {
-    // Flushing every record, set for the topic or the broker, implies durability on disk.
+    // `flush.messages=1` implies `ack.durability=disk`, unless the topic sets `ack.durability`
+    // itself.
     let flushes_each = reader.whole::<u64>("flush.messages")? == 1;
     if flushes_each && !overrides.contains_key("ack.durability") {
         return Ok(Durability::Disk);

@@ -42,7 +42,7 @@ pub(super) fn value_problem(value: &str) -> Option<String> {
             number(control)
         ));
     }
-    // Some writing systems legitimately use invisible joiners and separators.
+    // Allow the invisible joiners and separators that some writing systems need.
     let is_script = |character| {
         matches!(character, '\u{200c}' | '\u{200d}' | '\u{3000}' | '\u{fe00}'..='\u{fe0f}')
     };

@@ -137,8 +137,8 @@ impl<K: Copy + PartialEq> Admission<K> {
         }
         self.waiting.pop_front();
         let has = self.by_address.get(&address).copied().unwrap_or(0);
-        // Count a refused connection too, because `gone` decrements the count for every connection
-        // that closes after a decision.
+        // Count the connection even if it is refused. `gone` subtracts it when it closes, so the
+        // counts would otherwise end up too low.
         self.count(address);
         let refused = has >= self.limits.of(address);
         Some((connection, if refused { Verdict::Refuse } else { Verdict::Serve }))

@@ -21,8 +21,8 @@ use self::rate::{LIMIT_MIN, Rate};
 use self::tokens::Tokens;
 use crate::types::Instant;
 
-/// Maximum number of buckets. Clients choose their own ids, so beyond this limit new ids share one
-/// bucket.
+/// Maximum number of buckets. Clients choose their own ids and could otherwise exhaust memory. Once
+/// the limit is reached, all new ids share one bucket.
 const BUCKETS_MAX: usize = 10_000;
 /// Client ids are truncated to this length for quotas, because an id can be 32 KiB long.
 const NAME_BYTES_MAX: usize = 256;
@@ -210,7 +210,8 @@ impl Quotas {
             if bucket.kind == Kind::Mutations {
                 let limit = self.limits.of_bucket(bucket);
                 let tokens = self.tokens.entry(among(&self.tokens, bucket.clone())).or_default();
-                // Refill before spending, so that earlier idle time cannot offset this usage.
+                // Refill the bucket first. Otherwise a later refill would credit the idle time
+                // before this usage and cancel the usage out.
                 limit.map(|limit| tokens.left(limit, &self.mutation_windows, now));
                 tokens.spend(*amount, now);
                 continue;

@@ -38,8 +38,9 @@ impl Crc32c {
 /// reading the rest. `whole` is the message's old checksum, `old` and `new` are the checksums of
 /// the two prefixes, and `behind` is the number of unchanged bytes that follow.
 ///
-/// Unlike recomputing, this preserves end-to-end protection: if the rest was corrupted in memory
-/// after `whole` was verified, the new checksum does not match it either.
+/// Recomputing the checksum would hide any corruption of the unchanged bytes that happened in
+/// memory after `whole` was verified. With the updated checksum, readers still detect such
+/// corruption.
 pub fn crc32c_with_new_start(whole: u32, old: u32, new: u32, behind: u32) -> u32 {
     let mut difference = old ^ new;
     for (power, count) in POWERS.iter().zip(behind.to_le_bytes()) {

@@ -316,7 +316,8 @@ fn check(batch_length: u32, magic: u8) -> Result<(), HeaderError> {
         MAGIC => LENGTH_MIN,
         _ => LENGTH_MIN_OF_ANY_FORMAT,
     };
-    // Check the length first, so that zeros (preallocated space) do not pass as format 0.
+    // Check the length before the magic byte. Otherwise the zeros of preallocated file space would
+    // be reported as a message of format 0.
     if !(length_min..=LENGTH_MAX).contains(&batch_length) {
         return Err(HeaderError::Length(batch_length as i32));
     }

@@ -97,7 +97,7 @@ impl<'a> Records<'a> {
         Self {
             section,
             at: 0,
-            // One extra iteration checks for trailing bytes.
+            // One iteration per record, plus a last one that checks for trailing bytes.
             left: header.record_count.max(0).unsigned_abs() + 1,
             base_offset: header.base_offset.get(),
             base_timestamp: header.base_timestamp.get(),

@@ -403,7 +403,7 @@ fn a_producer_is_whole_or_absent() {
     };
     assert_eq!(with(0, 0, 0), Ok(()));
     assert_eq!(with(i64::MAX, i16::MAX, i32::MAX), Ok(()));
-    // Sarama and KafkaJS send zeros without idempotence.
+    // Without idempotence, Sarama and KafkaJS send epoch 0 and sequence 0 instead of -1.
     assert_eq!(with(-1, 0, 0), Ok(()));
     assert_eq!(with(-1, -1, 0), Ok(()));
     assert_eq!(with(-2, 0, 0), Err(Invalid::ProducerId));
@@ -586,8 +586,8 @@ fn faults_name_each_record() {
         let times = Rules { timestamps: rule, ..rules() };
         let both = vec![time(1, NOW - 5000), time(4, NOW + 5000)];
         assert_eq!(faults(&times), (Invalid::Timestamp, both));
-        // With both faults, the batch fails for its timestamp. A record that has both is reported
-        // only for its missing key.
+        // If keys and timestamps are both checked, the batch's error is the timestamp error. Record
+        // 4 violates both rules, but is reported only for its missing key.
         let all = vec![time(1, NOW - 5000), key(2), key(4)];
         assert_eq!(faults(&Rules { timestamps: rule, ..keys }), (Invalid::Timestamp, all));
         let header_only = Rules { validation: Validation::HeaderOnly, ..times };

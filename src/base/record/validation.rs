@@ -214,8 +214,9 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
     Ok(Validated { header, stored_section })
 }
 
-/// Returns the header with its maximum timestamp corrected to `max`. Takes the header by value,
-/// because a reference would force the caller to keep it in memory instead of registers.
+/// Returns the header with its maximum timestamp corrected to `max`. Takes the header by value for
+/// speed: a reference would force the caller to store the header on the stack instead of in
+/// registers.
 #[cold]
 fn corrected(header: BatchHeader, max: Timestamp) -> BatchHeader {
     header.with_max_timestamp(TimestampType::CreateTime, max)
@@ -289,7 +290,8 @@ fn check_producer(header: &BatchHeader) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Checks keys and timestamps. The smallest and largest timestamp suffice for the range check.
+/// Checks keys and timestamps. If the smallest and the largest timestamp are in the allowed range,
+/// all others are too.
 fn check_walk(walk: &Walk, rules: &Rules) -> Result<(), Invalid> {
     let ends = [walk.min_timestamp, walk.max_timestamp];
     if !ends.into_iter().all(|end| rules.timestamps.allows(end, rules.now)) {

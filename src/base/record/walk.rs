@@ -20,8 +20,8 @@ const USUAL_BASE_TIMESTAMPS: Range<i64> = TWO_BYTES_BELOW as i64..i64::MAX - TWO
 /// before the key.
 const WINDOW_BYTES: usize = 16;
 
-/// After a record fails the fast path, this number of records is parsed the slow way before the
-/// fast path is tried again, because neighbouring records tend to be alike.
+/// The number of records to parse on the slow path after a record fails the fast path. Neighbouring
+/// records tend to be alike, so retrying the fast path at once would probably fail too.
 const UNUSUAL_RUN: i32 = 16;
 
 /// The summary of a pass over a batch's records.

@@ -21,7 +21,8 @@ const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any c
 /// Suffix of the warning for a single node whose cluster settings are invalid.
 pub const RUNS_STANDALONE: &str = "; this broker runs standalone, and no node can join it";
 /// Warning for a single node whose controller listener is reachable from other machines. Earlier
-/// releases did not open that listener, so an upgrade must not expose it without a warning.
+/// releases did not open the controller listener. Without this warning, an upgrade would expose a
+/// new port unnoticed.
 const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listener, which accepts \
     changes such as deleting topics: let only nodes reach it, or give it the host 127.0.0.1";
 
@@ -105,8 +106,9 @@ pub(super) fn needs_other_nodes(
 
 /// Reads the cluster settings; returns `None` for a standalone broker.
 ///
-/// If the settings are invalid but the node can run alone, it runs standalone with a warning.
-/// Earlier releases ignored these settings, so a file that worked with them must keep working.
+/// If the cluster settings are invalid but need no other node, the broker runs standalone with a
+/// warning. Failing instead would break configuration files that worked with earlier releases,
+/// which ignored the cluster settings.
 pub(super) fn read(
     reader: &Reader<'_>,
     node: NodeId,

@@ -169,7 +169,7 @@ pub(super) fn consumer_groups(reader: &Reader<'_>) -> Result<ConsumerGroups, Set
     const ASSIGNORS: &str = "group.consumer.assignors";
     let policy = reader.text("group.consumer.migration.policy")?.to_ascii_uppercase();
     let assignors = reader.list(ASSIGNORS)?;
-    // Kafka also accepts Java class names, including those of its built-in assignors.
+    // Kafka also accepts an assignor's Java class name, so reduce class names to short names.
     let short = |name: &str| name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
     let named =
         assignors.iter().map(|name| Assignor::named(short(name).trim_end_matches("assignor")));

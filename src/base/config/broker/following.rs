@@ -126,7 +126,7 @@ pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str
             return numbers.moved;
         }
     }
-    // The adjustments did not converge. Drop all but those for the write-ahead log, so that the
-    // later error names a setting that the operator configured.
+    // The adjustments did not converge. Keep only those for the write-ahead log. Otherwise
+    // validation might blame an adjusted default instead of a value that the operator set.
     of_wal
 }

@@ -153,8 +153,8 @@ impl BrokerSettings {
     }
 
     /// Applies stored dynamic settings, skipping any that conflict with the current configuration.
-    /// Conflicts are possible because the configuration file may have changed since they were
-    /// validated.
+    /// A stored setting was valid when it was set, but the configuration file may have been edited
+    /// afterwards.
     #[must_use]
     pub fn altered_fitting(
         &self,

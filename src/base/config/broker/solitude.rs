@@ -34,8 +34,8 @@ impl BrokerSettings {
             let mut unknown = self.layers.effective().filter(|(name, _)| is_unknown(name));
             Ok(unknown.find_map(|(name, given)| {
                 let meant = meant_setting(name)?;
-                // Kafka's sample file has a valid list with only this node, so a misspelled list of
-                // several nodes is reported even if a valid list exists.
+                // Report a misspelled list of several nodes even if a valid list exists. The valid
+                // list may be left over from Kafka's sample file and name only this node.
                 let adds_nodes = meant != ROLES && given.text.contains(',');
                 let problem = format!("unknown setting that looks like {meant}: correct its name");
                 (!names_quorum || adds_nodes)
@@ -78,8 +78,8 @@ impl BrokerSettings {
         }
         let several = self.one_of_several(reader)?;
         if let Some(given) = self.layers.given(ZOOKEEPER) {
-            // Id 0 suggests the first of several brokers, unless the file also sets the offsets
-            // topic's replication factor, as Kafka's single-broker sample does.
+            // Guess whether this is the first of several brokers, which usually has id 0. Kafka's
+            // single-broker sample has id 0 too, but sets the offsets topic's replication factor.
             let is_first = self.node_id.get() == 0 && reader.is_default(OFFSETS_REPLICAS);
             if several.is_some() || is_first || given.text.contains(',') {
                 let problem = format!(

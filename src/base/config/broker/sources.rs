@@ -15,9 +15,9 @@ use crate::config::typing;
 
 /// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory.
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
-/// Upper bound of the default `memory.bytes`, per core. The page faults of newly used memory cost
-/// more than writing the records into it (`docs/decisions.md`), and a larger cache only helps
-/// consumers that lag far behind.
+/// Upper bound of the default `memory.bytes`, per core. More memory has a cost: the page faults on
+/// its first use take longer than writing the records into it (`docs/decisions.md`). The larger
+/// cache would only help consumers that lag far behind.
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
 const ONE_LISTENER_LIKE_ANOTHER: &str = "listeners have no settings of their own yet";

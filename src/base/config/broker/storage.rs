@@ -93,15 +93,17 @@ fn check_wal(
         let problem = format!("expected a multiple of {COMMIT_BLOCK_BYTES}");
         return Err(reader.refuse("wal.commit.bytes.max", problem));
     }
-    // A batch cannot span log files, so a file must hold the largest request. Only configured sizes
-    // are checked: if a default is too small, the log creates a larger file.
+    // A batch must fit into one write-ahead log file, so the file size must exceed the largest
+    // request. Check only if the operator set both sizes: otherwise the write-ahead log creates a
+    // larger file when needed.
     let request = "socket.request.max.bytes";
     let are_given = !reader.is_default(request) && !reader.is_default("wal.file.bytes");
     if are_given && settings.wal_file_bytes_max <= request_bytes_max as u64 {
         let problem = format!("expected more than {request}, which is {request_bytes_max}");
         return Err(reader.refuse_pair("wal.file.bytes", request, problem));
     }
-    // The log needs two files: one takes appends while the other is checkpointed to segments.
+    // The write-ahead log needs room for two files: one takes appends while a checkpoint writes the
+    // other's records to segments.
     if settings.wal_bytes_max / 2 < settings.wal_file_bytes_max {
         let file = settings.wal_file_bytes_max;
         let problem = format!("expected at least twice wal.file.bytes, which is {file}");

@@ -123,7 +123,8 @@ pub(super) fn undeclared_effect(name: &str) -> Option<Effect> {
 
 /// Suggests a broker setting for an unknown name.
 pub(super) fn nearest_broker_setting(name: &str) -> Option<&'static str> {
-    // The most likely mistake is a topic setting in the broker's file.
+    // The most likely mistake is a topic setting in the broker's configuration file, so first
+    // suggest the broker setting that supplies its default.
     let of_topic = topic_setting(name).and_then(|definition| definition.inherited.first());
     of_topic
         .map(|inherited| inherited.name)
@@ -160,7 +161,8 @@ pub(super) fn synonyms(name: &str) -> Vec<&str> {
 /// The settings whose static values are ignored while `name` has a dynamic value.
 pub(super) fn hidden_by(name: &str) -> &'static [&'static str] {
     match name {
-        // In Kafka, this setting hides the scheduler interval, but not the other way round.
+        // As in Kafka, a dynamic flush interval overrides a static scheduler interval, but not the
+        // other way round.
         "log.flush.interval.ms" => &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
         _ => SYNONYMS.iter().find(|names| names.contains(&name)).copied().unwrap_or_default(),
     }

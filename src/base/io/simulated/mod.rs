@@ -92,8 +92,8 @@ struct Inode {
     dirty: BTreeMap<usize, History>,
     /// Counts writes, so that a sync can tell which writes preceded it.
     writes: u64,
-    /// Set once the simulator has corrupted the file. Disables the check against reads during
-    /// writes, because a repair may rewrite bytes while they are being read.
+    /// Set once the simulator has corrupted the file. Turns off the assertion that bytes are never
+    /// read while they are being written, because a repair may do exactly that.
     has_rotted: bool,
     /// The byte position of a bad block. Reads and writes that overlap the block fail, except a
     /// write that overwrites the whole block, which repairs it.
@@ -191,8 +191,8 @@ pub struct Rot {
 #[derive(Debug)]
 struct InFlight {
     op: DiskOp,
-    /// For a sync: the file's write count and length when the sync was submitted. The sync makes
-    /// only that state durable.
+    /// For a sync: the file's write count and length when the sync was submitted. The sync does not
+    /// make later writes durable.
     covers: (u64, usize),
 }
 
@@ -401,7 +401,8 @@ impl SimDisk {
             DiskOp::Lock { path } => self.open(&path, OpenMode::Buffered, true),
             DiskOp::FreeSpace { .. } => {
                 let free_bytes = self.capacity.saturating_sub(self.used());
-                // Even-numbered disks report one device, odd-numbered disks another.
+                // Pretend that even-numbered disks share one device, and odd-numbered disks
+                // another.
                 let (total_bytes, directory) = (self.capacity, (self.disk as u64 % 2, 0));
                 Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, directory }))
             }
@@ -595,7 +596,7 @@ impl SimDisk {
             }
             for (kind, bytes) in [("index", offsets), ("timeindex", times)] {
                 let path = FileName::new(&format!("{directory}/{base}.{kind}"));
-                // The write may fail on a full disk, as a real copy would.
+                // Ignore errors: on a full disk, a real file copy would fail too.
                 drop(self.write_file(&path, &bytes));
             }
         }

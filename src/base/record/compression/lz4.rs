@@ -149,8 +149,8 @@ impl Frame {
     ) -> Result<(), DecompressError> {
         let start = out.len();
         let room = bytes_max - start;
-        // Bound the buffer by the block's compressed size, because a frame may declare a 4 MiB
-        // maximum even for tiny blocks.
+        // Limit the buffer to the most that this block can expand to. The frame's declared block
+        // size alone could make a tiny block allocate 4 MiB.
         let expansion = content.len().saturating_mul(EXPANSION_MAX);
         let output_max = self.block_bytes_max.min(expansion);
         let output_bytes = output_max.min(room);
@@ -207,9 +207,9 @@ impl<'a> Blocks<'a> {
         Ok(Self { input, frame, checksum: XxHash32::with_seed(0), bytes: 0, ended: false })
     }
 
-    /// Decodes the next block into `out`, first discarding all but the last 64 KiB of earlier
-    /// output, which the block may reference. Returns the position in `out` where the block starts;
-    /// at the end of the frame, that position is `out.len()`.
+    /// Decodes the next block and appends it to `out`. First trims `out` to its last 64 KiB,
+    /// because a block can reference only that much earlier output. Returns the position in `out`
+    /// where the block starts, or `out.len()` at the end of the frame.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<usize, DecompressError> {
         let kept = out.len().min(WINDOW_BYTES);
         out.drain(..out.len() - kept);

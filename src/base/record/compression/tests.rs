@@ -186,8 +186,8 @@ fn lz4_frames_must_be_what_they_announce() {
 
 #[test]
 fn zstd_frames_need_not_announce_their_size() {
-    // Java's streaming compressor writes frames without a size, so the decoder must retry with
-    // larger buffers.
+    // Java's streaming compressor does not declare the output size in the frame. The decoder has to
+    // guess a buffer size and retry with larger ones.
     let input = text(900_000).repeat(2);
     let frame = zstd_stream(&input);
     for capacity in [0, 4 << 20] {

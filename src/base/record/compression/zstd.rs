@@ -12,8 +12,8 @@ use super::DecompressError;
 
 /// The smallest output buffer to try.
 const OUTPUT_BYTES_MIN: usize = 16 * 1024;
-/// Initial output size as a multiple of the input size, for frames that do not declare their size.
-/// A declared size is trusted up to `EXPANSION_BELIEVED` times the input.
+/// Size of the first output buffer as a multiple of the input size, for frames that do not declare
+/// their size. For frames that do, `EXPANSION_BELIEVED` is the largest multiple.
 const EXPANSION_FIRST: usize = 8;
 const EXPANSION_BELIEVED: usize = 64;
 /// If the output buffer is too small, it grows by this factor and decoding starts again.
@@ -28,8 +28,8 @@ pub(super) fn decompress(
     loop {
         out.reserve_exact(capacity);
         match zstd_safe::decompress(out, input) {
-            // The output can exceed the limit, because the vector's capacity may be larger than
-            // requested.
+            // zstd may fill the vector's whole capacity, which can exceed `bytes_max`, so check the
+            // length too.
             Ok(length) if length > bytes_max => return Err(DecompressError::TooLarge),
             Ok(_) => return Ok(()),
             Err(code) if code != OUTPUT_TOO_SMALL => return Err(DecompressError::Corrupt),
