@@ -11,9 +11,9 @@ use crate::prng::Prng;
 use crate::shard::Shard;
 use crate::types::{Instant, ShardId};
 
-/// The balancing configuration of a run, drawn from a separate random generator. Runs with
-/// simulated replicas never balance, because those replicas always talk to a partition's initial
-/// shard.
+/// Draws the configuration for balancing load between shards, or `None` if this run does not
+/// balance. Uses its own random generator. Runs with simulated replicas never balance: those
+/// replicas always contact a partition's initial shard and would not follow a move.
 pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
     let mut prng = Prng::new(seed ^ 0xba1a);
     let pace = if seed >= FIRST_CLUSTER_SEED { CLUSTER_PACE } else { 1 };

@@ -106,10 +106,10 @@ pub(super) fn shard_configs(
     };
     let tail_bytes_max: usize = 128 << 10 << prng.below(4);
     let map_bytes_max = tail_bytes_max / 64;
-    // As in a real broker, the replayed write-ahead log must fit into the in-memory tails.
+    // As in a real broker, the write-ahead log must be small enough to be replayed into memory.
     wal.bytes_max = wal.bytes_max.min((tail_bytes_max as u64 / 2).max(4 * wal.first_file_bytes));
     let checkpoint_bytes = 16 << 10 << prng.below(4);
-    // Size from which appends bypass the write-ahead log: from always reached to never reached.
+    // Appends of this size or more bypass the write-ahead log: all in some runs, none in others.
     let group_bytes_min = 256 << (2 * prng.below(6));
     let recompresses = settings.topic_defaults.compression != Compression::Producer;
     let request_memory_bytes =
@@ -220,8 +220,8 @@ impl SimBroker {
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(running) = self.shard(shard) {
             running.take_effects(&mut effects);
-            // As under heavy load, some event loop turns run out of time and defer requests to the
-            // shard's backlog.
+            // Simulate heavy load: tell the shard that this event loop turn ran out of time, so
+            // that it defers requests to its backlog.
             if now.instant.get() % LATE_TURN_EVERY == 1 {
                 running.turn_is_late();
             }

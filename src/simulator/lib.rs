@@ -1,5 +1,6 @@
 //! The deterministic simulator: runs the real shards on faulty disks and networks, driven by a
-//! seed. The crate is empty without the feature `simulation`, which plants bugs in all crates.
+//! seed. The crate is empty without the feature `simulation`. That feature also compiles deliberate
+//! bugs into all crates, for the simulator to find.
 #![cfg(feature = "simulation")]
 
 mod balancing;
@@ -41,8 +42,8 @@ pub fn config_of(seed: u64, faults: u32) -> RunConfig {
     let faults = plan(&mut prng, faults);
     let (producers, consumers) = (1 + prng.below(4) as u32, 1 + prng.below(2) as u32);
     if has_transactions(seed) {
-        // With `ack.durability=memory`, power cuts may lose plain records, so these runs have only
-        // transactions.
+        // With `ack.durability=memory`, power cuts may lose non-transactional records and fail the
+        // checks. Such runs therefore get no non-transactional producers or consumers.
         let plain = u32::from(!settings::acknowledges_from_memory(seed));
         return RunConfig { seed, faults, producers: producers % 2 * plain, consumers: plain };
     }

@@ -123,8 +123,8 @@ pub(super) struct GroupModel {
     pub(super) owners: BTreeMap<i32, (u32, u64)>,
 }
 
-/// Factor by which clients run slower in a cluster, since a failover takes much longer than a
-/// restart.
+/// Factor by which clients run slower in cluster runs. Their timeouts are made for a single
+/// broker's restart, and a failover takes much longer.
 pub(super) const CLUSTER_PACE: u64 = 20;
 
 #[derive(Clone, Debug, Default)]

@@ -75,8 +75,9 @@ pub fn has_transactions(seed: u64) -> bool {
     matches!(seed % 10, 0 | 3 | 7)
 }
 
-/// Whether partitions expire idle producers quickly. This is never so in runs with
-/// non-transactional producers, since those would write duplicates after expiring.
+/// Whether partitions expire the state of idle producers quickly. Always false in runs with
+/// non-transactional producers: once their state has expired, their retries would be appended as
+/// duplicates.
 fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
     plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
 }
@@ -164,8 +165,8 @@ pub(super) fn resolve(overrides: &[&str], segment_bytes: u64) -> BrokerSettings 
     };
     let resolved = BrokerSettings::resolve(&sources).expect("settings of a simulation");
     let mut settings = resolved.settings.with_segment_bytes(segment_bytes);
-    // Start near the highest epoch, so that most transactional ids need a new producer id within a
-    // run.
+    // Start near the highest producer epoch, so that most transactional ids run out of epochs
+    // during a run and need a new producer id.
     settings.transactions.first_producer_epoch = i16::MAX - 8;
     settings
 }

@@ -44,7 +44,8 @@ pub(crate) fn check(
         ));
     }
     if offset < 0 {
-        // Nothing is committed yet; offsets never expire within a run.
+        // A negative offset means that nothing was ever committed, because offsets do not expire
+        // within a run.
         return Ok(());
     }
     if group.sent.get(&(partition, offset)).is_none_or(|count| *count == 0) {

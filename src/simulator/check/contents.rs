@@ -164,7 +164,8 @@ pub(crate) fn decode(bytes: &[u8], compacts: bool) -> Result<BTreeMap<i64, Ident
         if !batch.checksum_holds() {
             return Err(format!("the batch at {} is damaged", header.base_offset));
         }
-        // A read may repeat the last batch of the previous read.
+        // Skip duplicates: `bytes` joins several reads, and a read may repeat the previous read's
+        // last batch.
         if next.is_some_and(|next| header.base_offset < next) {
             continue;
         }

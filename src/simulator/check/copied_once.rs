@@ -15,8 +15,8 @@ pub(crate) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
         if let Some(pair) = copies.windows(2).find(|pair| pair[0] >= pair[1]) {
             return Err(format!("{id} has copied offset {} after {}", pair[1], pair[0]));
         }
-        // A copier rightly skips records that retention removed, but a power cut may restore them,
-        // so completeness cannot be checked.
+        // With retention, do not check for missing copies. A copier skips removed records, but a
+        // power cut may restore them, and the check would then wrongly report them as missed.
         if model.cleanup == Cleanup::Retention {
             continue;
         }

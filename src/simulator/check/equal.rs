@@ -24,7 +24,8 @@ pub(crate) fn check(replicas: &[(NodeId, i64, Vec<u8>)], is_compacted: bool) -> 
             let headers = [first.header(), second.header()];
             let origins = headers.map(|it| (it.leader_epoch, it.producer_id, it.next_offset()));
             let shapes = headers.map(|it| (it.record_count, it.attributes));
-            // Compaction removes records, and stamps batches with the time at which tombstones expire.
+            // Compacted batches may differ between replicas: compaction removes records, and writes
+            // a delete horizon (the expiry time of tombstones) into the header.
             let is_rewritten = is_compacted
                 && (shapes[0] != shapes[1]
                     || headers[0].attributes.has_delete_horizon()

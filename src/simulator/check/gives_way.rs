@@ -18,15 +18,15 @@ pub(crate) fn check(
     let Some(slot) = store.slot(id) else { return Ok(()) };
     let directory = store.partition(slot).log.log_directory().id;
     let is_full = store.directories().any(|it| it.is_full && it.directory.id == directory);
-    // A broker without space for its journal (its local metadata log) cannot apply new metadata, so
-    // it is exempt if its state is outdated.
+    // Skip a broker whose metadata is outdated: its full disk may keep it from storing, and thus
+    // from applying, the metadata change that takes its roles away.
     let known = shard.image().partition(id).map(|known| known.partition_epoch);
     let others = state.in_sync_replicas.iter().filter(|replica| **replica != node).count();
     if !is_full || known != Some(state.partition_epoch) || others < in_sync_min {
         return Ok(());
     }
-    // A follower is exempt while its appended records cannot become durable, since it then stops
-    // fetching.
+    // A follower reports its full disk to the leader in a fetch, but does not fetch while its
+    // appends are not durable. Until they are, it may stay in sync.
     let may_fetch =
         store.partitions().filter_map(|it| store.slot(it.id)).all(|it| store.is_settled(it));
     if state.leader == node {

@@ -28,9 +28,9 @@ pub(crate) fn received(
     atomic::observe(model, *number, !is_hidden, || format!("offset {offset} of {key:?} is {verb}"));
 }
 
-/// Checks that a reader skipped no acknowledged record in `range`. `shown` lists the offsets that
-/// the reader saw, in ascending order. A skipped record must be aborted, unless compaction may have
-/// removed it.
+/// Checks that a reader skipped no acknowledged record in `range` without reason. `shown` lists the
+/// offsets that the reader saw, in ascending order. A skipped record counts as evidence that its
+/// transaction aborted. Records that compaction may have removed are ignored.
 pub(crate) fn passed(model: &mut Model, key: Key, range: Range<i64>, shown: &[i64]) {
     let Some(partition) = model.partitions.get(&key) else { return };
     let missing = partition.acknowledged.range(range).filter(|(offset, record)| {

@@ -26,8 +26,8 @@ pub(crate) fn check_starts(model: &Model, starts: &Starts) -> Result<(), String>
 }
 
 /// Checks the log start offset `start` that a consumer received after its fetch at `position` was
-/// out of range. `start` must be after `position`, or the consumer would be out of range again, and
-/// must not skip records that may not be deleted yet.
+/// out of range. `start` must be after `position`; otherwise the fetch would have been in range.
+/// `start` must also not be beyond the records that may have been deleted.
 pub(crate) fn check_reset(
     model: &Model,
     key: Key,
@@ -36,7 +36,8 @@ pub(crate) fn check_reset(
 ) -> Result<(), String> {
     let most =
         latest_start(model, model.partitions.get(&key).unwrap_or(&PartitionModel::default()));
-    // In a cluster the response may come from another replica that has deleted less.
+    // In a cluster, allow any lower `start`: it may come from another replica, which has deleted
+    // fewer records than the one that rejected the fetch.
     let least = if model.cluster.is_some() { 0 } else { position + 1 };
     if !(least..=most).contains(&start) {
         return Err(format!(
@@ -65,7 +66,8 @@ pub(crate) fn may_be_gone(
     let follows = |log: &BTreeMap<i64, Identity>| {
         log.range(offset + 1..).any(|(_, later)| later.key() == identity.key() && is_visible(later))
     };
-    // An unacknowledged tombstone may have deleted the record and then expired.
+    // If tombstones expire, a record with a shared key may vanish without a trace: an
+    // unacknowledged tombstone may have deleted it and then expired.
     let expires = model.cleanup == Cleanup::CompactionAndExpiry;
     let deleted = expires && (identity.is_tombstone() || identity.shares_key());
     let is_obsolete = || !is_visible(&identity) || log.is_some_and(follows);

@@ -7,8 +7,9 @@ pub(crate) fn initialized(id: &mut KnownId, sent: u64) {
     id.fenced_before = id.fenced_before.max(sent);
 }
 
-/// Records a commit request from a producer that was initialized at `since`. Retries are ignored,
-/// because the first request may have succeeded.
+/// Records a commit request from a producer that was initialized at `since`. Only the transaction's
+/// first commit request decides whether it counts as fenced. That request may have succeeded even
+/// if the producer was fenced before a retry.
 pub(crate) fn commit_sent(model: &mut TransactionModel, number: TransactionNumber, since: u64) {
     let transaction = &mut model.all[number];
     if !std::mem::replace(&mut transaction.may_commit, true) {

@@ -15,7 +15,8 @@ pub(crate) struct ImageHistory {
 
 /// The name of the first part in which two metadata images differ, or `None` if they are equal.
 pub(super) fn difference(one: &Image, other: &Image) -> Option<&'static str> {
-    // Each node takes `kraft.version` from its quorum, not from the records.
+    // Do not compare `kraft.version`. Each node takes it from its own quorum state instead of the
+    // metadata records, so it may differ at the same offset.
     let is_replayed = |(name, _): &(&String, &i16)| *name != "kraft.version";
     let [features, other_features] = [one, other].map(|it| it.features.iter().filter(is_replayed));
     let parts = [

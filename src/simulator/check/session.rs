@@ -1,6 +1,6 @@
-//! A leader that has lost its session with the controller still accepts `acks=1` as long as its
-//! in-sync followers fetch. Without a session, the leader must refuse if it cannot commit records
-//! (it is then "stranded"), or if an unclean election could replace it without its knowledge.
+//! Checks when a leader accepts `acks=1` after losing its session with the controller. It must
+//! still accept while its in-sync followers fetch. It must refuse if it cannot commit records (it
+//! is then "stranded"), or if an unclean election could replace it without its knowledge.
 
 use std::collections::BTreeMap;
 

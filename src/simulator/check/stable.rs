@@ -21,8 +21,9 @@ pub(crate) fn check(
     if read_to > stable {
         return Err(format!("{key:?} is stable up to {stable}, and shows records up to {read_to}"));
     }
-    // Do not remember a last stable offset that is only the log start offset: a power cut may move
-    // the log start back, and so expose an open transaction again.
+    // Remember the last stable offset as a lower bound only if it is above the log start. A power
+    // cut may move the log start back and expose an open transaction, and the last stable offset
+    // then decreases too.
     if stable > data.log_start_offset {
         let highest = model.stable.entry(key).or_default();
         *highest = stable.max(*highest);

@@ -106,7 +106,8 @@ impl Admin {
         }
         let asked = match (self.topic, view.prng.below(10)) {
             (Some(id), 0..3) => {
-                // From now on the topic's records may vanish, even if the request fails.
+                // Mark the topic as deleted before sending: the deletion may take effect even if
+                // the client sees an error or no response.
                 view.model.deleted.insert(id);
                 let topics = [DeleteTopicState { name: None, topic_id: id }];
                 let topics = Array::new(&topics);

@@ -77,7 +77,8 @@ impl Consumer {
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
         self.stream = Some(Stream::new(view.now));
         self.asked = None;
-        // A power cut may have undone a recent move of the log start.
+        // Cancel pending position resets. A power cut may have moved the log start back, so the
+        // positions may be in range again.
         self.lost.clear();
         self.refresh = true;
         self.work(view)
@@ -110,7 +111,8 @@ impl Consumer {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 self.topics.clear();
-                // Fetches by name skip the topic that gets recreated, since its name is ambiguous.
+                // If this consumer fetches by topic name, ignore the topic that gets recreated: a
+                // response would not show whether it is about the old or the new topic.
                 let by_id = self.version >= TOPIC_IDS_FROM;
                 for topic in response.topics {
                     let known = topic.name.filter(|name| by_id || *name != FLEETING);
@@ -153,7 +155,7 @@ impl Consumer {
             other => return Err(format!("a consumer got {other:?} for the start of {key:?}")),
         }
         self.lost.remove(&key);
-        // The name of a deleted topic may now refer to a recreated one.
+        // Ignore the result for a deleted topic: it may be about a new topic of the same name.
         if !view.model.deleted.contains(&key.0) {
             let position = self.positions.insert(key, found.offset).unwrap_or(0);
             view.model.resets += 1;
@@ -209,8 +211,8 @@ impl Consumer {
             }
             other => return Err(format!("a consumer got {other:?} for {key:?}")),
         }
-        // A fetch by name may have read a recreated topic, so its records prove nothing. Skip to
-        // the end, so that they do not crowd other partitions out of responses.
+        // Do not check a deleted topic's records: they may come from a new topic of the same name.
+        // Skip to the end, so that they do not crowd other partitions out of responses.
         if view.model.deleted.contains(&key.0) {
             self.positions.insert(key, data.high_watermark);
             return Ok(());
@@ -279,8 +281,8 @@ impl Consumer {
 
     fn fetch(&mut self, view: &mut View<'_>, wants: &mut Wants) {
         if view.prng.percent(3) && !view.winding_down {
-            // Reread from the start. Empty logs still count as read to the end, since incremental
-            // fetch responses will not mention them again.
+            // Reread from the start. Keep empty partitions in `at_end`: incremental fetch responses
+            // omit unchanged partitions, so nothing would add them again.
             self.at_end.retain(|key| self.positions.get(key) == Some(&0));
             self.positions.clear();
         }

@@ -84,7 +84,8 @@ impl Deleter {
                         partition.deleted_to = partition.deleted_to.max(result.low_watermark);
                         Ok(())
                     }
-                    // A new or deposed leader's high watermark may be below an acknowledged offset.
+                    // Allowed in a cluster: the offset was acknowledged, but the high watermark of
+                    // a new or deposed leader may still be below it.
                     Some(ErrorCode::OffsetOutOfRange) if view.model.cluster.is_some() => Ok(()),
                     Some(code) if code.is_retriable() => Ok(()),
                     other => Err(format!("DeleteRecords of {key:?} before {offset} got {other:?}")),
@@ -113,7 +114,8 @@ impl Deleter {
             Some((id, partitions)) => {
                 let index = view.prng.below(partitions as u64) as i32;
                 let partition = view.model.partitions.entry((id, index)).or_default();
-                // An acknowledged record is visible, so the offset after it is valid.
+                // Delete at most up to the last acknowledged record; a higher offset might be out
+                // of range.
                 let end = partition.acknowledged.keys().last().map_or(0, |last| last + 1);
                 let all = view.prng.percent(20);
                 let offset = if all { -1 } else { view.prng.below(end as u64 + 1) as i64 };

@@ -45,7 +45,8 @@ impl Mover {
                 view.model.violated(violation);
             }
         }
-        // The next move sometimes starts before the previous one has finished.
+        // Keep the delay short, so that the next move sometimes starts before the previous one has
+        // finished.
         Wants { wake_after: Some(1_000_000 + view.prng.below(25_000_000)), ..Wants::default() }
     }
 

@@ -130,7 +130,8 @@ impl Operator {
     fn throttle(&mut self, view: &mut View<'_>, round: &mut Round) {
         let (resource_type, resource_name, suffix, value) = match view.prng.below(4) as usize {
             topic @ 0..2 => (resource_type::TOPIC, TOPICS[topic], "replicas", "*"),
-            // Well above the producers' rate; otherwise no follower would catch up.
+            // Keep the limit well above the producers' byte rate, or no follower would ever catch
+            // up.
             _ => (resource_type::BROKER, "", "rate", "600000"),
         };
         let names =
@@ -238,7 +239,8 @@ impl Script for Operator {
         };
         let changes_voters = matches!(self.pending, ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter);
         cluster.voter_changes += u64::from(changes_voters && error == 0);
-        // A delayed earlier removal may have made this voter the last one, which cannot be removed.
+        // Tolerate the refusal to remove the last voter. The client saw several voters, but an
+        // earlier removal may have taken effect in the meantime.
         let is_last_voter =
             self.pending == ApiKey::RemoveRaftVoter && error == ErrorCode::InvalidRequest.code();
         if !is_last_voter && !REFUSALS.iter().any(|refusal| refusal.code() == error) {

@@ -228,21 +228,23 @@ impl Producer {
         let code = ErrorCode::from_code(error);
         let gone = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
         if view.model.cluster.is_some() {
-            // A broker may not know the topic yet, so its error does not prove a deletion.
+            // In a cluster, "unknown topic" may only mean that this broker's metadata lags. So drop
+            // the batch only if the model knows that the topic was deleted.
             if view.model.deleted.contains(&batch.key.0) {
                 self.refresh = true;
                 return Ok(());
             }
         } else if code.is_some_and(|code| gone.contains(&code)) {
-            // The topic was deleted; a new topic of that name is unrelated.
+            // The topic was deleted. Drop its retries and sequence numbers, which do not apply to a
+            // new topic of that name.
             self.refresh = true;
             self.again.retain(|waiting| waiting.key.0 != batch.key.0);
             self.next.retain(|key, _| key.0 != batch.key.0);
             return Ok(());
         }
         let is_out_of_order = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-        // A broker recognizes retries of only the last five batches. This older batch is already in
-        // the log, as `check::order` verifies.
+        // A broker recognizes retries of only the last five batches, and rejects an older retry as
+        // out of order. Treat that batch as written; `check::order` verifies that it is.
         let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
         if is_out_of_order && view.model.has_replicas && later.count() >= IN_FLIGHT_MAX {
             return Ok(());
@@ -269,7 +271,8 @@ impl Producer {
             wants.disconnect = true;
             return wants;
         }
-        // In a cluster the topics appear one by one.
+        // In a cluster, the first metadata response may lack some topics, so ask again now and
+        // then.
         self.refresh |= view.model.cluster.is_some()
             && self.topics.len() < TOPICS.len()
             && view.prng.percent(5);
@@ -322,8 +325,8 @@ impl Producer {
                 None => self.new_batch(view),
             };
             let Some(batch) = batch else { return };
-            // Simulate a retry that overtakes the response: the duplicate arrives during or after
-            // the commit of the original.
+            // Sometimes send the batch twice, like a premature retry. The broker then receives the
+            // duplicate while or after it writes the original.
             if self.idempotent && view.prng.percent(2) && self.asked.len() + 1 < IN_FLIGHT_MAX {
                 self.send(wants, batch.clone());
             }
@@ -380,8 +383,8 @@ impl Producer {
     }
 
     fn new_batch(&mut self, view: &mut View<'_>) -> Option<Batch> {
-        // Produce requests by name skip the topic that gets recreated, since a response would not
-        // show which incarnation of the topic took the batch.
+        // If this producer addresses topics by name, avoid the topic that gets recreated: a
+        // response would not show whether the old or the new topic took the batch.
         let by_id = self.version >= TOPIC_IDS_FROM;
         let known = |name: &&String| by_id || name.as_str() != FLEETING;
         let names: Vec<&String> = self.topics.keys().filter(known).collect();

@@ -1,7 +1,7 @@
 //! Connects the clients of the single-broker simulation to a cluster. Each client sees one
-//! connection. Its queued requests are routed to their brokers together, as a wave, and the
-//! responses return in request order. The clients' clocks run [`CLUSTER_PACE`] times slower than
-//! the cluster's.
+//! connection. Its queued requests are sent to their brokers together (a "wave"), and the responses
+//! return in request order. The clients' clocks run [`CLUSTER_PACE`] times slower than the
+//! cluster's.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::world::EPOCH_MILLIS;
 pub(super) const CLIENT_HOSTS: usize = 2;
 const REQUEST_TIMEOUT_NANOS: u64 = 1200 * MILLISECOND;
 /// Timeout for a response that carries a group assignment. It is shorter than the session timeout,
-/// after which the partitions may belong to another member.
+/// because a later response could assign partitions that another member already owns.
 const ASSIGNMENT_TIMEOUT_NANOS: u64 = SESSION_MILLIS * CLUSTER_PACE * MILLISECOND * 3 / 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -87,10 +87,11 @@ impl ClusterWorld<'_> {
         let layout = self.layout.clone();
         let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
         let (view, _) = &mut self.view();
-        // Runs with unclean elections have only plain producers, since other clients would report
-        // lost records.
+        // Unclean elections lose records, which most clients would report as a violation. Such runs
+        // therefore have no consumers and no idempotent producers.
         let is_clean = !layout.elects_uncleanly;
-        // A run with transactions must lose nothing, so no producer is acknowledged from memory.
+        // Runs with transactions must not lose any record. With `ack.durability=memory`, a crash
+        // could lose non-transactional records, so those runs get no non-transactional producer.
         let producers = match layout.has_transactions {
             true => u32::from(!layout.acknowledges_from_memory),
             false => 2,
@@ -130,9 +131,9 @@ impl ClusterWorld<'_> {
         all.into_iter().for_each(|client| self.add_client(client));
     }
 
-    /// Retires the clients that would report a permitted loss of records as an error, and adds a
-    /// plain producer in place of an idempotent one. All clients disconnect, to drop the responses
-    /// about lost records that are still in flight.
+    /// Replaces clients after a crash has legitimately lost records. Retires the clients that would
+    /// report the loss as a violation, and adds a non-idempotent producer in place of an idempotent
+    /// one. Disconnects all clients, so that no response about a lost record arrives later.
     pub(super) fn replace_clients_after_loss(&mut self) {
         let mut lacks_producer = false;
         for index in 0..self.clients.len() {
@@ -239,13 +240,14 @@ impl ClusterWorld<'_> {
             routed.refresh_at = self.now + self.prng.below(400 * MILLISECOND);
             let first = self.nodes[any].shard(0)?;
             let offered = Arc::clone(first.cluster_image().unwrap_or(first.image()));
-            // A client never goes back to an older leader (KIP-320).
+            // Keep the client's metadata if it is newer, so that it never returns to an old leader
+            // (KIP-320).
             let known = routed.metadata.take().filter(|it| it.at.index > offered.at.index);
             routed.metadata = known.or(Some(offered));
         }
         let own = routed.metadata.clone()?;
-        // Read from followers only if log start offsets never move, since replicas would differ in
-        // them.
+        // Read from followers only in runs that never move log start offsets. Otherwise each
+        // replica could report a different log start offset.
         let reads_followers =
             matches!(routed.client, Client::Consumer(_)) && !self.layout.cleanup.moves_starts();
         let mut timeout = REQUEST_TIMEOUT_NANOS >> self.prng.below(2);
@@ -328,8 +330,8 @@ impl ClusterWorld<'_> {
         (routed.is_connected, routed.refresh_at) = (false, 0);
         routed.queued.clear();
         routed.wave.clear();
-        // Only a producer's requests may still arrive: sequence numbers guard against late batches,
-        // but a late offset commit would overwrite a newer one.
+        // Let only a producer's requests arrive after the disconnect; sequence numbers make late
+        // batches harmless. Drop other requests: a late offset commit would overwrite a newer one.
         let may_arrive_late = matches!(routed.client, Client::Producer(_)) && !routed.is_retired;
         for socket in std::mem::take(&mut routed.sockets).into_values() {
             if !may_arrive_late {

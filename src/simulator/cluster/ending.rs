@@ -176,8 +176,8 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
-    /// Reads all replicas directly from their stores. This bypasses the shards, which cannot
-    /// continue afterwards.
+    /// Reads all replicas directly from their nodes' stores. Call only at the end of a run: the
+    /// shards do not see these reads, and cannot keep running afterwards.
     fn read_replicas(&mut self, image: &Image) -> Result<ReplicaLogs, String> {
         let mut logs = ReplicaLogs::new();
         for (id, state) in partitions_in(image) {

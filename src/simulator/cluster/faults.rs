@@ -13,13 +13,15 @@ use crate::prng::Prng;
 use crate::world::CAPACITY;
 
 const FAULTS: usize = 12;
-/// Runs with `ack.durability=memory` have more blackouts, which take long to heal.
+/// Number of faults in a run with `ack.durability=memory`. It is lower because such runs have more
+/// cluster-wide power cuts, from which recovery takes long.
 const MEMORY_FAULTS: usize = 10;
 /// Time within which a broker has checked its free space.
 const FULL_DISK_NOTICED_MILLIS: u64 = 600;
-/// Longest time that a crash waits for its node to have unsynced records.
+/// Longest time that a planned crash is postponed until its node has unsynced records to lose.
 const AIM_MILLIS_MAX: u64 = 300;
-/// Largest clock error. Brokers refuse records that are an hour ahead of their clock.
+/// Largest clock error. It stays below an hour, because a broker rejects records whose timestamps
+/// are an hour ahead of its clock.
 const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,8 +115,9 @@ impl ClusterFault {
         self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
     }
 
-    /// Whether this is a crash that, with `ack.durability=memory`, waits until its node has
-    /// committed records that are not on its disk. That state lasts only a few milliseconds.
+    /// Whether this is a crash that is timed to lose records under `ack.durability=memory`. Such a
+    /// crash waits until its node has committed records that are only in memory. A crash at a
+    /// random time would rarely hit those few milliseconds.
     fn aims_at_memory(self) -> bool {
         use ClusterFaultKind::{Blackout, Kill, PowerCut};
         matches!(self.kind, Kill | PowerCut | Blackout) && self.seed.is_multiple_of(2)
@@ -312,8 +315,9 @@ impl ClusterWorld<'_> {
             && (!self.layout.is_controller(node) || self.layout.controllers().count() > 2)
     }
 
-    /// Whether committed records always have a second copy on disk. If not, further faults could
-    /// leave a replica with an emptied disk as the last one eligible to lead (KIP-966).
+    /// Whether committed records are always on at least two disks. If not, the cluster must heal
+    /// after a disk is emptied. Otherwise further faults could leave the emptied replica as the
+    /// only one eligible to lead (KIP-966).
     fn keeps_two_copies(&self) -> bool {
         self.layout.min_in_sync > 1 && !self.layout.acknowledges_from_memory
     }
@@ -358,7 +362,8 @@ impl ClusterWorld<'_> {
             ClusterFaultKind::FullDisk => disk.set_capacity(disk.used() + prng.below(50_000)),
             _ => (disk.faults.sync_failures, disk.faults.write_failures) = (200_000, 50_000),
         }
-        // The other voters must be able to commit changes without this node.
+        // Wait for the node to give up its roles only if the other voters form a majority. Without
+        // one, the metadata change could not be committed.
         let has_quorum = !self.layout.is_controller(node) || self.layout.controllers().count() > 2;
         if fault.stays_full() && has_quorum {
             self.open_faults += 1;
@@ -385,7 +390,8 @@ impl ClusterWorld<'_> {
             Repair::Disks(node) => {
                 self.tell(|_| format!("REPAIRED disks of node {}", node_id(node)));
                 self.nodes[node].disks.mend(CAPACITY);
-                // An offline directory comes back only with a restart.
+                // If a disk has failed, restart the node: an offline log directory comes back only
+                // at startup.
                 if !self.nodes[node].has_sound_disks() {
                     self.stop(node, MILLISECOND);
                 }

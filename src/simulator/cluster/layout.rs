@@ -174,8 +174,9 @@ impl ClusterLayout {
         ]
     }
 
-    /// Whether crashes may lose committed records. With `ack.durability=memory`, a run with
-    /// transactions has only transactional records, and those wait for the disks.
+    /// Whether crashes may lose committed records. Runs with transactions never lose any: all their
+    /// records are transactional, and those are acknowledged only once on disk, even with
+    /// `ack.durability=memory`.
     pub(super) fn may_lose_records(&self) -> bool {
         self.acknowledges_from_memory && !self.has_transactions
     }

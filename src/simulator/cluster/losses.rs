@@ -1,6 +1,6 @@
-//! Crashes in runs with `ack.durability=memory`. They may lose committed records in one way only:
-//! every eligible replica has crashed, so the controller elects the last leader, and that leader
-//! had not synced the records.
+//! Tracks crashes in runs with `ack.durability=memory`. Committed records may be lost in only one
+//! case. First, every replica that is eligible to lead crashes. The controller then elects the
+//! previous leader, which has lost the records that it had not synced.
 
 use std::collections::BTreeMap;
 
@@ -69,8 +69,9 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Checks that a partition without a complete leader gives up an eligible replica only if that
-    /// replica has crashed.
+    /// Checks that the controller removes a replica from a partition's eligible leaders only if
+    /// that replica has crashed. Applies when the partition has no leader, or has just got one that
+    /// may lack committed records.
     pub(super) fn check_eligible_kept(
         &self,
         id: TopicPartition,
@@ -91,8 +92,9 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Handles the election of the last leader: removes from the model the records that this leader
-    /// had not synced before its crash.
+    /// Handles the re-election of a partition's previous leader after all eligible replicas have
+    /// crashed. Removes from the model the records that this leader had not synced before its
+    /// crash.
     pub(super) fn elected_last_leader(&mut self, id: TopicPartition, state: &PartitionState) {
         let leader = node_index(state.leader).expect("a leader was elected");
         let synced = self.seen.crashes.replica(leader, id).durable_end;

@@ -82,7 +82,8 @@ struct ClusterWorld<'a> {
     model: Model,
     seen: Observations,
     planned: VecDeque<ClusterFault>,
-    /// The time at which the next fault comes even if its node has synced all committed records.
+    /// When the next fault is injected at the latest, if it is a crash that waits for its node to
+    /// have unsynced records.
     fault_due_at: u64,
     /// Number of faults that are not repaired yet.
     open_faults: u32,

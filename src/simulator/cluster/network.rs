@@ -182,7 +182,8 @@ impl ClusterWorld<'_> {
             if self.prng.percent(60) {
                 return self.reset(from);
             }
-            // The request arrives, and only its response is lost.
+            // Close only the sender's end, so that the request still arrives but its response is
+            // lost.
             self.transmit(from ^ 1, SimPacket::Close);
         }
         if self.prng.percent(5) {
@@ -354,7 +355,8 @@ impl ClusterWorld<'_> {
         let socket = &mut self.network.sockets[id];
         let SocketUser::Shard(user, connection) = socket.user else { return };
         if user != place {
-            // The event was queued before the socket moved to another shard.
+            // Ignore this stale event: the socket has moved to another shard after the event was
+            // queued.
             return;
         }
         let handshake = socket.handshake.take();

@@ -183,7 +183,7 @@ impl ClusterWorld<'_> {
 
     /// Restarts the standalone broker with the settings of a cluster.
     pub(super) fn grow(&mut self, node: usize) {
-        // A broker that has never served has no data to found a cluster with.
+        // Wait until the standalone broker serves, so that it has data to bring into the cluster.
         if !self.nodes[node].is_serving() {
             return self.after(200 * MILLISECOND, ClusterEvent::Grow(node));
         }
@@ -213,7 +213,8 @@ impl ClusterWorld<'_> {
             self.seen.crashes.crashed_at.insert(index, self.now);
         }
         drop(process);
-        // After a disk failure, simulate a reboot too, since only that reveals the dropped writes.
+        // Cut the power after a disk failure too. Writes that the disk dropped stay readable from
+        // the cache, so their loss would otherwise never show.
         if crash.cuts_power || !node.has_sound_disks() {
             node.disks.stop_failing();
             node.disks.cut();

@@ -14,8 +14,9 @@ use crate::prng::Prng;
 const READ_AT_START: [&str; 4] = ["/wal/", "/metadata/", "/__cluster_metadata-0/", ".index"];
 
 impl ClusterWorld<'_> {
-    /// Damages a segment of a running node. Repair needs identical batches on other replicas, so
-    /// this happens only in runs where logs are not cleaned up and files do not move.
+    /// Damages a segment of a running node. Does nothing in runs with retention, deletion,
+    /// compaction or several log directories: a repair needs identical batches on other replicas,
+    /// and the damaged file must stay in place.
     pub(super) fn rot_segment(&mut self, index: usize, prng: &mut Prng) {
         let is_stable =
             self.layout.cleanup == Cleanup::Nothing && self.layout.directories.len() == 1;
@@ -39,8 +40,8 @@ impl ClusterWorld<'_> {
         self.expect(Expectation::Health, 0);
     }
 
-    /// Crashes a node and corrupts a file that its startup reads. If this hits the last commit of a
-    /// log, the node cannot tell the damage from a torn write.
+    /// Crashes a node and corrupts a file that its startup reads. If the damage is in the file's
+    /// last write, the node mistakes it for a torn write and may lose records without noticing.
     pub(super) fn rot_file(&mut self, index: usize, crash: Crash, prng: &mut Prng) {
         self.crash(index, crash);
         let part = READ_AT_START[prng.below(READ_AT_START.len() as u64) as usize];

@@ -1,8 +1,8 @@
 //! Routes a client's request to a broker, as a client library does.
 //!
-//! Writes follow the client's own metadata, which may be stale, so they reach deposed leaders.
-//! Reads follow the newest metadata, because the protocol allows a deposed leader to serve them
-//! from old state.
+//! Writes are routed by the client's own metadata, which may be stale, so some reach deposed
+//! leaders. Reads are routed by the newest metadata. A deposed leader may legally answer a read
+//! with old state, which the checks would report as a violation.
 
 use crate::metadata::{Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC};
 use crate::prng::Prng;

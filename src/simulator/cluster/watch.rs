@@ -160,8 +160,8 @@ impl ClusterWorld<'_> {
         let kept = self.seen.committed.elected_uncleanly(id, state.leader_epoch, leader);
         let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
         known.acknowledged.retain(|offset, _| *offset < kept.get());
-        // Disconnect all clients, to drop acknowledgements of the old leader that are still in
-        // flight.
+        // Disconnect all clients. Otherwise an acknowledgement of the old leader that is still in
+        // flight could add a lost record to the model again.
         (0..self.clients.len()).for_each(|client| self.disconnect_client(client));
     }
 }

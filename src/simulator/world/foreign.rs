@@ -65,16 +65,17 @@ impl World {
         }
     }
 
-    /// Whether `directory` may be left over from a deleted topic. A crash can leave such a
-    /// directory without its topic id file, and the broker then cannot tell whether the segments
-    /// belong to a new topic of the same name.
+    /// Whether `directory` may be left over from a deleted topic. A crash during the deletion can
+    /// remove the topic id file but leave the segments. The broker then cannot tell whether those
+    /// segments belong to a new topic of the same name.
     fn is_of_deleted_topic(&mut self, directory: &str) -> bool {
         directory.contains(FLEETING)
             && !self.names_in(&FileName::new(directory)).iter().any(|name| name == METADATA_FILE)
     }
 
-    /// Reports a violation if the broker treats its own segments as stray. This is tolerated after
-    /// a failed sync, since a power cut may then bring back files that the broker had removed.
+    /// Reports a violation if the broker moves its own segments to a stray directory. There is an
+    /// exception after a failed sync: a power cut may then bring back segments that the broker had
+    /// deleted, and those are strays.
     pub(super) fn note_stray(&mut self, event: &Event) {
         if let Event::StraySegments { from, .. } = event
             && self.foreign.planted.as_deref() != Some(from)

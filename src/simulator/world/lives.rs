@@ -28,17 +28,17 @@ impl World {
                 }
                 Ok(())
             }
-            // The broker cannot continue without the first disk.
+            // The broker is expected to exit if the disk with its write-ahead logs has failed.
             Exit::Failed(_) if !self.disks.is_sound(FIRST) => {
                 self.report.fail_stops += 1;
                 self.disks.stop_failing();
-                // The device has dropped the unsynced writes; a reboot reveals that.
+                // Cut the power, so that the writes that the device dropped are really gone.
                 self.disks.cut();
                 self.gone();
                 Ok(())
             }
-            // Startup may fail if there was no room for a write-ahead log, even if space has been
-            // freed since.
+            // Startup may fail if the disk was too full for a write-ahead log. Check for an earlier
+            // refusal, because the disk may have space again by now.
             Exit::Failed(reason) if !self.is_serving() && self.was_full(&reason) => {
                 self.report.full_starts += 1;
                 self.disks.abandon();
@@ -201,7 +201,7 @@ impl World {
                 self.recovery_steps = Some(steps);
                 self.disks.abandon();
                 self.gone();
-                // With fewer disk requests in startup, the cut hits the serving broker.
+                // If startup ends within `steps` disk requests, the power fails later instead.
             }
             Fault::Kill => {
                 self.disks.abandon();
@@ -260,7 +260,7 @@ impl World {
                 self.disks.disk(disk).stop_failing();
             }
         }
-        // A separate generator, so that these choices do not shift the rest of the run.
+        // Use a separate random generator, so that these draws do not change the rest of the run.
         let mut prng = Prng::new(self.config.seed ^ u64::from(self.life) << 32);
         if prng.percent(5) {
             self.report.foreign_indexes += self.disks.plant_indexes(&mut prng);
@@ -284,8 +284,8 @@ impl World {
         self.plan_next_fault();
     }
 
-    /// A random disk, other than the first, that holds partitions. Disks without partitions are
-    /// skipped, since the broker would simply recreate their missing log directory.
+    /// Picks a random disk, other than the first, that holds partitions. Removing a disk without
+    /// partitions would test nothing: the broker would just create its log directory again.
     fn any_disk_in_use(&mut self) -> Option<usize> {
         let shards = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten());
         let image = shards.map(|shard| shard.image()).max_by_key(|image| image.at.index)?;

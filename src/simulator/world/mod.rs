@@ -508,7 +508,7 @@ impl World {
 
     fn end_turn(&mut self, shard: u16) -> Result<(), Violation> {
         if self.turn_at[usize::from(shard)] != Some(self.now) {
-            // An earlier turn end has superseded this event.
+            // Ignore this stale event: the event loop turn was rescheduled to an earlier time.
             return Ok(());
         }
         let now = self.clock();
@@ -549,7 +549,7 @@ impl World {
                     self.after(nanos, Event::Disk { life, shard, owner, token, number, commit });
                 }
                 Wish::Message { from, to, message } => {
-                    // A fixed delay keeps messages between two shards in order, like their queues.
+                    // The same delay for all messages keeps them in order, as the real queues do.
                     self.after(20_000, Event::Message { life, from, to, message });
                 }
                 Wish::Job { shard, job } => {

@@ -134,7 +134,7 @@ impl World {
 
     pub(super) fn wake(&mut self, client: usize) {
         if self.wake_at[client] != Some(self.now) {
-            // An earlier wake-up has superseded this event.
+            // Ignore this stale event: the wake-up was rescheduled to an earlier time.
             return;
         }
         self.wake_at[client] = None;

@@ -70,9 +70,10 @@ impl World {
 
     /// Starts the simulated replicas. Call when all partitions are recovered.
     ///
-    /// High watermarks normally lag until those replicas first report. They are restored at once if
-    /// the run's clients would fail on such a lag: transactional readers rely on a last stable
-    /// offset that never decreases, and DeleteRecords must reach acknowledged offsets.
+    /// After a restart, high watermarks normally lag until those replicas first report. In some
+    /// runs that lag would fail the checks: transactional readers would see the last stable offset
+    /// decrease, and DeleteRecords would find acknowledged offsets out of range. For those runs,
+    /// this method restores the high watermarks at once.
     pub(super) fn replicas_connect(&mut self) {
         if !self.has_replicas() || self.listening.contains(&true) {
             return;
@@ -147,8 +148,9 @@ impl World {
         Ok(())
     }
 
-    /// Makes the broker truncate its log at a random offset, which may be inside a batch or an
-    /// offset gap, at the log end, or below the offset of a pending truncation.
+    /// Makes the broker truncate a partition's log at a random offset. That offset may be inside a
+    /// batch, inside an offset gap, or at the log end. It may also be below the offset of a
+    /// truncation that is still pending.
     fn diverge(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let kept = self.prng.below(1 + end.get().abs_diff(peers.replicated.get()));
         let cut = peers.replicated.plus(kept as i64);

@@ -28,8 +28,8 @@ impl Member {
         if self.id.is_empty() {
             self.id = format!("{}-{}", self.client, view.now);
         }
-        // Sometimes send all fields: after a lost response, only such a heartbeat makes the broker
-        // repeat the assignment.
+        // Sometimes send a full heartbeat, with all fields set. If the response with an assignment
+        // was lost, only a full heartbeat makes the broker send that assignment again.
         let says_all = self.epoch == 0 || view.prng.percent(50);
         let (id, indexes) = (self.id.clone(), self.positions.keys().copied().collect::<Vec<_>>());
         let (topic_id, _) = self.topic.expect("asked for first");

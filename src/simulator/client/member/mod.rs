@@ -282,7 +282,8 @@ impl Member {
             let group = view.model.groups.entry(self.group).or_default();
             group.processed.entry(index).or_default().extend(shown);
             if is_empty && view.winding_down && view.model.cleanup.compacts() {
-                // Compaction removed the last records, so skip to the end.
+                // An empty response means that compaction removed any remaining records. Skip to
+                // the end, or the position would never get there.
                 *position = data.high_watermark.max(*position);
             }
         }
@@ -452,7 +453,8 @@ impl Member {
         self.ask(wants, OFFSETS_VERSION, &request, Asked::Committed(known));
     }
 
-    /// Commits with the member's current epoch, which may be long stale.
+    /// Commits `offsets` with the epoch that this member last received, even if the group has since
+    /// moved to a later one.
     fn commit(&mut self, view: &mut View<'_>, wants: &mut Wants, known: Offsets, offsets: Offsets) {
         commits::sent(view.model.groups.entry(self.group).or_default(), &offsets);
         let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {

@@ -118,7 +118,8 @@ impl CommittedCursor {
             return Ok(Vec::new());
         }
         let (key, from) = (self.key, self.position);
-        // A new leader's high watermark lags until its followers have fetched.
+        // Ignore a response whose high watermark is below one seen earlier. That is legal in a
+        // cluster: a new leader's high watermark lags until its followers have fetched.
         let highest = view.model.transactions.high_watermarks.entry(key).or_default();
         *highest = data.high_watermark.max(*highest);
         if data.high_watermark < *highest && view.model.cluster.is_some() {
@@ -130,7 +131,8 @@ impl CommittedCursor {
         let result = stable::check(&mut model.transactions, key, &data, self.known_stable, read_to);
         model.judge("stable", result);
         if model.cleanup == Cleanup::CompactionAndExpiry {
-            // The previous fetch's batches, and then their markers, may be compacted away by now.
+            // Stop expecting markers for the batches of earlier fetches: compaction may have
+            // removed those batches, and then their markers, in the meantime.
             self.awaited = AwaitedMarkers::default();
         }
         let shown = self.filter(model, &data, from);
@@ -152,7 +154,7 @@ impl CommittedCursor {
             let begun = listed.extract_if(..=(header.last_offset().get(), i64::MAX), |_| true);
             aborting.extend(begun.map(|(_, producer)| producer));
             let is_hidden = header.attributes.is_transactional() && aborting.contains(&producer);
-            // `take_batches` has checked that the records can be read.
+            // Errors can be ignored here: `take_batches` has already decoded these records.
             let records = batch.records(SECTION_BYTES_MAX, &mut scratch).into_iter().flatten();
             for record in records.flatten() {
                 let offset = record.offset.get();

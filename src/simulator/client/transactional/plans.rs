@@ -139,9 +139,10 @@ impl TransactionPlan {
         }
     }
 
-    /// Plans an abort while batches of the transaction may still be in flight. Only a new producer
-    /// epoch keeps those batches out of the next transaction. Transaction version 2 bumps the epoch
-    /// by itself; the older protocol must request a bump (KIP-360).
+    /// Plans an abort while batches of the transaction may still be in flight. The producer then
+    /// needs a new epoch, or a late batch could become part of the next transaction. With
+    /// transaction version 2, the abort bumps the epoch. With version 1, the producer must send
+    /// InitProducerId (KIP-360).
     pub(super) fn abort_in_doubt(&mut self) {
         self.steps.push_back(ProducerStep::End { commit: false });
         if !self.session.is_v2() {

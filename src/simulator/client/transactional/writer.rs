@@ -192,7 +192,8 @@ impl TransactionWriter {
         let mut claims = view.model.transactions.ids[self.role.id].claims.iter();
         let has_rival =
             claims.any(|(other, at)| *other != self.client && *at >= self.initialized.0);
-        // After a restart, a coordinator no longer recognizes a retried InitProducerId.
+        // Accept a fatal error for InitProducerId: a restarted coordinator does not recognize a
+        // retry.
         let recovers = matches!(self.plan.steps[0], ProducerStep::Initialize);
         match ErrorCode::from_code(error) {
             Some(ErrorCode::None) => Ok(StepOutcome::Done),
@@ -228,7 +229,8 @@ impl TransactionWriter {
 
     fn take_epoch(&mut self, view: &mut View<'_>, next: (i64, i16)) -> Result<(), String> {
         let before = std::mem::replace(&mut self.plan.session.producer, next);
-        // The highest epoch is reserved for the marker that fences the producer.
+        // A producer must never get epoch `i16::MAX`: the coordinator needs that epoch to fence the
+        // producer.
         if !(0..i16::MAX).contains(&next.1) || (next.0 == before.0 && next.1 <= before.1) {
             return Err(format!("{} got the id and epoch {next:?} after {before:?}", self.role.id));
         }
@@ -272,13 +274,14 @@ impl TransactionWriter {
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => {}
             _ if partition.0 == FLEETING => return Ok(StepOutcome::Failed),
-            // An earlier batch has already failed permanently.
+            // An earlier batch has failed permanently, so this gap in the sequence numbers is
+            // expected.
             Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {
                 return Ok(StepOutcome::Failed);
             }
-            // If the fencing marker is truncated, the broker restores the producer from a snapshot
-            // that has only its last batch. So accept this error whenever a fencing error would be
-            // accepted.
+            // This can happen to a fenced producer. If a log truncation removes the marker that
+            // fenced it, the broker restores its state from a snapshot that has only its last
+            // batch. So treat this error like a fencing error.
             Some(ErrorCode::OutOfOrderSequenceNumber) if view.model.has_replicas => {
                 let fenced = ErrorCode::InvalidProducerEpoch.code();
                 return self.outcome_of(view, "Produce (out of order)", fenced);
@@ -287,8 +290,8 @@ impl TransactionWriter {
         }
         let batch = &mut batches[frame.place];
         batch.is_acknowledged = true;
-        // Ignore the topic that gets recreated: its name does not show which incarnation took the
-        // batch.
+        // Record the acknowledgement, except for the topic that gets recreated: the response does
+        // not show whether the old or the new topic took the batch.
         if let Some((topic, _)) = view.model.transactions.topics.get(partition.0) {
             view.model.acknowledge((*topic, partition.1), result.base_offset, &batch.records);
             let session = self.plan.session;
@@ -381,11 +384,13 @@ impl Script for TransactionWriter {
     }
 
     fn answered(&mut self, view: &mut View<'_>, frame: &ResponseFrame<'_>) -> Result<(), String> {
-        // The coordinator counts whole milliseconds.
+        // Round the age up: the coordinator counts whole milliseconds, so it may abort slightly
+        // early.
         let age_millis = (view.now - self.transaction_began) / MILLISECOND + 1;
         self.expects_refusal |=
             age_millis >= self.timeout_millis || self.plan.partitions.contains(&(FLEETING, 0));
-        // A new coordinator takes the age of a transaction from its own wall clock.
+        // If the nodes' clocks differ, a new coordinator may overestimate the age and abort at any
+        // time.
         self.expects_refusal |= view.model.transactions.clocks_differ;
         self.outcome = self.step_answered(view, frame)?.max(self.outcome);
         Ok(())
