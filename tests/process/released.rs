@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use millstream::formats::VERSION;
-use millstream::metadata::{CarriedRecord, Image, LogIndex, MetadataEntry, MetadataRecord};
+use millstream::metadata::{CarriedRecord, Image, JournalEntry, LogIndex, MetadataRecord};
 use millstream::protocol::messages::metadata_records::{
     DelegationTokenRecord, UserScramCredentialRecord,
 };
@@ -61,10 +61,10 @@ fn spawn(folder: &Path, is_member: bool) -> Result<Broker, String> {
 }
 
 fn found(folder: &Path, broker: &Broker) -> Result<(), String> {
-    let millstream = env!("CARGO_BIN_EXE_millstream");
+    let millstream = millstream_testing::command::binary();
     let address = broker.address.to_string();
     let mut look = Command::new(Path::new(KEPT).join("found"));
-    let found = run(look.args([millstream, &address]).current_dir(folder))?;
+    let found = run(look.arg(millstream).arg(&address).current_dir(folder))?;
     let expected = std::fs::read_to_string(folder.join("expected")).map_err(text)?;
     if found == expected.trim() {
         return Ok(());
@@ -73,7 +73,7 @@ fn found(folder: &Path, broker: &Broker) -> Result<(), String> {
 }
 
 fn inspect(folder: &Path) -> Result<Value, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = Command::new(millstream_testing::command::binary());
     let report = run(command.arg("inspect").arg(folder.join("a")).arg("--json"))?;
     serde_json::from_str(&report).map_err(text)
 }
@@ -113,7 +113,7 @@ fn add_snapshot(folder: &Path, records: &[CarriedRecord]) -> Result<PathBuf, Str
     let image = Image::decode_snapshot(&std::fs::read(newest).map_err(text)?).map_err(text)?;
     let at = LogIndex { index: image.at.index + 1, ..image.at };
     let records = records.iter().cloned().map(MetadataRecord::Carried).collect();
-    let image = image.apply(&MetadataEntry { at, records }).map_err(|error| error.reason)?;
+    let image = image.apply(&JournalEntry { at, records }).map_err(|error| error.reason)?;
     let path = parent.join(format!("{:020}.snapshot", at.index));
     std::fs::write(&path, image.encode_snapshot()).map_err(text)?;
     Ok(path)

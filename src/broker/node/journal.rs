@@ -10,7 +10,7 @@ use crate::controller::{self, Answer};
 use crate::io::{DiskError, DiskOp, DiskRequest, DiskResult, FileName};
 use crate::membership::stray_marks;
 use crate::metadata::{
-    DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type,
+    DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, resource_type,
 };
 use crate::planted::{Bug, planted};
 use crate::store::{Owner, Reply, Store};
@@ -211,7 +211,7 @@ impl Journal {
         answer: Option<(Reply, Answer)>,
     ) -> bool {
         let index = self.head.at.index + 1;
-        let entry = MetadataEntry { at: LogIndex { term: self.term, index }, records };
+        let entry = JournalEntry { at: LogIndex { term: self.term, index }, records };
         let bytes = entry.encode();
         if !store.has_metadata_room(bytes.len()) {
             return false;

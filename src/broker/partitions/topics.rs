@@ -305,7 +305,7 @@ mod tests {
             value: Some(value.to_owned()),
         };
         let topic = crate::metadata::MetadataRecord::Topic { id, name: "a".to_owned() };
-        let entry = crate::metadata::MetadataEntry {
+        let entry = crate::metadata::JournalEntry {
             at: crate::metadata::LogIndex { term: 1, index: 1 },
             records: vec![
                 topic,

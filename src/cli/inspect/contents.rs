@@ -11,7 +11,7 @@ use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
 use crate::log::Finding;
-use crate::metadata::{Image, MetadataEntry, SnapshotFault};
+use crate::metadata::{Image, JournalEntry, SnapshotFault};
 use crate::store::{LastUse, PartitionSource, Sources, clean_marker, refuse_partitions_of_kafka};
 use crate::types::{ClusterId, Instant, NodeId, Now, Timestamp, TopicPartition, Uuid};
 use crate::wal::{EntryKind as LogEntryKind, Replayed, ReplayedEntry};
@@ -288,8 +288,8 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
 }
 
 fn with_entries(mut image: Image, entries: &[ReplayedEntry]) -> Result<Image, String> {
-    let decoded: Option<Vec<MetadataEntry>> =
-        entries.iter().map(|entry| MetadataEntry::decode(&entry.payload)).collect();
+    let decoded: Option<Vec<JournalEntry>> =
+        entries.iter().map(|entry| JournalEntry::decode(&entry.payload)).collect();
     let mut decoded = decoded.ok_or("the journal has an entry that this release does not know")?;
     decoded.sort_by_key(|entry| entry.at.index);
     for entry in decoded {

@@ -106,7 +106,7 @@ impl<'a> Striping<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{LogIndex, MetadataEntry, MetadataRecord};
+    use crate::metadata::{JournalEntry, LogIndex, MetadataRecord};
     use crate::types::Uuid;
 
     #[test]
@@ -120,7 +120,7 @@ mod tests {
             value: Some(paths.to_owned()),
         };
         let records = vec![broker(1), broker(2), cordon(1, "/one/of/two"), cordon(2, "*")];
-        let entry = MetadataEntry { at: LogIndex { term: 1, index: 1 }, records };
+        let entry = JournalEntry { at: LogIndex { term: 1, index: 1 }, records };
         let image = Image::new(Uuid::from_halves(7, 7)).apply(&entry).unwrap();
         let placed = Striping::new(&image).place(&mut Prng::new(1), 4, 1);
         assert_eq!(placed, Ok(vec![vec![NodeId::new(1)]; 4]));

@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::{self, Endpoint, Machine, Operation, Sources};
 use crate::metadata::{
-    Broker, DirectoryState, LogIndex, MetadataEntry, OFFSETS_TOPIC, QuotaValue, Quotas, Topic,
+    Broker, DirectoryState, JournalEntry, LogIndex, OFFSETS_TOPIC, QuotaValue, Quotas, Topic,
     resource_type,
 };
 use crate::types::BrokerEpoch;
@@ -54,9 +54,9 @@ impl Cluster {
         let count = records.len();
         if count > 0 {
             let at = LogIndex { term: 1, index: self.image.at.index + 1 };
-            let entry = MetadataEntry { at, records };
+            let entry = JournalEntry { at, records };
             let bytes = entry.encode();
-            assert_eq!(MetadataEntry::decode(&bytes).as_ref(), Some(&entry));
+            assert_eq!(JournalEntry::decode(&bytes).as_ref(), Some(&entry));
             let most = entry.records.iter().map(MetadataRecord::bytes_max).sum::<usize>();
             assert!(bytes.len() <= most && most <= ENTRY_BYTES_MAX, "{} of {most}", bytes.len());
             self.image = self.image.apply(&entry).unwrap();

@@ -2,7 +2,7 @@ use core::time::Duration;
 
 use super::*;
 use crate::metadata::{
-    Broker, CarriedRecord, DirectoryState, Image, Loader, LogIndex, MetadataEntry, MetadataRecord,
+    Broker, CarriedRecord, DirectoryState, Image, JournalEntry, Loader, LogIndex, MetadataRecord,
     PartitionState, resource_type,
 };
 use crate::protocol::messages::broker_heartbeat::{
@@ -24,7 +24,7 @@ const DISKS: [Uuid; 2] = [Uuid::from_halves(5, 1), Uuid::from_halves(5, 2)];
 
 fn with(image: &Image, records: Vec<MetadataRecord>) -> Image {
     let at = LogIndex { term: 1, index: image.at.index + 1 };
-    image.apply(&MetadataEntry { at, records }).unwrap()
+    image.apply(&JournalEntry { at, records }).unwrap()
 }
 
 /// A cluster with one partition; the first in-sync replica leads.

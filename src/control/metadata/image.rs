@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::journal::{self, MetadataEntry, SnapshotFault};
+use super::journal::{self, JournalEntry, SnapshotFault};
 use super::kafka::{CarriedRecords, KeptKey};
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
@@ -290,7 +290,7 @@ impl Image {
     /// # Errors
     ///
     /// The entry is out of sequence, or conflicts with the image.
-    pub fn apply(&self, entry: &MetadataEntry) -> Result<Self, ApplyError> {
+    pub fn apply(&self, entry: &JournalEntry) -> Result<Self, ApplyError> {
         let follows = entry.at.index == self.at.index + 1 && entry.at.term >= self.at.term;
         if !follows {
             return Err(ApplyError { at: entry.at, reason: "does not follow the last" });
@@ -562,8 +562,8 @@ mod tests {
         }
     }
 
-    fn entry(index: u64, records: Vec<MetadataRecord>) -> MetadataEntry {
-        MetadataEntry { at: LogIndex { term: 1, index }, records }
+    fn entry(index: u64, records: Vec<MetadataRecord>) -> JournalEntry {
+        JournalEntry { at: LogIndex { term: 1, index }, records }
     }
 
     fn topic(id: u64, name: &str) -> [MetadataRecord; 2] {
@@ -658,7 +658,7 @@ mod tests {
         let mut records = topic(1, "one").to_vec();
         records.push(MetadataRecord::LeaderEpochs { leader: NodeId::new(1) });
         let entry = entry(1, records);
-        assert_eq!(MetadataEntry::decode(&entry.encode()), Some(entry));
+        assert_eq!(JournalEntry::decode(&entry.encode()), Some(entry));
     }
 
     #[test]
@@ -686,7 +686,7 @@ mod tests {
             value: None,
         };
         let entry = entry(3, vec![unset, quota(Some("u"), None)]);
-        assert_eq!(MetadataEntry::decode(&entry.encode()), Some(entry.clone()));
+        assert_eq!(JournalEntry::decode(&entry.encode()), Some(entry.clone()));
         let image = image.apply(&entry).unwrap();
         assert_eq!(image.resources(resource_type::BROKER).count(), 0);
         assert_eq!(image.quotas.keys().next().unwrap()["user"], None);

@@ -17,7 +17,7 @@ use crate::types::{
 
 /// An entry of the journal.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MetadataEntry {
+pub struct JournalEntry {
     pub at: LogIndex,
     /// Records that are applied atomically.
     pub records: Vec<MetadataRecord>,
@@ -211,7 +211,7 @@ fn encode_quota(
     format::Quota::create(builder, &args).as_union_value()
 }
 
-impl MetadataEntry {
+impl JournalEntry {
     pub fn encode(&self) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
         let records: Vec<_> =

@@ -23,7 +23,7 @@ pub use self::feature::{
     supported_features,
 };
 pub use self::image::{ApplyError, Image, Topic};
-pub use self::journal::{MetadataEntry, SnapshotFault};
+pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{
     CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, Loader, RecordEncoder,
     metadata_level,

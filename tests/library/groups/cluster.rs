@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millstream::metadata::{Image, LogIndex, MetadataEntry, MetadataRecord, PartitionState};
+use millstream::metadata::{Image, JournalEntry, LogIndex, MetadataRecord, PartitionState};
 use millstream::types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
 
 pub struct Cluster {
@@ -51,7 +51,7 @@ impl Cluster {
     fn apply(&mut self, records: Vec<MetadataRecord>) {
         let LogIndex { term, index } = self.image.at;
         let at = LogIndex { term, index: index + 1 };
-        self.image = Arc::new(self.image.apply(&MetadataEntry { at, records }).unwrap());
+        self.image = Arc::new(self.image.apply(&JournalEntry { at, records }).unwrap());
     }
 
     /// Formats a partition as `t/0`, with `?` as the name of a deleted topic.

@@ -274,7 +274,7 @@ mod tests {
 
     use super::*;
     use crate::config::{Machine, Properties, Sources};
-    use crate::metadata::{LogIndex, MetadataEntry, MetadataRecord};
+    use crate::metadata::{JournalEntry, LogIndex, MetadataRecord};
     use crate::protocol::{Writer, write_response};
     use crate::types::Uuid;
 
@@ -301,7 +301,7 @@ mod tests {
             setting("segment.bytes", "6000000"),
             setting("retention.ms", "1000"),
         ];
-        let entry = MetadataEntry { at: LogIndex { term: 1, index: 1 }, records };
+        let entry = JournalEntry { at: LogIndex { term: 1, index: 1 }, records };
         Image::new(Uuid::from_halves(3, 4)).apply(&entry).unwrap()
     }
 

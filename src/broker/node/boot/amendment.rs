@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::Boot;
 use crate::log::Finding;
 use crate::metadata::{
-    DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, PartitionState, RESTORED_EPOCH,
+    DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, PartitionState, RESTORED_EPOCH,
 };
 use crate::prng::Prng;
 use crate::store::Sources;
@@ -71,7 +71,7 @@ impl Boot {
     /// becomes durable only with the next snapshot.
     fn apply_before_recovery(&self, image: &Image, records: Vec<MetadataRecord>) -> Arc<Image> {
         let at = LogIndex { term: self.term, index: image.at.index + 1 };
-        let image = image.apply(&MetadataEntry { at, records });
+        let image = image.apply(&JournalEntry { at, records });
         Arc::new(image.expect("the records change what the image has"))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Boot, BootOutput, FoundDirectory, WAL};
 use crate::balance::home;
 use crate::formats::VERSION;
-use crate::metadata::{Image, MetadataEntry};
+use crate::metadata::{Image, JournalEntry};
 use crate::node::JournalStart;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -83,7 +83,7 @@ impl Boot {
         let mut image = self.image.take().unwrap_or_else(|| Image::new(cluster_id));
         let mut decoded = Vec::new();
         for entry in &entries {
-            let entry = MetadataEntry::decode(&entry.payload).ok_or_else(|| {
+            let entry = JournalEntry::decode(&entry.payload).ok_or_else(|| {
                 format!(
                     "{}/{WAL} has metadata that this release (format version {VERSION}) does not \
                      know: start the release that wrote them, or a later one",

@@ -1,6 +1,6 @@
 use super::*;
 use crate::membership::{Projection, removed_topics};
-use crate::metadata::{DirectoryState, LogIndex, MetadataEntry, PartitionState, RecordEncoder};
+use crate::metadata::{DirectoryState, JournalEntry, LogIndex, PartitionState, RecordEncoder};
 use crate::types::{Offset, PartitionIndex};
 
 const OWN: NodeId = NodeId::new(1);
@@ -13,7 +13,7 @@ fn id(partition: i32) -> TopicPartition {
 
 fn with(image: &Image, records: Vec<MetadataRecord>) -> Image {
     let at = LogIndex { term: 1, index: image.at.index + 1 };
-    image.apply(&MetadataEntry { at, records }).unwrap()
+    image.apply(&JournalEntry { at, records }).unwrap()
 }
 
 fn state(replica: i32, partition_epoch: i32) -> PartitionState {

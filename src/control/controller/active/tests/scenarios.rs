@@ -508,7 +508,7 @@ fn settings_of_other_brokers_are_checked_and_stored() {
 #[test]
 fn a_standalone_broker_leads_its_partitions_again_in_the_cluster_that_it_founds() {
     use crate::controller::{Candidate, decide};
-    use crate::metadata::{LogIndex, MetadataEntry};
+    use crate::metadata::{JournalEntry, LogIndex};
     let (mut bench, mut image) = (ControlBench::new(&[]), Image::new(CLUSTER));
     let broker = bench.process(9);
     let log_directories =
@@ -525,7 +525,7 @@ fn a_standalone_broker_leads_its_partitions_again_in_the_cluster_that_it_founds(
     let start = Command::StartBroker { broker, unclean: false };
     for (index, command) in (1..).zip([start, create, Command::AllocateProducerIds]) {
         let records = decide(&image, &policy, &mut Prng::new(1), &command).records;
-        image = image.apply(&MetadataEntry { at: LogIndex { term: 1, index }, records }).unwrap();
+        image = image.apply(&JournalEntry { at: LogIndex { term: 1, index }, records }).unwrap();
     }
     bench.append(&image.founding_records());
     bench.fail_over(&[]);

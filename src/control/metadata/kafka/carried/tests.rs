@@ -3,7 +3,7 @@ use flatbuffers::FlatBufferBuilder;
 use super::*;
 use crate::formats::{VERSION, metadata as format};
 use crate::metadata::{
-    Image, Loader, LogIndex, MetadataEntry, MetadataRecord, SnapshotFault, resource_type,
+    Image, JournalEntry, Loader, LogIndex, MetadataRecord, SnapshotFault, resource_type,
 };
 use crate::prng::Prng;
 use crate::types::{Offset, Uuid};
@@ -44,9 +44,9 @@ fn one_of_each() -> [CarriedRecord; 3] {
     [acl(1), scram("alice", 1, b"secret"), token("t")]
 }
 
-fn entry(after: &Image, records: &[CarriedRecord]) -> MetadataEntry {
+fn entry(after: &Image, records: &[CarriedRecord]) -> JournalEntry {
     let records = records.iter().cloned().map(MetadataRecord::Carried).collect();
-    MetadataEntry { at: LogIndex { term: 1, index: after.at.index + 1 }, records }
+    JournalEntry { at: LogIndex { term: 1, index: after.at.index + 1 }, records }
 }
 
 /// Applies an entry as a restarted broker does: from its encoding in the journal.
@@ -55,7 +55,7 @@ fn logged(image: &Image, records: &[CarriedRecord]) -> Image {
     let bytes = entry.encode();
     let bytes_max: usize = entry.records.iter().map(MetadataRecord::bytes_max).sum();
     assert!(bytes.len() <= bytes_max, "{} > {bytes_max}", bytes.len());
-    let read = MetadataEntry::decode(&bytes).unwrap();
+    let read = JournalEntry::decode(&bytes).unwrap();
     assert_eq!(read, entry);
     image.apply(&read).unwrap()
 }
@@ -181,7 +181,7 @@ fn an_unknown_type_or_version_is_refused_and_not_taken_for_damage() {
     // Type 2 is known, but not carried: a topic must not enter the journal in this way.
     for (record_type, version) in [(99, 0), (2, 0), (11, 1), (22, 1)] {
         let (entry, snapshot) = entry_and_snapshot_with(&[1, record_type, version, 0]);
-        assert_eq!(MetadataEntry::decode(&entry), None);
+        assert_eq!(JournalEntry::decode(&entry), None);
         let fault = Image::decode_snapshot(&snapshot).unwrap_err();
         let (record_type, version) = (record_type.into(), version.into());
         assert_eq!(fault, SnapshotFault::UnknownRecord { record_type, version });
@@ -194,7 +194,7 @@ fn damaged_bytes_are_refused_or_yield_a_usable_record() {
     let mut prng = Prng::new(1);
     let check = |value: &[u8]| {
         let (entry, snapshot) = entry_and_snapshot_with(value);
-        let (entry, image) = (MetadataEntry::decode(&entry), Image::decode_snapshot(&snapshot));
+        let (entry, image) = (JournalEntry::decode(&entry), Image::decode_snapshot(&snapshot));
         let parsed = CarriedRecord::parse(value);
         assert_eq!([entry.is_some(), image.is_ok()], [parsed.is_ok(); 2], "{value:?}");
         if let Ok(image) = image {
