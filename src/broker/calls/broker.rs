@@ -165,7 +165,7 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
 /// rolling change of that setting.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
     // A Kafka broker lists features, but not Millstream's. An empty list proves nothing: a
-    // Millstream broker also has none if its record comes from the node's local metadata log.
+    // Millstream broker also has none if its record comes from the node's journal.
     let is_kafka = |it: &Broker| {
         !it.is_fenced
             && !it.features.is_empty()

@@ -1,4 +1,4 @@
-//! Holds startup ([`Boot`]) and the local metadata log ([`Journal`]). A standalone broker decides
+//! Holds startup ([`Boot`]) and the node's own metadata ([`Journal`]). A standalone broker decides
 //! its metadata changes here. In a cluster, the changes are copied from the cluster's metadata log
 //! instead (`member.rs`).
 

@@ -1,5 +1,5 @@
 //! The node's membership in its cluster. Registers the node, copies changes of the cluster's
-//! metadata into the journal (the node's local metadata log), lets the shards serve once the broker
+//! metadata into the journal (the node's own record of metadata), lets the shards serve once the broker
 //! is unfenced, and leads the controlled shutdown.
 
 use core::time::Duration;
@@ -214,7 +214,7 @@ impl Membership {
         }
     }
 
-    /// Copies changes of the cluster's metadata into the journal (the local metadata log). Only one
+    /// Copies changes of the cluster's metadata into the journal (the node's own metadata). Only one
     /// update is in flight at a time; changes that arrive meanwhile go into the next update
     /// together.
     fn follow_cluster_image(&mut self, now: Now, node: &mut NodeParts<'_>) {
@@ -440,7 +440,7 @@ impl NodeParts<'_> {
     }
 
     /// Brings the local metadata up to date with `cluster` by writing the difference to the journal
-    /// (the local metadata log). Returns `false` if the call must be retried.
+    /// (the node's own metadata). Returns `false` if the call must be retried.
     fn project(&mut self, cluster: &Image, previous: Option<&Image>) -> bool {
         let node = self.identity.node;
         let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);

@@ -55,7 +55,7 @@ impl Shard {
         }
     }
 
-    /// Calls `input` on the journal (the local metadata log) and executes the journal's outputs.
+    /// Calls `input` on the journal (the node's own metadata) and executes the journal's outputs.
     /// Does nothing except on the first shard.
     pub(super) fn with_journal(&mut self, now: Now, input: impl FnOnce(&mut Journal, &mut Store)) {
         let Some(director) = &mut self.director else { return };

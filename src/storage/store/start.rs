@@ -52,7 +52,7 @@ impl PartitionSource {
 #[derive(Debug, Default)]
 pub struct Sources {
     pub partitions: BTreeMap<TopicPartition, PartitionSource>,
-    /// Entries of the journal (the node's local metadata log).
+    /// Entries of the journal (the node's own record of metadata).
     pub metadata: Vec<ReplayedEntry>,
     /// The id of each write-ahead log, and the last LSN accepted from it.
     pub fences: Vec<(u64, Lsn)>,

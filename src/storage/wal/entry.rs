@@ -45,7 +45,7 @@ pub enum EntryKind {
     LogStart = 4,
     /// Reserved; never written.
     Moved = 5,
-    /// An entry of the journal (the node's local metadata log); it belongs to no partition.
+    /// An entry of the journal (the node's own record of metadata); it belongs to no partition.
     Metadata = 6,
     /// Records how far startup accepted a previous run's WAL; the payload is that WAL's id and the
     /// last accepted LSN. Later startups ignore that WAL's later entries, which come from a write

@@ -116,7 +116,7 @@ pub enum BootOutput {
         image: Arc<Image>,
         sources: Box<Sources>,
     },
-    /// Start the journal (the node's local metadata log), and call [`Boot::snapshot_durable`] once
+    /// Start the journal (the node's own record of metadata), and call [`Boot::snapshot_durable`] once
     /// the journal has written a snapshot.
     BeginJournal(JournalStart),
     /// Have the shard recover its partitions, then call [`Boot::shard_recovered`].

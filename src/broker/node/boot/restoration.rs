@@ -97,7 +97,7 @@ impl Boot {
             if entry.at.index > image.at.index {
                 image = image.apply(&entry).map_err(|error| {
                     format!(
-                        "the metadata log is damaged: entry {}: {}",
+                        "the journal is damaged: entry {}: {}",
                         error.at.index, error.reason
                     )
                 })?;
