@@ -50,7 +50,7 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         DiskOp::ReadFile { path, bytes_max } => read_file(&path, bytes_max),
         DiskOp::WriteFile { path, bytes } => done(write_file(&path, &bytes)),
         DiskOp::WriteAt { path, position, bytes } => done(write_at(&path, position, &bytes)),
-        DiskOp::Rename { from, to } => done(fs::rename(&*from, &*to)),
+        DiskOp::Rename { from, to } => done(freeing::rename(Path::new(&*from), Path::new(&*to))),
         DiskOp::Remove { path } => done(freeing::remove_file(Path::new(&*path))),
         DiskOp::CreateDirectory { path } => done(create_directory(&path)),
         DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&*path))),

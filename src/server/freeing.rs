@@ -44,9 +44,20 @@ static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
 
 /// Like [`fs::remove_file`], but the space may be freed later.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
+    unlink_by(path, || fs::remove_file(path))
+}
+
+/// Like [`fs::rename`], but the space of a file that it replaces may be freed later. Compaction
+/// replaces segments this way.
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    unlink_by(to, || fs::rename(from, to))
+}
+
+/// Keeps a large file open while `unlink` removes its name, so that its blocks stay allocated.
+fn unlink_by(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let is_large = fs::symlink_metadata(path).is_ok_and(|it| is_large(&it));
     let file = is_large.then(|| File::open(path).ok()).flatten();
-    fs::remove_file(path)?;
+    unlink()?;
     file.into_iter().for_each(|file| close(file.into()));
     Ok(())
 }
@@ -136,5 +147,26 @@ mod tests {
         fs::remove_file(&link).unwrap();
         assert!(abandoned(shared).is_none());
         assert!(abandoned(last).is_some());
+    }
+
+    #[test]
+    fn a_file_that_a_rename_replaces_is_shrunk() {
+        use rustix::fs::{Mode, OFlags};
+        let old = std::env::temp_dir().join(format!("millstream-replaced-{}", std::process::id()));
+        let new = old.with_extension("swap");
+        for path in [&old, &new] {
+            File::create(path).unwrap().set_len(FILE_BYTES_MIN).unwrap();
+        }
+        // A descriptor with `O_PATH` shows the file's length, but does not count as a user.
+        let watched = File::from(rustix::fs::open(&old, OFlags::PATH, Mode::empty()).unwrap());
+        let expected = if may_shrink(&watched) { 0 } else { FILE_BYTES_MIN };
+        rename(&new, &old).unwrap();
+        let end = Instant::now() + Duration::from_secs(30);
+        while watched.metadata().unwrap().len() != expected && Instant::now() < end {
+            thread::sleep(PAUSE_MIN);
+        }
+        assert_eq!(watched.metadata().unwrap().len(), expected);
+        assert_eq!(fs::metadata(&old).unwrap().len(), FILE_BYTES_MIN);
+        fs::remove_file(&old).unwrap();
     }
 }

@@ -96,10 +96,7 @@ impl Boot {
         for entry in decoded {
             if entry.at.index > image.at.index {
                 image = image.apply(&entry).map_err(|error| {
-                    format!(
-                        "the journal is damaged: entry {}: {}",
-                        error.at.index, error.reason
-                    )
+                    format!("the journal is damaged: entry {}: {}", error.at.index, error.reason)
                 })?;
             }
         }
