@@ -47,7 +47,10 @@ USUAL = [
     Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner"),
     Stage("install", FOREGROUND, "tests/chaos/install"),
     # The seed is fixed, so that only the change decides the outcome. PROPTEST_CASES tries more values by hand.
-    Stage("unit", FOREGROUND, f"{PROVIDE} javac mvn kill {MKFS}; PROPTEST_RNG_SEED=1 {TEST}", ("build",)),
+    Stage("unit", FOREGROUND, f"""
+        {PROVIDE} javac mvn kill {MKFS}
+        MILLSTREAM_BINARY=$MILLSTREAM PROPTEST_RNG_SEED=1 {TEST}
+    """, ("release", "build")),
     Stage("process", FOREGROUND, f"""
         {PROVIDE} kill {MKFS}
         MILLSTREAM_BINARY=$MILLSTREAM {TEST} --test process
