@@ -90,9 +90,7 @@ settings = ['num.partitions=2']
 #[test]
 fn a_turn_runs_on_the_file_system_that_was_asked_for() {
     // `tests/run` runs as root, and installs the tools before this test.
-    if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: mounting needs root");
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test mounts file systems: run it as root");
     let directory = scratch("mounted");
     let text = "asks = 'Where is it?'\nload = '--rate 100 --groups 0'\n";
     run(&directory, "on", text, "--peers millstream --seconds 1 --file-systems ext4,xfs");

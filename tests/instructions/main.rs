@@ -6,7 +6,7 @@
 //! host's vector instructions, see [`comparable`]) and uses the same addresses each time, the
 //! environment is empty, the program's path is relative, and hashes and the simulated world have
 //! fixed seeds. Counts depend on the compiler, so its version is stored with them. CI counts the
-//! test profile's build, because a release build takes minutes.
+//! test profile's build, because a release build of this test would take further minutes.
 
 #[expect(dead_code, reason = "other tests need more of it")]
 #[allow(unreachable_pub)]

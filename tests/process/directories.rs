@@ -9,7 +9,7 @@ use millstream::protocol::ErrorCode;
 use millstream::protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::Client;
-use millstream_testing::requests::ensure_topic;
+use millstream_testing::requests::create_new_topic;
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -96,7 +96,7 @@ pub fn a_failing_disk_takes_only_its_own(scratch: &Scratch) -> Result<String, St
     let mut topics: Vec<Topic> = (0..TOPICS).map(|index| Topic::new(index, scratch.seed)).collect();
     let mut broker = start()?;
     for topic in &topics {
-        ensure_topic(broker.address, &topic.name, 1, &[])?;
+        create_new_topic(broker.address, &topic.name, 1, &[])?;
     }
     let mut checked = 0;
     for is_killed in [true, false] {

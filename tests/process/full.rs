@@ -12,7 +12,7 @@ use millstream::protocol::messages::alter_configs::{
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::{Broken, Client};
-use millstream_testing::requests::{delete_topics, ensure_topic};
+use millstream_testing::requests::{create_new_topic, delete_topics};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
@@ -74,7 +74,7 @@ impl World {
             consumer: Consumer::new(TOPIC, PARTITIONS),
         };
         let broker = world.start()?;
-        ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
+        create_new_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         world.producers[0].produce(broker.address, BATCHES_BEFORE)?;
         Ok((world, broker))
     }
@@ -205,7 +205,7 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
         delete_topics(broker.address, &[TOPIC]).map(|codes| codes[0]),
     )?;
     wait_until("the reserve is back", || Ok(world.reserve_bytes()? > 0))?;
-    ensure_topic(broker.address, "next", 1, &[])
+    create_new_topic(broker.address, "next", 1, &[])
         .map_err(|why| format!("{why}: {}", broker.last_words()))?;
     Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
     broker.stop()?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use millstream::prng::Prng;
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::Broken;
-use millstream_testing::requests::ensure_topic;
+use millstream_testing::requests::create_new_topic;
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -132,7 +132,7 @@ fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<S
     let log = scratch.path("broker.log");
     let broker = Broker::start(&end.directory(), 2, &log)?;
     let settings = [("segment.bytes", "1048576")];
-    ensure_topic(broker.address, TOPIC, PARTITIONS, &settings)?;
+    create_new_topic(broker.address, TOPIC, PARTITIONS, &settings)?;
     broker.stop()?;
     while sum.ends < ends {
         clients = life(end, &log, clients, &mut sum, &mut prng)

@@ -3,7 +3,7 @@
 
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::received_bytes;
-use millstream_testing::requests::ensure_topic;
+use millstream_testing::requests::create_new_topic;
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -28,7 +28,7 @@ fn counted(metrics: &str, from: &str) -> Result<u64, String> {
 pub fn every_byte_sent_is_counted_once(scratch: &Scratch) -> Result<String, String> {
     let directory = scratch.path("data");
     let broker = Broker::start(&directory, CORES, &scratch.path("first.log"))?;
-    ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
+    create_new_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
     let mut producers = [Producer::new(0, TOPIC, PARTITIONS, SHAPE, scratch.seed)];
     producers[0].produce(broker.address, BATCHES)?;
     broker.stop()?;

@@ -215,3 +215,14 @@ pub fn setting(address: SocketAddr, kind: i8, resource: &str, name: &str) -> (St
     let row = result.configs.iter().next().unwrap();
     (row.value.unwrap_or_default().to_owned(), row.config_source)
 }
+
+/// Creates a topic over a new connection. Fails if it exists.
+pub fn create_new_topic(
+    address: SocketAddr,
+    name: &str,
+    partitions: i32,
+    settings: &[(&str, &str)],
+) -> Result<(), String> {
+    let created = Client::open(address).map_err(text)?.create_topic(name, partitions, settings)?;
+    created.map(drop).map_err(|(code, message)| format!("CreateTopics got {code}: {message}"))
+}

@@ -2,6 +2,7 @@
 //! There are no exception lists: code that breaks a rule is changed, or the rule is.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod figures;
 mod layers;
 mod manual;
 mod purity;
@@ -125,28 +126,21 @@ fn the_readme_has_figures_of_the_manual() {
     let (_, figures) = readme.split_once("\n## Figures\n").expect("it has headline figures");
     let (figures, _) = figures.split_once("\n## ").unwrap();
     let manual = std::fs::read_to_string("docs/performance.md").unwrap();
-    let numbers = |text: &str| -> Vec<String> {
-        let is_part =
-            |letter: char| !letter.is_ascii_alphanumeric() && letter != '.' && letter != ',';
-        let words = text.split(is_part).map(|word| word.trim_end_matches(['.', ',']));
-        words
-            .filter(|word| word.starts_with(|first: char| first.is_ascii_digit()))
-            .map(str::to_owned)
-            .collect()
-    };
-    let manual: Vec<Vec<String>> = manual.lines().map(numbers).collect();
-    let unknown: Vec<&str> = (figures.lines())
-        .filter(|line| {
-            // A row's first cell names the load. Its figures must stand in one line, in the same order.
-            let figures = numbers(line.splitn(3, '|').last().unwrap());
-            let has_them = |line: &Vec<String>| {
-                let mut rest = line.iter();
-                figures.iter().all(|figure| rest.any(|number| number == figure))
-            };
-            !manual.iter().any(has_them)
-        })
-        .collect();
-    assert!(unknown.is_empty(), "no line of docs/performance.md has the figures of {unknown:#?}");
+    assert_eq!(figures::faults(figures, &manual), [""; 0]);
+}
+
+#[test]
+fn the_rule_for_figures_finds_another_load_and_a_wrong_verdict() {
+    let manual =
+        "| 16 KiB | MB/s | 400 | 100 |\n| | ack p99, ms | 7 | 5 |\n| 1 MB | MB/s | 900 | 300 |";
+    let count = |row: &str| figures::faults(row, manual).len();
+    assert_eq!(
+        count("| 16 KiB | 400 MB/s | 100 MB/s | won |\n| 16 KiB, p99 | 7 ms | 5 ms | lost |"),
+        0
+    );
+    assert_eq!(count("| 1 MB | 400 MB/s | 100 MB/s | won |"), 1);
+    assert_eq!(count("| 16 KiB, p50 | 7 ms | 5 ms | lost |"), 1);
+    assert_eq!(count("| 16 KiB, p99 | 7 ms | 5 ms | won |"), 1);
 }
 
 #[test]
