@@ -194,7 +194,7 @@ impl SimBroker {
         self.shards.iter().flatten().map(|shard| shard.metrics().partition_transfers).sum()
     }
 
-    /// Passes an input to a shard, and collects the bytes that it sends to clients immediately.
+    /// Passes an input to a shard, and then collects the bytes that the shard has for clients.
     pub(super) fn handle(
         &mut self,
         now: Now,

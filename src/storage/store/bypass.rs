@@ -34,9 +34,9 @@ const GROUPS_LOGGED: usize = 4;
 /// from 1/8 of `group_bytes_min` on. For fewer bytes, logging the partition's state and partial
 /// last block would cost as much as logging the batches.
 const RELIEVING_GROUP_SHARE: usize = 8;
-/// Minimum bytes of bypassed appends per producer of the partition. Each segment sync logs the
-/// state of all producers, up to 170 bytes each, so the appends must be far larger to save
-/// anything.
+/// Appends bypass the write-ahead log only if they have this many bytes for each producer of the
+/// partition. A bypass logs the state of all producers instead, up to 170 bytes each, so smaller
+/// appends would not save any writes.
 const BYTES_PER_PRODUCER_MIN: usize = 640;
 /// Minimum bytes of bypassed appends per aborted transaction, which adds 32 bytes to the logged
 /// state.

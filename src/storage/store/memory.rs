@@ -9,7 +9,7 @@ use crate::types::Instant;
 
 /// Maximum evictions that one append attempts.
 const EVICTIONS_MAX: usize = 64;
-/// Maximum evictions attempted per filled chunk while the in-memory tails grow faster than allowed.
+/// Maximum evictions that one call of `limit_growth` attempts.
 const GROWTH_EVICTIONS_MAX: usize = 8;
 
 impl Store {

@@ -22,8 +22,8 @@ const PACKED_PARTITIONS_MAX: usize = 1024;
 /// long for processors and use at most `TRIAL_CPU_MAX`. Both are in thousandths of a core.
 const TRIAL_RUNNABLE_MIN: u32 = 250;
 const TRIAL_CPU_MAX: u32 = 1150;
-/// Packing on trial is undone if throughput falls below this percentage of its earlier value, or at
-/// the latest after `TRIAL_INTERVALS` measurement intervals.
+/// The planner may pack a load onto fewer shards as a trial. It spreads the load again if
+/// throughput falls below this percentage, and in any case after `TRIAL_INTERVALS` measurements.
 const TRIAL_BYTES_PERCENT: u64 = 85;
 const TRIAL_INTERVALS: u32 = 100;
 /// An overloaded shard passes load only to shards whose pressure is lower by at least this much.

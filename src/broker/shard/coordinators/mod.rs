@@ -37,7 +37,7 @@ use crate::types::{Instant, LeaderEpoch, TopicPartition};
 /// A pending operation of the coordinator layer, kept so that its result can be dispatched.
 #[derive(Debug)]
 enum Wait {
-    /// A coordinator's append, with its size in bytes if it had to wait for room.
+    /// A coordinator's append. The number is its size in bytes if the store has queued it, else 0.
     Append(TopicPartition, AppendId, usize),
     /// A read from a partition whose coordinator is loading.
     Load(TopicPartition),
@@ -85,7 +85,7 @@ pub(super) struct Coordinators {
     /// The last key allocated for `asked` or `waits`.
     next: u64,
     pub(super) remote: RemoteTransactions,
-    /// The host's remaining work, with the next step last. Empty between inputs of the shard.
+    /// A stack of the work that `CoordinatorHost` has left. Empty when `Shard::handle` returns.
     steps: Vec<Step>,
 }
 

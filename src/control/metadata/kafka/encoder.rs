@@ -62,8 +62,8 @@ impl RecordEncoder {
         Self { level: image.feature_level(METADATA_VERSION) }
     }
 
-    /// Counts how many of `levels` are at or below the encoder's `metadata.version`. Callers pass
-    /// the levels that each introduced a new version of a record, to get the version to write.
+    /// Returns the record version to write. `levels` lists the `metadata.version` levels that each
+    /// raised the record's version by one.
     fn reached(self, levels: &[i16]) -> i16 {
         levels.iter().map(|level| i16::from(self.level >= *level)).sum()
     }
