@@ -10,7 +10,8 @@ use millstream::metadata::{CarriedRecord, Image, JournalEntry, LogIndex, Metadat
 use millstream::protocol::messages::metadata_records::{
     DelegationTokenRecord, UserScramCredentialRecord,
 };
-use millstream::record::crc32c;
+use millstream::record::{BatchBuilder, BatchOptions, ControlKind, NewRecord, crc32c};
+use millstream::types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use crate::Scratch;
@@ -74,7 +75,7 @@ fn found(folder: &Path, broker: &Broker) -> Result<(), String> {
 
 fn inspect(folder: &Path) -> Result<Value, String> {
     let mut command = Command::new(millstream_testing::command::binary());
-    let report = run(command.arg("inspect").arg(folder.join("a")).arg("--json"))?;
+    let report = run(command.arg("inspect").arg(folder.join("a")).args(["--records", "--json"]))?;
     serde_json::from_str(&report).map_err(text)
 }
 
@@ -145,8 +146,70 @@ fn carried_records_reach_the_cluster(scratch: &Scratch) -> Result<(), String> {
     let log = std::fs::read_to_string(folder.join("broker.log")).map_err(text)?;
     match [log, inspect(&folder)?.to_string()].iter().find(|shown| shown.contains(SECRET)) {
         Some(shown) => Err(format!("a secret is shown: {shown}")),
-        None => Ok(()),
+        None => credentials_in_the_metadata_log_are_withheld(scratch),
     }
+}
+
+/// A founder's records are in a snapshot, which `inspect` does not list. This archive has its
+/// credentials in a segment of the metadata log.
+fn credentials_in_the_metadata_log_are_withheld(scratch: &Scratch) -> Result<(), String> {
+    let report = inspect(&unpacked(scratch, "withheld", 6, "credentials-killed")?)?;
+    let mut partitions = report["partitions"].as_array().into_iter().flatten();
+    let log = partitions.find(|it| it["partition"] == "__cluster_metadata-0");
+    let records = log.and_then(|it| it["records"].as_array()).ok_or("no metadata log")?;
+    let without_value = |it: &&Value| it["value"].is_null() && it["value_base64"].is_null();
+    let mut withheld =
+        Vec::from_iter(records.iter().filter(without_value).map(|it| &it["withheld"]));
+    withheld.sort_by_key(|it| it["key"].as_str());
+    let expected = json!([
+        {"type": 11, "kind": "scram_credential", "key": "name=alice mechanism=1"},
+        {"type": 11, "kind": "scram_credential", "key": "name=bob mechanism=2"},
+    ]);
+    if json!(withheld) == expected {
+        return Ok(());
+    }
+    Err(format!("exactly the credentials must be withheld: {}", json!(records)))
+}
+
+/// Writes the files of Kafka's `storage format`, with `values` as the bootstrap records.
+fn format_like_kafka(root: &Path, values: &[&[u8]]) -> Result<(), String> {
+    let (footer, mut bytes) = (ControlKind::SnapshotFooter.key(), Vec::new());
+    let records = values.iter().map(|value| (None, *value));
+    for (offset, (key, value)) in (0..).zip(records.chain([(Some(&footer[..]), &[0; 3][..])])) {
+        let (base_offset, control) = (Offset::new(offset), key.is_some());
+        let options = BatchOptions { base_offset, control, ..BatchOptions::default() };
+        let mut builder = BatchBuilder::new(options);
+        let record =
+            NewRecord { timestamp: Timestamp::NONE, key, value: Some(value), headers: &[] };
+        builder.append(&record).expect("the batch is small");
+        builder.finish(&mut bytes).expect("the batch is small");
+    }
+    let identity = "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n\
+                    directory.id=J8aAPcfLQt2bqs1JT_rMgQ\n";
+    std::fs::create_dir_all(root).map_err(text)?;
+    std::fs::write(root.join("meta.properties"), identity).map_err(text)?;
+    std::fs::write(root.join("bootstrap.checkpoint"), bytes).map_err(text)
+}
+
+/// An unusable format step is ignored, unless the cluster would lose credentials by that.
+fn formatted_credentials_are_never_dropped(scratch: &Scratch) -> Result<(), String> {
+    let ([credential, _], unknown) = (credential_and_token(), [1, 99, 0, 0]);
+    let folder = scratch.path("formatted");
+    format_like_kafka(&folder.join("a"), &[credential.bytes(), &unknown])?;
+    let mut broker = spawn(&folder, true)?;
+    let (code, said) = (broker.wait()?, broker.last_words());
+    if code != Some(1) || !said.contains("would lack its scram_credential records") {
+        return Err(format!("an unusable format step gives the exit code {code:?}, and: {said}"));
+    }
+    if folder.join("a/__cluster_metadata-0").exists() || said.contains("founds cluster") {
+        return Err(format!("the node has begun to found a cluster before it failed: {said}"));
+    }
+    let folder = scratch.path("formatted-without-credentials");
+    format_like_kafka(&folder.join("a"), &[&unknown])?;
+    let mut broker = spawn(&folder, true)?;
+    broker.wait_until_serving()?;
+    broker.stop()?;
+    Ok(())
 }
 
 /// A later release may carry more kinds in the same format version.
@@ -192,5 +255,6 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
     }
     carried_records_reach_the_cluster(scratch)?;
     an_unknown_record_ends_the_start(scratch)?;
+    formatted_credentials_are_never_dropped(scratch)?;
     Ok(format!("{starts} starts on data of {VERSION} format versions, and carried records"))
 }

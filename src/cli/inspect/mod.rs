@@ -17,10 +17,11 @@ use clap::Args;
 
 use self::contents::Contents;
 use self::plan::Plan;
-use self::segments::Scan;
+use self::segments::{RecordListing, Scan};
 use self::transactions::{TransactionScan, snapshots, states};
 use super::CliError;
 use super::json::Json;
+use crate::consensus::METADATA_TOPIC;
 use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
 use crate::metadata::TRANSACTIONS_TOPIC;
@@ -164,10 +165,15 @@ fn partition(
         transactions.take(batch);
         decoded.iter_mut().for_each(|rows| rows.extend(states(batch)));
     };
+    let listing = match split_name(name) {
+        _ if !args.records => RecordListing::Off,
+        Some((METADATA_TOPIC, _)) => RecordListing::Metadata,
+        _ => RecordListing::Whole,
+    };
     let mut scans = Vec::new();
     for ((base, _), len) in files.iter().filter(|((_, kind), _)| *kind == FileKind::Log) {
         let believed = plan.believed(*base).unwrap_or(*len).min(*len);
-        scans.push(Scan::of(&directory, *base, *len, believed, args.records, &mut visit)?);
+        scans.push(Scan::of(&directory, *base, *len, believed, listing, &mut visit)?);
     }
     let records = scans.iter_mut().flat_map(Scan::take_records).collect();
     let topic = id.zip(contents.image.as_ref()).and_then(|(id, image)| image.topic(id.topic));

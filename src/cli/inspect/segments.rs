@@ -9,6 +9,7 @@ use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::cli::timestamp;
 use crate::log::{FileKind, file_name};
+use crate::metadata::WithheldRecord;
 use crate::record::{Batch, Batches, BatchesEnd};
 use crate::types::{Offset, Timestamp};
 
@@ -17,6 +18,14 @@ const WINDOW_BYTES: usize = 8 << 20;
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const OFFSET_ENTRY_BYTES: usize = 8;
 const TIME_ENTRY_BYTES: usize = 12;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum RecordListing {
+    Off,
+    Whole,
+    /// For the metadata log: leaves out the values that may be credentials.
+    Metadata,
+}
 
 /// The fields of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +57,7 @@ impl Scan {
         base: Offset,
         file_bytes: u64,
         believed: u64,
-        list_records: bool,
+        listing: RecordListing,
         visit: &mut impl FnMut(&Batch<'_>),
     ) -> Result<Self, CliError> {
         let path = directory.join(file_name(base, FileKind::Log));
@@ -69,7 +78,7 @@ impl Scan {
         while position < believed && scan.fault.is_none() {
             let len = usize::try_from(believed - position).unwrap_or(window).min(window);
             let bytes = read_at(&file, position, len).map_err(failed)?;
-            let taken = scan.take(&bytes, position, list_records, visit);
+            let taken = scan.take(&bytes, position, listing, visit);
             position += taken.0;
             // If the read held no whole batch, read more, unless the trusted bytes end mid-batch.
             window = if taken.0 == 0 { taken.1 } else { WINDOW_BYTES };
@@ -90,7 +99,7 @@ impl Scan {
         &mut self,
         bytes: &[u8],
         at: u64,
-        list_records: bool,
+        listing: RecordListing,
         visit: &mut impl FnMut(&Batch<'_>),
     ) -> (u64, usize) {
         let mut batches = Batches::new(bytes);
@@ -110,8 +119,8 @@ impl Scan {
                 max_timestamp: header.max_timestamp,
             });
             visit(&batch);
-            if list_records {
-                self.list(&batch);
+            if listing != RecordListing::Off {
+                self.list(&batch, listing);
             }
         }
         let taken = batches.position() as u64;
@@ -126,7 +135,7 @@ impl Scan {
         (taken, needed)
     }
 
-    fn list(&mut self, batch: &Batch<'_>) {
+    fn list(&mut self, batch: &Batch<'_>, listing: RecordListing) {
         let mut scratch = Vec::new();
         let Ok(records) = batch.records(DECOMPRESSED_BYTES_MAX, &mut scratch) else {
             self.fault =
@@ -136,16 +145,23 @@ impl Scan {
         let header = batch.header();
         let producer = header.has_producer().then(|| header.producer_id.get());
         let marker = commits(batch).map(|commits| if commits { "commit" } else { "abort" });
+        let is_metadata = listing == RecordListing::Metadata && !header.attributes.is_control();
         for record in records.map_while(Result::ok) {
             let time = timestamp::format(record.timestamp);
-            self.listed.push(Json::Object(vec![
+            let withheld = record.value.filter(|_| is_metadata).and_then(WithheldRecord::of);
+            let mut fields = vec![
                 ("offset".to_owned(), record.offset.get().into()),
                 ("timestamp".to_owned(), Json::Text(time)),
                 ("producer_id".to_owned(), producer.into()),
                 ("marker".to_owned(), marker.map_or(Json::Null, Json::text)),
                 Json::bytes("key", record.key.filter(|_| marker.is_none())),
-                Json::bytes("value", record.value.filter(|_| marker.is_none())),
-            ]));
+                Json::bytes(
+                    "value",
+                    record.value.filter(|_| marker.is_none() && withheld.is_none()),
+                ),
+            ];
+            fields.extend(withheld.map(|it| ("withheld".to_owned(), withheld_json(it))));
+            self.listed.push(Json::Object(fields));
         }
     }
 
@@ -223,6 +239,14 @@ impl Scan {
             ("fault", fault),
         ])
     }
+}
+
+fn withheld_json(record: WithheldRecord) -> Json {
+    Json::object([
+        ("type", record.record_type.map(i64::from).into()),
+        ("kind", record.kind.map_or(Json::Null, Json::text)),
+        ("key", record.key.map_or(Json::Null, Json::Text)),
+    ])
 }
 
 fn word(bytes: &[u8]) -> u32 {

@@ -101,6 +101,9 @@ pub enum QuorumEvent {
     Elected,
     /// This node no longer leads. Its uncommitted records may or may not be committed later.
     Resigned,
+    /// This controller has an empty log, and [`Quorum::bootstrap_records`] may become the first
+    /// metadata. Precedes the quorum's first write, so the node can still refuse those records.
+    Formatted,
     /// Asks for [`Quorum::write_snapshot`]; repeated until that is called.
     WantsSnapshot,
     Log(Event),
@@ -124,6 +127,7 @@ impl fmt::Debug for QuorumEvent {
             Self::WantsSnapshot => f.write_str("WantsSnapshot"),
             Self::Log(event) => write!(f, "Log({event:?})"),
             Self::Failed(reason) => write!(f, "Failed({reason:?})"),
+            Self::Formatted => f.write_str("Formatted"),
             Self::Stopped => f.write_str("Stopped"),
         }
     }
@@ -242,6 +246,13 @@ impl Quorum {
     /// The cluster's initial records from Kafka's `storage format`, if any.
     pub fn bootstrap_records(&self) -> &[Vec<u8>] {
         &self.founding.bootstrap_records
+    }
+
+    /// Answers [`QuorumEvent::Formatted`] by failing. Drops the queued events, which may already
+    /// include the writes that found a cluster.
+    pub fn refuse_bootstrap_records(&mut self, reason: String) {
+        self.events.clear();
+        self.fail(reason);
     }
 
     pub(super) fn begin_input(&mut self, now: Now) {

@@ -20,6 +20,11 @@ impl Quorum {
             return self.fail(reason);
         }
         self.founding.bootstrap_records = core::mem::take(&mut found.bootstrap_records);
+        let has_records = !self.founding.bootstrap_records.is_empty()
+            || found.snapshot.as_ref().is_some_and(|(_, records)| !records.is_empty());
+        if self.settings.is_controller && found.log.end() == 0 && has_records {
+            self.events.push_back(QuorumEvent::Formatted);
+        }
         if found.is_empty() {
             self.phase = QuorumPhase::Discovering(found);
         } else {

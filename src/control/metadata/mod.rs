@@ -26,7 +26,7 @@ pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{
     CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, Loader, RecordEncoder,
-    metadata_level,
+    WithheldRecord, check_formatted_records, metadata_level,
 };
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,

@@ -7,7 +7,8 @@ use crate::config::BrokerSettings;
 use crate::consensus::{QuorumEvent, VoterFitness, has_recovery_between};
 use crate::controller::{ActiveController, ProbeResult, Reachability, supported_features};
 use crate::metadata::{
-    ControllerNode, Loader, METADATA_VERSION, MILLSTREAM_REPLICATION, metadata_level,
+    ControllerNode, Loader, METADATA_VERSION, MILLSTREAM_REPLICATION, check_formatted_records,
+    metadata_level,
 };
 use crate::peers::{Lane, NameLookup};
 use crate::prng::Prng;
@@ -67,10 +68,19 @@ impl ClusterNode {
                 self.active.iter_mut().for_each(|active| active.committed(now, end));
                 self.took_records(end, epoch);
             }
+            QuorumEvent::Formatted => {
+                if let Err(reason) = check_formatted_records(self.quorum.bootstrap_records()) {
+                    self.quorum.refuse_bootstrap_records(reason);
+                }
+            }
             // This node is not fit to lead: start no controller. It resigns at the next tick.
             QuorumEvent::Elected if !self.quorum.is_fit_to_lead() => {}
             QuorumEvent::Elected => {
                 let (end, bootstrap) = (self.quorum.log_end(), self.quorum.bootstrap_records());
+                // A log that has only the quorum's own records was not checked at startup.
+                if self.loader.image().feature_level(METADATA_VERSION) == 0 {
+                    check_formatted_records(bootstrap)?;
+                }
                 let mut active =
                     ActiveController::new(now, &self.loader, end, bootstrap, settings, prng.fork());
                 active.committed(now, self.loader.applied());

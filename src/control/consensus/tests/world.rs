@@ -317,6 +317,7 @@ impl QuorumWorld {
                 );
             }
             QuorumEvent::ClusterId(id) => self.schedule(ms(1), index, Delivery::ClusterId(id)),
+            QuorumEvent::Formatted => {}
             QuorumEvent::WantsSnapshot => {
                 let NodeRun { applied, checksum, .. } = node.run;
                 let records = vec![checksum.to_be_bytes().to_vec(), vec![0; 400]];

@@ -270,7 +270,8 @@ impl ActiveController {
 
     /// Writes the cluster's initial feature levels. They come from `formatted`, the records of
     /// Kafka's `storage format`, clamped to the supported range. Without such records, the highest
-    /// supported levels are used.
+    /// supported levels are used. Unusable records are ignored: the caller has made sure with
+    /// `check_formatted_records` that no carried record is among them.
     fn bootstrap(&mut self, formatted: &[Vec<u8>]) {
         let mut loader = Loader::new(self.head().cluster_id);
         if let Err(problem) = loader.load_snapshot(Offset::ZERO, 0, formatted) {

@@ -10,7 +10,10 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use self::carried::{CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords};
+pub use self::carried::{
+    CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, WithheldRecord,
+    check_formatted_records,
+};
 pub use self::encoder::RecordEncoder;
 pub use self::loader::Loader;
 
@@ -46,6 +49,31 @@ mod record_type {
     pub(super) const REGISTER_CONTROLLER: u32 = 27;
     pub(super) const CLEAR_ELR: u32 = 28;
     pub(super) const UNREGISTER_CONTROLLER: u32 = 29;
+
+    /// `inspect` withholds the values of all types that are not listed here.
+    pub(super) const ALL: &[u32] = &[
+        REGISTER_BROKER,
+        UNREGISTER_BROKER,
+        TOPIC,
+        PARTITION,
+        CONFIG,
+        PARTITION_CHANGE,
+        FENCE_BROKER,
+        UNFENCE_BROKER,
+        REMOVE_TOPIC,
+        FEATURE_LEVEL,
+        CLIENT_QUOTA,
+        PRODUCER_IDS,
+        BROKER_CHANGE,
+        NO_OP,
+        ZK_MIGRATION,
+        BEGIN_TRANSACTION,
+        END_TRANSACTION,
+        ABORT_TRANSACTION,
+        REGISTER_CONTROLLER,
+        CLEAR_ELR,
+        UNREGISTER_CONTROLLER,
+    ];
 }
 
 /// The levels of `metadata.version` that introduce a capability (Kafka's `MetadataVersion`).

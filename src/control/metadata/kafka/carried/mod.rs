@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use super::encoder::{framed, try_framed};
 use super::replay::FramedRecord;
+use super::{Loader, record_type};
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_records as wire;
 use crate::record::crc32c;
+use crate::types::{ClusterId, Offset};
 
 /// One of Kafka's records that stores or removes a carried value.
 pub trait CarriedMessage<'a>: Message<'a> {
@@ -30,6 +32,9 @@ struct CarriedKind {
 
 /// Each row has the kind's name, the record that stores a value, and the record that removes it
 /// with all of its fields. Those fields are the key. They are printed, so they must not be secret.
+///
+/// The fields of the removal record's version 0 must be the whole key, because keys are encoded in
+/// that version: records that differ only in a later field would replace each other.
 macro_rules! carried_kinds {
     ($(
         $name:literal: $stored_by:literal $stored:ident $(<$stored_life:lifetime>)?,
@@ -170,6 +175,51 @@ impl fmt::Debug for CarriedRecord {
         let action = if self.value.is_some() { "" } else { "removal of " };
         write!(f, "{action}{} {:?}", self.kind_name(), self.key_text())
     }
+}
+
+/// The printable part of a metadata record whose value may be secret.
+#[derive(PartialEq, Eq, Debug)]
+pub struct WithheldRecord {
+    /// `None` if the record has no valid frame.
+    pub record_type: Option<u32>,
+    /// `None` if this release does not know the type.
+    pub kind: Option<&'static str>,
+    /// `None` if this release cannot decode the record.
+    pub key: Option<String>,
+}
+
+impl WithheldRecord {
+    /// Returns `None` if the record may be printed: its type is known, and is not carried.
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        let found = FramedRecord::split(bytes).ok().map(|record| record.record_type);
+        if found.is_some_and(|it| record_type::ALL.contains(&it)) {
+            return None;
+        }
+        Some(Self {
+            record_type: found,
+            kind: found.and_then(kind_of).map(|kind| KINDS[kind].name),
+            key: CarriedRecord::parse(bytes).ok().map(|record| record.key_text()),
+        })
+    }
+}
+
+/// Checks the records of Kafka's `storage format`. The first controller ignores all of them if one
+/// cannot be applied, which must not drop a carried record.
+///
+/// # Errors
+///
+/// The records cannot be applied, and at least one has a carried type, in any version.
+pub fn check_formatted_records(records: &[Vec<u8>]) -> Result<(), String> {
+    let Some(kind) = records.iter().find_map(|bytes| WithheldRecord::of(bytes)?.kind) else {
+        return Ok(());
+    };
+    Loader::new(ClusterId::default()).load_snapshot(Offset::ZERO, 0, records).map_err(|problem| {
+        format!(
+            "cannot use the bootstrap checkpoint of `kafka-storage.sh format`: {problem}. A cluster \
+             founded without it would lack its {kind} records. To change the format step, empty the \
+             log directories and format them again"
+        )
+    })
 }
 
 /// Number of buckets per kind. A change copies one bucket, and a comparison skips shared buckets.

@@ -222,3 +222,41 @@ fn damaged_bytes_are_refused_or_yield_a_usable_record() {
     assert_eq!(CarriedRecord::new(0, &long), Err(CarriedFault::Malformed));
     assert_eq!(CarriedRecords::new().get(&long), None);
 }
+
+/// A copy of `record` with another type or version.
+fn reframed(record: &CarriedRecord, record_type: u8, version: u8) -> Vec<u8> {
+    [&[1, record_type, version], &record.bytes()[3..]].concat()
+}
+
+#[test]
+fn carried_and_unknown_records_are_withheld() {
+    let credential = scram("alice", 1, b"secret");
+    let (kind, key) = (Some("scram_credential"), Some("name=alice mechanism=1"));
+    for (bytes, record_type, kind, key) in [
+        (credential.bytes().to_vec(), Some(11), kind, key),
+        (credential.removal().bytes().to_vec(), Some(22), kind, key),
+        (reframed(&credential, 11, 9), Some(11), kind, None),
+        (reframed(&credential, 99, 0), Some(99), None, None),
+        (b"secret".to_vec(), None, None, None),
+    ] {
+        let expected = WithheldRecord { record_type, kind, key: key.map(str::to_owned) };
+        assert_eq!(WithheldRecord::of(&bytes), Some(expected));
+    }
+    assert_eq!(WithheldRecord::of(&crate::metadata::RecordEncoder::no_op()), None);
+}
+
+#[test]
+fn a_format_step_is_refused_only_if_carried_records_would_be_lost() {
+    let credential = scram("alice", 1, b"secret");
+    let (known, unknown) = (credential.bytes().to_vec(), reframed(&credential, 99, 0));
+    for (records, is_refused) in [
+        (vec![known.clone()], false),
+        (vec![unknown.clone()], false),
+        (vec![unknown, known.clone()], true),
+        (vec![known.clone(), b"no frame".to_vec()], true),
+        (vec![known[..6].to_vec()], true),
+        (vec![reframed(&credential, 11, 9)], true),
+    ] {
+        assert_eq!(check_formatted_records(&records).is_err(), is_refused, "{records:?}");
+    }
+}
