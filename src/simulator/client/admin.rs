@@ -18,7 +18,7 @@ const CREATE_VERSION: i16 = 7;
 const DELETE_VERSION: i16 = 6;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asked {
+enum AdminRequest {
     Metadata,
     Create,
     Delete(Uuid),
@@ -27,7 +27,7 @@ enum Asked {
 #[derive(Debug, Default)]
 pub(crate) struct Admin {
     stream: Option<Stream>,
-    asked: Option<(i32, Asked)>,
+    asked: Option<(i32, AdminRequest)>,
     /// The topic's id, if the topic is known to exist.
     topic: Option<Uuid>,
 }
@@ -64,13 +64,13 @@ impl Admin {
         let unexpected =
             |what: &str, code| Err(format!("{what} got {:?}", ErrorCode::from_code(code)));
         match asked {
-            Asked::Metadata => {
+            AdminRequest::Metadata => {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 let topic = response.topics.iter().next().filter(|topic| topic.error_code == 0);
                 self.topic = topic.map(|topic| topic.topic_id);
             }
-            Asked::Create => {
+            AdminRequest::Create => {
                 let response: CreateTopicsResponse<'_> =
                     response(frame, CREATE_VERSION, correlation)?;
                 let topic = response.topics.iter().next().ok_or("no topic in a response")?;
@@ -80,7 +80,7 @@ impl Admin {
                     _ => return unexpected("CreateTopics", topic.error_code),
                 }
             }
-            Asked::Delete(_) => {
+            AdminRequest::Delete(_) => {
                 let response: DeleteTopicsResponse<'_> =
                     response(frame, DELETE_VERSION, correlation)?;
                 let topic = response.responses.iter().next().ok_or("no topic in a response")?;
@@ -112,7 +112,7 @@ impl Admin {
                 let topics = [DeleteTopicState { name: None, topic_id: id }];
                 let topics = Array::new(&topics);
                 let request = DeleteTopicsRequest { topics, ..Default::default() };
-                (stream.send(&mut wants, DELETE_VERSION, &request), Asked::Delete(id))
+                (stream.send(&mut wants, DELETE_VERSION, &request), AdminRequest::Delete(id))
             }
             (None, 0..3) => {
                 let topics = [CreatableTopic {
@@ -123,13 +123,13 @@ impl Admin {
                 }];
                 let topics = Array::new(&topics);
                 let request = CreateTopicsRequest { topics, ..Default::default() };
-                (stream.send(&mut wants, CREATE_VERSION, &request), Asked::Create)
+                (stream.send(&mut wants, CREATE_VERSION, &request), AdminRequest::Create)
             }
             _ => {
                 let topics = [MetadataRequestTopic { name: Some(FLEETING), topic_id: Uuid::ZERO }];
                 let topics = Some(Array::new(&topics));
                 let request = MetadataRequest { topics, ..Default::default() };
-                (stream.send(&mut wants, METADATA_VERSION, &request), Asked::Metadata)
+                (stream.send(&mut wants, METADATA_VERSION, &request), AdminRequest::Metadata)
             }
         };
         self.asked = Some(asked);

@@ -27,7 +27,7 @@ const TOPIC_IDS_FROM: i16 = 13;
 pub(super) const SECTION_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
-enum Asked {
+enum ConsumerRequest {
     Metadata,
     Fetch,
     /// ListOffsets for a partition's log start offset.
@@ -38,7 +38,7 @@ enum Asked {
 pub(crate) struct Consumer {
     version: i16,
     stream: Option<Stream>,
-    asked: Option<(i32, Asked)>,
+    asked: Option<(i32, ConsumerRequest)>,
     topics: BTreeMap<String, (Uuid, i32)>,
     positions: BTreeMap<Key, i64>,
     /// Partitions whose position was out of range and must be reset, as in real consumers.
@@ -107,7 +107,7 @@ impl Consumer {
     fn response(&mut self, view: &mut View<'_>, frame: &[u8]) -> Result<(), String> {
         let (correlation, asked) = self.asked.take().ok_or("a response to no request")?;
         match asked {
-            Asked::Metadata => {
+            ConsumerRequest::Metadata => {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 self.topics.clear();
@@ -124,11 +124,11 @@ impl Consumer {
                 self.session = (0, 0);
                 self.refresh = false;
             }
-            Asked::Fetch => {
+            ConsumerRequest::Fetch => {
                 let response: FetchResponse<'_> = response(frame, self.version, correlation)?;
                 self.fetched(view, &response)?;
             }
-            Asked::Start(key) => {
+            ConsumerRequest::Start(key) => {
                 let response: ListOffsetsResponse<'_> =
                     response(frame, OFFSETS_VERSION, correlation)?;
                 let topic = response.topics.iter().next().ok_or("no topic in a response")?;
@@ -248,7 +248,7 @@ impl Consumer {
             let topics = Some(Array::new(&topics));
             let request = MetadataRequest { topics, ..Default::default() };
             let correlation = stream.send(&mut wants, METADATA_VERSION, &request);
-            self.asked = Some((correlation, Asked::Metadata));
+            self.asked = Some((correlation, ConsumerRequest::Metadata));
         } else if let Some((name, key)) = self.next_lost() {
             self.ask_start(&mut wants, &name, key);
         } else {
@@ -267,7 +267,7 @@ impl Consumer {
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
         let stream = self.stream.as_mut().expect("connected");
         let correlation = stream.send(wants, OFFSETS_VERSION, &request);
-        self.asked = Some((correlation, Asked::Start(key)));
+        self.asked = Some((correlation, ConsumerRequest::Start(key)));
     }
 
     /// The next partition whose position must be reset, with its topic's name. Forgets partitions
@@ -323,7 +323,7 @@ impl Consumer {
         };
         let stream = self.stream.as_mut().expect("connected");
         let correlation = stream.send(wants, self.version, &request);
-        self.asked = Some((correlation, Asked::Fetch));
+        self.asked = Some((correlation, ConsumerRequest::Fetch));
     }
 }
 

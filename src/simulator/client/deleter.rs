@@ -16,7 +16,7 @@ const METADATA_VERSION: i16 = 12;
 const TOPIC: &str = TOPICS[0];
 
 #[derive(Clone, Copy, Debug)]
-enum Asked {
+enum DeleterRequest {
     Metadata,
     Delete(Key, i64),
 }
@@ -25,7 +25,7 @@ enum Asked {
 pub(crate) struct Deleter {
     version: i16,
     stream: Option<Stream>,
-    asked: Option<(i32, Asked)>,
+    asked: Option<(i32, DeleterRequest)>,
     topic: Option<(Uuid, i32)>,
 }
 
@@ -63,14 +63,14 @@ impl Deleter {
     fn response(&mut self, view: &mut View<'_>, frame: &[u8]) -> Result<(), String> {
         let (correlation, asked) = self.asked.take().ok_or("a response to no request")?;
         match asked {
-            Asked::Metadata => {
+            DeleterRequest::Metadata => {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 let topic = response.topics.iter().next().filter(|topic| topic.error_code == 0);
                 self.topic = topic.map(|it| (it.topic_id, it.partitions.len() as i32));
                 Ok(())
             }
-            Asked::Delete(key, offset) => {
+            DeleterRequest::Delete(key, offset) => {
                 let response: DeleteRecordsResponse<'_> =
                     response(frame, self.version, correlation)?;
                 let topic = response.topics.iter().next().ok_or("no topic in a response")?;
@@ -109,7 +109,7 @@ impl Deleter {
                 let topics = [MetadataRequestTopic { name: Some(TOPIC), topic_id: Uuid::ZERO }];
                 let topics = Some(Array::new(&topics));
                 let request = MetadataRequest { topics, ..Default::default() };
-                (stream.send(&mut wants, METADATA_VERSION, &request), Asked::Metadata)
+                (stream.send(&mut wants, METADATA_VERSION, &request), DeleterRequest::Metadata)
             }
             Some((id, partitions)) => {
                 let index = view.prng.below(partitions as u64) as i32;
@@ -127,7 +127,7 @@ impl Deleter {
                 let topics = Array::new(&topics);
                 let request = DeleteRecordsRequest { topics, timeout_ms: 1000 };
                 let correlation = stream.send(&mut wants, self.version, &request);
-                (correlation, Asked::Delete((id, index), offset))
+                (correlation, DeleterRequest::Delete((id, index), offset))
             }
         };
         self.asked = Some(asked);

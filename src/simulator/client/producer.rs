@@ -41,7 +41,7 @@ struct Batch {
 }
 
 #[derive(Debug)]
-enum Asked {
+enum ProducerRequest {
     Metadata,
     ProducerId,
     Batch(Batch),
@@ -64,7 +64,7 @@ pub(crate) struct Producer {
     is_draining: bool,
     topics: BTreeMap<String, (Uuid, i32)>,
     /// Requests in flight, oldest first.
-    asked: VecDeque<(i32, Asked)>,
+    asked: VecDeque<(i32, ProducerRequest)>,
     /// Batches to retry, in order, before any new batch.
     again: VecDeque<Batch>,
     /// For each partition, the number of the first record of every batch built so far.
@@ -114,7 +114,7 @@ impl Producer {
 
     pub(super) fn is_done(&self) -> bool {
         self.again.is_empty()
-            && !self.asked.iter().any(|(_, asked)| matches!(asked, Asked::Batch(_)))
+            && !self.asked.iter().any(|(_, asked)| matches!(asked, ProducerRequest::Batch(_)))
     }
 
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
@@ -132,7 +132,7 @@ impl Producer {
         let mut batches: VecDeque<Batch> = asked
             .into_iter()
             .filter_map(|(_, asked)| match asked {
-                Asked::Batch(batch) if self.idempotent => Some(batch),
+                ProducerRequest::Batch(batch) if self.idempotent => Some(batch),
                 _ => None,
             })
             .collect();
@@ -165,7 +165,7 @@ impl Producer {
     fn response(&mut self, view: &mut View<'_>, frame: &[u8]) -> Result<(), String> {
         let (correlation, asked) = self.asked.pop_front().ok_or("a response to no request")?;
         match asked {
-            Asked::Metadata => {
+            ProducerRequest::Metadata => {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 self.topics.clear();
@@ -177,21 +177,21 @@ impl Producer {
                 }
                 self.refresh = self.topics.is_empty();
             }
-            Asked::ProducerId => {
+            ProducerRequest::ProducerId => {
                 let response: InitProducerIdResponse = response(frame, INIT_VERSION, correlation)?;
                 if response.error_code == 0 {
                     self.producer_id = Some(response.producer_id);
                     producer_ids::observe(view.model, response.producer_id);
                 }
             }
-            Asked::Batch(batch) => {
+            ProducerRequest::Batch(batch) => {
                 let response: ProduceResponse<'_> = response(frame, self.version, correlation)?;
                 let topic = response.responses.iter().next().ok_or("no topic in a response")?;
                 let partition =
                     topic.partition_responses.iter().next().ok_or("no partition in a response")?;
                 self.answered(view, batch, partition.error_code, partition.base_offset)?;
             }
-            Asked::End(key) => {
+            ProducerRequest::End(key) => {
                 let response: ListOffsetsResponse<'_> = response(frame, LIST_VERSION, correlation)?;
                 let topic = response.topics.iter().next().ok_or("no topic in a response")?;
                 let found = topic.partitions.iter().next().ok_or("no partition in a response")?;
@@ -287,7 +287,7 @@ impl Producer {
                 ..Default::default()
             };
             let correlation = stream.send(&mut wants, METADATA_VERSION, &request);
-            self.asked.push_back((correlation, Asked::Metadata));
+            self.asked.push_back((correlation, ProducerRequest::Metadata));
         } else if self.asked.is_empty() && self.idempotent && self.producer_id.is_none() {
             let request = InitProducerIdRequest {
                 transaction_timeout_ms: i32::MAX,
@@ -296,7 +296,7 @@ impl Producer {
                 ..Default::default()
             };
             let correlation = stream.send(&mut wants, INIT_VERSION, &request);
-            self.asked.push_back((correlation, Asked::ProducerId));
+            self.asked.push_back((correlation, ProducerRequest::ProducerId));
         } else {
             self.produce(view, &mut wants);
         }
@@ -305,7 +305,9 @@ impl Producer {
     }
 
     fn produce(&mut self, view: &mut View<'_>, wants: &mut Wants) {
-        let is_preparing = |asked: &Asked| matches!(asked, Asked::Metadata | Asked::ProducerId);
+        let is_preparing = |asked: &ProducerRequest| {
+            matches!(asked, ProducerRequest::Metadata | ProducerRequest::ProducerId)
+        };
         let preparing = self.asked.iter().any(|(_, asked)| is_preparing(asked));
         if preparing || self.refresh || (self.idempotent && self.producer_id.is_none()) {
             return;
@@ -366,7 +368,7 @@ impl Producer {
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
         let stream = self.stream.as_mut().expect("connected");
         let correlation = stream.send(wants, LIST_VERSION, &request);
-        self.asked.push_back((correlation, Asked::End(key)));
+        self.asked.push_back((correlation, ProducerRequest::End(key)));
     }
 
     /// Whether the next retry may be sent now, which requires that no later batch of the same
@@ -374,10 +376,10 @@ impl Producer {
     fn resending(&self) -> bool {
         let Some(next) = self.again.front() else { return false };
         self.asked.iter().all(|(_, asked)| match asked {
-            Asked::Batch(batch) => {
+            ProducerRequest::Batch(batch) => {
                 batch.key != next.key || batch.identities[0].number < next.identities[0].number
             }
-            Asked::End(_) => true,
+            ProducerRequest::End(_) => true,
             _ => false,
         })
     }
@@ -440,7 +442,7 @@ impl Producer {
         };
         let stream = self.stream.as_mut().expect("connected");
         let correlation = stream.send(wants, self.version, &request);
-        self.asked.push_back((correlation, Asked::Batch(batch)));
+        self.asked.push_back((correlation, ProducerRequest::Batch(batch)));
     }
 }
 

@@ -60,7 +60,7 @@ struct Open {
 
 /// The kind of the last disk request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asked {
+enum RelocationRequest {
     Step,
     Source,
     Target,
@@ -79,7 +79,7 @@ pub struct Relocation {
     steps: VecDeque<DiskOp>,
     files: VecDeque<Wanted>,
     open: Option<Open>,
-    asked: Asked,
+    asked: RelocationRequest,
     /// End offset of the last segment queued for copying.
     taken: Offset,
     /// End offset of the last segment copied.
@@ -101,7 +101,7 @@ impl Relocation {
             steps: steps.into(),
             files: VecDeque::new(),
             open: None,
-            asked: Asked::Step,
+            asked: RelocationRequest::Step,
             taken: Offset::ZERO,
             copied: log.start_offset,
             bytes: 0,
@@ -147,30 +147,39 @@ impl Relocation {
             if let DiskOp::Rename { to, .. } = &op {
                 to.rsplit('/').next().unwrap_or_default().clone_into(&mut self.name);
             }
-            (Asked::Step, op)
+            (RelocationRequest::Step, op)
         } else if let Some(open) = &self.open {
             self.ask_to_copy(open)
         } else {
             let path = self.source.join(&self.files.front()?.name);
-            (Asked::Source, DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false })
+            (
+                RelocationRequest::Source,
+                DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false },
+            )
         };
         self.asked = asked;
         Some(op)
     }
 
-    fn ask_to_copy(&self, open: &Open) -> (Asked, DiskOp) {
+    fn ask_to_copy(&self, open: &Open) -> (RelocationRequest, DiskOp) {
         let position = open.position;
         let Some(file) = open.target.clone() else {
             let path = self.parent.join(&self.name).join(&open.wanted.name);
-            return (Asked::Target, DiskOp::Open { path, mode: OpenMode::Buffered, create: true });
+            return (
+                RelocationRequest::Target,
+                DiskOp::Open { path, mode: OpenMode::Buffered, create: true },
+            );
         };
         if let Some(bytes) = open.unwritten.clone() {
-            return (Asked::Write, DiskOp::Write { file, position, bytes });
+            return (RelocationRequest::Write, DiskOp::Write { file, position, bytes });
         }
         if open.is_read || position - open.synced >= UNSYNCED_BYTES_MAX {
-            return (Asked::Sync, DiskOp::Sync { file });
+            return (RelocationRequest::Sync, DiskOp::Sync { file });
         }
-        (Asked::Read, DiskOp::Read { file: open.source.clone(), position, len: PIECE_BYTES })
+        (
+            RelocationRequest::Read,
+            DiskOp::Read { file: open.source.clone(), position, len: PIECE_BYTES },
+        )
     }
 
     /// Handles the result of a disk request.
@@ -181,14 +190,18 @@ impl Relocation {
     pub fn completed(&mut self, result: DiskResult) -> Result<(), RelocationError> {
         let done = match result {
             Ok(done) => done,
-            Err(DiskError::NotFound) if self.asked == Asked::Source && self.may_be_missing() => {
+            Err(DiskError::NotFound)
+                if self.asked == RelocationRequest::Source && self.may_be_missing() =>
+            {
                 self.files.pop_front();
                 return Ok(());
             }
             Err(error @ (DiskError::Full | DiskError::TooManyOpenFiles)) => {
                 return Err(RelocationError::Later(error));
             }
-            Err(error) if matches!(self.asked, Asked::Source | Asked::Read) => {
+            Err(error)
+                if matches!(self.asked, RelocationRequest::Source | RelocationRequest::Read) =>
+            {
                 return Err(RelocationError::Source(ReadError::Disk(error)));
             }
             Err(error) => return Err(RelocationError::Target(error)),
@@ -208,7 +221,7 @@ impl Relocation {
             }
             (Some(open), DiskDone::Opened { file, .. }) => open.target = Some(file),
             (Some(open), DiskDone::Read(bytes)) => return open.read(bytes),
-            (Some(open), _) if self.asked == Asked::Write => {
+            (Some(open), _) if self.asked == RelocationRequest::Write => {
                 let bytes = open.unwritten.take().expect("written").len() as u64;
                 open.position += bytes;
                 self.bytes += bytes;
@@ -216,10 +229,10 @@ impl Relocation {
                     self.file_copied();
                 }
             }
-            (Some(open), _) if self.asked == Asked::Sync && !open.is_read => {
+            (Some(open), _) if self.asked == RelocationRequest::Sync && !open.is_read => {
                 open.synced = open.position;
             }
-            (Some(_), _) if self.asked == Asked::Sync => self.file_copied(),
+            (Some(_), _) if self.asked == RelocationRequest::Sync => self.file_copied(),
             _ => {}
         }
         Ok(())

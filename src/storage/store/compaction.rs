@@ -58,7 +58,7 @@ pub enum Skip {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct RunningCompaction {
     slot: u32,
     id: TopicPartition,
     compaction: Compaction,
@@ -77,7 +77,7 @@ pub(super) struct Compactor {
     /// Time of the last search for work, from which the backoff runs. `None` after a finished
     /// compaction.
     looked: Option<Instant>,
-    under_way: Option<UnderWay>,
+    under_way: Option<RunningCompaction>,
     /// Partitions that have been compacted in the current round.
     served: BTreeSet<TopicPartition>,
     /// Segments replaced since startup.
@@ -104,7 +104,7 @@ impl Compactor {
     }
 }
 
-impl UnderWay {
+impl RunningCompaction {
     fn give_up(&mut self) {
         let removals = self.compaction.leftovers().into_iter().map(|path| DiskOp::Remove { path });
         self.giving_up.get_or_insert_with(|| removals.collect());
@@ -350,7 +350,7 @@ impl Store {
         let partition = &mut self.partitions[slot as usize];
         partition.log.claim(true);
         self.compactor.skipped.remove(&partition.id);
-        self.compactor.under_way = Some(UnderWay {
+        self.compactor.under_way = Some(RunningCompaction {
             slot,
             id: partition.id,
             compaction: Compaction::new(plan),

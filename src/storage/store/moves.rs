@@ -43,7 +43,7 @@ enum Stage {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct RunningMove {
     slot: u32,
     id: TopicPartition,
     target: LogDirectory,
@@ -62,7 +62,7 @@ struct UnderWay {
 #[derive(Debug)]
 pub(super) struct Moves {
     wanted: BTreeMap<TopicPartition, Uuid>,
-    under_way: Option<UnderWay>,
+    under_way: Option<RunningMove>,
     /// The last partition whose move was attempted. The next search starts after it.
     tried: TopicPartition,
     /// When to continue the current move or begin the next, unless a disk result does so earlier.
@@ -137,7 +137,7 @@ impl Moves {
     }
 }
 
-impl UnderWay {
+impl RunningMove {
     fn bytes(&self) -> u64 {
         self.copy.as_ref().map_or(0, Relocation::bytes)
     }
@@ -255,7 +255,7 @@ impl Store {
         let (is_asking, awaits_log) = (false, false);
         let paced = None;
         let under_way =
-            UnderWay { slot, id, target, copy, stage, is_asking, awaits_log, begun, paced };
+            RunningMove { slot, id, target, copy, stage, is_asking, awaits_log, begun, paced };
         self.moves.under_way = Some(under_way);
     }
 
@@ -395,7 +395,7 @@ impl Store {
         let under_way = self.moves.under_way.as_ref().expect("it was undecided");
         let slot = under_way.slot;
         if is_moved {
-            let UnderWay { id, target, .. } = self.moves.under_way.take().expect("just seen");
+            let RunningMove { id, target, .. } = self.moves.under_way.take().expect("just seen");
             self.moves.wanted.remove(&id);
             self.moves.done += 1;
             let log = &mut self.partitions[slot as usize].log;

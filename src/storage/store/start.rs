@@ -193,7 +193,7 @@ impl fmt::Display for RecoveryFault {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct RunningRecovery {
     recovery: LogRecovery,
     directory: FileName,
     returning: Returning,
@@ -203,7 +203,7 @@ struct UnderWay {
 #[derive(Debug, Default)]
 pub struct Recovery {
     waiting: VecDeque<Returning>,
-    under_way: BTreeMap<u32, UnderWay>,
+    under_way: BTreeMap<u32, RunningRecovery>,
     next_key: u32,
     /// The data of partitions whose log directory has failed meanwhile.
     offline: Vec<PartitionSource>,
@@ -263,7 +263,9 @@ impl Store {
             let key = recovery.next_key;
             recovery.next_key += 1;
             machine.start(&mut DiskQueue::new(Owner::Recovery(key).encode(), &mut self.requests));
-            recovery.under_way.insert(key, UnderWay { recovery: machine, directory, returning });
+            recovery
+                .under_way
+                .insert(key, RunningRecovery { recovery: machine, directory, returning });
         }
         if recovery.is_done() {
             self.keep(std::mem::take(&mut recovery.offline).into_iter());

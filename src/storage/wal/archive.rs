@@ -31,7 +31,7 @@ pub struct ArchivedEntry {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
+enum ArchiveStep {
     MakeDirectory,
     Open,
     Commits,
@@ -52,7 +52,7 @@ pub struct Archive {
     parent: FileName,
     records: Vec<Vec<u8>>,
     entries: VecDeque<ArchivedEntry>,
-    step: Step,
+    step: ArchiveStep,
     file: Option<FileHandle>,
     position: u64,
     next_lsn: Lsn,
@@ -72,7 +72,7 @@ impl Archive {
             parent: parent.clone(),
             records,
             entries,
-            step: Step::MakeDirectory,
+            step: ArchiveStep::MakeDirectory,
             file: None,
             position: BLOCK_BYTES as u64,
             next_lsn: Lsn::new(1),
@@ -89,18 +89,18 @@ impl Archive {
         let unfinished = self.unfinished();
         let file = || self.file.clone().expect("opened before");
         Some(match self.step {
-            Step::MakeDirectory => DiskOp::CreateDirectory { path: unfinished },
-            Step::Open => {
+            ArchiveStep::MakeDirectory => DiskOp::CreateDirectory { path: unfinished },
+            ArchiveStep::Open => {
                 let path = unfinished.join(FILE_NAME);
                 DiskOp::Open { path, mode: OpenMode::Buffered, create: true }
             }
-            Step::Commits => {
+            ArchiveStep::Commits => {
                 let (file, position) = (file(), self.position);
                 let bytes = self.next_commit();
                 self.position += bytes.len() as u64;
                 DiskOp::Write { file, position, bytes }
             }
-            Step::Header => {
+            ArchiveStep::Header => {
                 let header = file_header(self.identity, Lsn::new(1), self.position);
                 let mut block = Buffer::with_capacity(BLOCK_BYTES);
                 block.extend(&header);
@@ -108,20 +108,20 @@ impl Archive {
                 let bytes = block.range(0..BLOCK_BYTES);
                 DiskOp::Write { file: file(), position: 0, bytes }
             }
-            Step::Sync => DiskOp::Sync { file: file() },
-            Step::Slot => {
+            ArchiveStep::Sync => DiskOp::Sync { file: file() },
+            ArchiveStep::Slot => {
                 let mut writer = SlotWriter::default();
                 self.records.iter().for_each(|record| writer.push(record));
                 let bytes = writer.finish(self.identity.wal_id, 1, GENERATION);
                 DiskOp::WriteFile { path: unfinished.join(SLOT_NAMES[0]), bytes }
             }
-            Step::SyncNames => DiskOp::SyncDirectory { path: unfinished },
-            Step::Rename => {
+            ArchiveStep::SyncNames => DiskOp::SyncDirectory { path: unfinished },
+            ArchiveStep::Rename => {
                 let to = self.parent.join(&directory_name(self.identity.wal_id));
                 DiskOp::Rename { from: unfinished, to }
             }
-            Step::SyncParent => DiskOp::SyncDirectory { path: self.parent.clone() },
-            Step::Done => return None,
+            ArchiveStep::SyncParent => DiskOp::SyncDirectory { path: self.parent.clone() },
+            ArchiveStep::Done => return None,
         })
     }
 
@@ -173,17 +173,17 @@ impl Archive {
         }
         self.step = match self.step {
             // Without entries, no WAL file is written.
-            Step::MakeDirectory if self.entries.is_empty() => Step::Slot,
-            Step::MakeDirectory => Step::Open,
-            Step::Open => Step::Commits,
-            Step::Commits if !self.entries.is_empty() => Step::Commits,
-            Step::Commits => Step::Header,
-            Step::Header => Step::Sync,
-            Step::Sync => Step::Slot,
-            Step::Slot => Step::SyncNames,
-            Step::SyncNames => Step::Rename,
-            Step::Rename => Step::SyncParent,
-            Step::SyncParent | Step::Done => Step::Done,
+            ArchiveStep::MakeDirectory if self.entries.is_empty() => ArchiveStep::Slot,
+            ArchiveStep::MakeDirectory => ArchiveStep::Open,
+            ArchiveStep::Open => ArchiveStep::Commits,
+            ArchiveStep::Commits if !self.entries.is_empty() => ArchiveStep::Commits,
+            ArchiveStep::Commits => ArchiveStep::Header,
+            ArchiveStep::Header => ArchiveStep::Sync,
+            ArchiveStep::Sync => ArchiveStep::Slot,
+            ArchiveStep::Slot => ArchiveStep::SyncNames,
+            ArchiveStep::SyncNames => ArchiveStep::Rename,
+            ArchiveStep::Rename => ArchiveStep::SyncParent,
+            ArchiveStep::SyncParent | ArchiveStep::Done => ArchiveStep::Done,
         };
         Ok(())
     }

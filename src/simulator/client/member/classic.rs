@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Asked, Member, Next, REBALANCE_MILLIS, SESSION_MILLIS, TOPIC};
+use super::{Member, MemberRequest, Next, REBALANCE_MILLIS, SESSION_MILLIS, TOPIC};
 use crate::client::{View, Wants, response};
 use crate::protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
@@ -40,7 +40,7 @@ impl Member {
                 let members = [MemberIdentity { member_id: &id, ..Default::default() }];
                 let members = Array::new(&members);
                 let request = LeaveGroupRequest { group_id, members, ..Default::default() };
-                self.ask(wants, LEAVE_VERSION, &request, Asked::Leave);
+                self.ask(wants, LEAVE_VERSION, &request, MemberRequest::Leave);
             }
             Next::Beat if is_due => {
                 self.beat_at = view.now;
@@ -50,7 +50,7 @@ impl Member {
                     member_id: &id,
                     ..Default::default()
                 };
-                self.ask(wants, HEARTBEAT_VERSION, &request, Asked::Beat);
+                self.ask(wants, HEARTBEAT_VERSION, &request, MemberRequest::Beat);
             }
             Next::Beat => return false,
         }
@@ -73,7 +73,7 @@ impl Member {
             protocols: Array::new(&protocols),
             ..Default::default()
         };
-        self.ask(wants, JOIN_VERSION, &request, Asked::Join);
+        self.ask(wants, JOIN_VERSION, &request, MemberRequest::Join);
     }
 
     /// Handles a JoinGroup response: either a new generation, or a member id to rejoin with.
@@ -118,7 +118,7 @@ impl Member {
             assignments: Array::new(&assignments),
             ..Default::default()
         };
-        self.ask(wants, SYNC_VERSION, &request, Asked::Sync);
+        self.ask(wants, SYNC_VERSION, &request, MemberRequest::Sync);
     }
 
     pub(super) fn synced(

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Asked, Member, REBALANCE_MILLIS, TOPIC};
+use super::{Member, MemberRequest, REBALANCE_MILLIS, TOPIC};
 use crate::client::{View, Wants, response};
 use crate::protocol::Array;
 use crate::protocol::messages::consumer_group_heartbeat::{
@@ -45,7 +45,7 @@ impl Member {
             topic_partitions: Some(owned),
             ..Default::default()
         };
-        self.ask(wants, VERSION, &request, Asked::Heartbeat);
+        self.ask(wants, VERSION, &request, MemberRequest::Heartbeat);
         true
     }
 

@@ -42,7 +42,7 @@ const HEARTBEAT_NANOS: u64 = 4_000_000;
 type Offsets = BTreeMap<i32, i64>;
 
 #[derive(Debug)]
-enum Asked {
+enum MemberRequest {
     Metadata,
     Coordinator,
     Fetch,
@@ -72,7 +72,7 @@ pub(crate) struct Member {
     client: u32,
     group: &'static str,
     stream: Option<Stream>,
-    asked: Option<(i32, Asked)>,
+    asked: Option<(i32, MemberRequest)>,
     /// The topic's id and partition count, once known.
     topic: Option<(Uuid, i32)>,
     has_coordinator: bool,
@@ -140,7 +140,8 @@ impl Member {
         let Some(stream) = &mut self.stream else { return Wants::default() };
         stream.receive(view.now, bytes);
         while let Some(frame) = self.stream.as_mut().and_then(Stream::frame) {
-            self.rests = matches!(&self.asked, Some((_, Asked::Fetch | Asked::Commit(..))));
+            self.rests =
+                matches!(&self.asked, Some((_, MemberRequest::Fetch | MemberRequest::Commit(..))));
             if let Err(violation) = self.response(view, &frame) {
                 view.model.violated(format!("group {}: {violation}", self.group));
                 return Wants::default();
@@ -155,29 +156,29 @@ impl Member {
     fn response(&mut self, view: &mut View<'_>, frame: &[u8]) -> Result<(), String> {
         let (correlation, asked) = self.asked.take().ok_or("a response to no request")?;
         match asked {
-            Asked::Metadata => {
+            MemberRequest::Metadata => {
                 let answer: MetadataResponse<'_> = response(frame, METADATA_VERSION, correlation)?;
                 let topic = answer.topics.iter().next().filter(|topic| topic.error_code == 0);
                 self.topic = topic.map(|it| (it.topic_id, it.partitions.len() as i32));
                 let group = view.model.groups.entry(self.group).or_default();
                 group.topic = self.topic.map(|(id, _)| id).or(group.topic);
             }
-            Asked::Coordinator => {
+            MemberRequest::Coordinator => {
                 let answer: FindCoordinatorResponse<'_> =
                     response(frame, FIND_VERSION, correlation)?;
                 let found = answer.coordinators.iter().next().ok_or("no coordinator")?;
                 self.has_coordinator = self.is_fine(found.error_code)?;
             }
-            Asked::Fetch => {
+            MemberRequest::Fetch => {
                 let answer: FetchResponse<'_> = response(frame, FETCH_VERSION, correlation)?;
                 self.fetched(view, &answer)?;
             }
-            Asked::Committed(known) => {
+            MemberRequest::Committed(known) => {
                 let answer: OffsetFetchResponse<'_> =
                     response(frame, OFFSETS_VERSION, correlation)?;
                 self.committed(view, &answer, &known)?;
             }
-            Asked::Commit(known, offsets, sent) => {
+            MemberRequest::Commit(known, offsets, sent) => {
                 let answer: OffsetCommitResponse<'_> =
                     response(frame, OFFSETS_VERSION, correlation)?;
                 let topic = answer.topics.iter().next().ok_or("no topic in a response")?;
@@ -196,11 +197,11 @@ impl Member {
                     }
                 }
             }
-            Asked::Join => self.joined(frame, correlation)?,
-            Asked::Sync => self.synced(view, frame, correlation)?,
-            Asked::Beat => self.beaten(view, frame, correlation)?,
-            Asked::Leave => self.left(view),
-            Asked::Heartbeat => self.heartbeat_answered(view, frame, correlation)?,
+            MemberRequest::Join => self.joined(frame, correlation)?,
+            MemberRequest::Sync => self.synced(view, frame, correlation)?,
+            MemberRequest::Beat => self.beaten(view, frame, correlation)?,
+            MemberRequest::Leave => self.left(view),
+            MemberRequest::Heartbeat => self.heartbeat_answered(view, frame, correlation)?,
         }
         Ok(())
     }
@@ -375,13 +376,13 @@ impl Member {
                 allow_auto_topic_creation: true,
                 ..Default::default()
             };
-            return self.ask(wants, METADATA_VERSION, &request, Asked::Metadata);
+            return self.ask(wants, METADATA_VERSION, &request, MemberRequest::Metadata);
         };
         if !self.has_coordinator {
             let keys = [self.group];
             let coordinator_keys = Array::new(&keys);
             let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
-            return self.ask(wants, FIND_VERSION, &request, Asked::Coordinator);
+            return self.ask(wants, FIND_VERSION, &request, MemberRequest::Coordinator);
         }
         let known = view.model.groups.entry(self.group).or_default().committed.clone();
         let moved = |(index, position): (&i32, &Option<i64>)| {
@@ -429,7 +430,7 @@ impl Member {
         wants: &mut Wants,
         version: i16,
         request: &M,
-        asked: Asked,
+        asked: MemberRequest,
     ) {
         let stream = self.stream.as_mut().expect("connected");
         self.asked = Some((stream.send(wants, version, request), asked));
@@ -450,7 +451,7 @@ impl Member {
             topics: Some(Array::new(&topics)),
         }];
         let request = OffsetFetchRequest { groups: Array::new(&groups), ..Default::default() };
-        self.ask(wants, OFFSETS_VERSION, &request, Asked::Committed(known));
+        self.ask(wants, OFFSETS_VERSION, &request, MemberRequest::Committed(known));
     }
 
     /// Commits `offsets` with the epoch that this member last received, even if the group has since
@@ -473,7 +474,7 @@ impl Member {
             topics: Array::new(&topics),
             ..Default::default()
         };
-        self.ask(wants, OFFSETS_VERSION, &request, Asked::Commit(known, offsets, view.now));
+        self.ask(wants, OFFSETS_VERSION, &request, MemberRequest::Commit(known, offsets, view.now));
     }
 
     fn fetch(&mut self, view: &mut View<'_>, wants: &mut Wants) {
@@ -500,6 +501,6 @@ impl Member {
             topics: Array::new(&topics),
             ..Default::default()
         };
-        self.ask(wants, FETCH_VERSION, &request, Asked::Fetch);
+        self.ask(wants, FETCH_VERSION, &request, MemberRequest::Fetch);
     }
 }
