@@ -235,11 +235,12 @@ impl Shard {
 
     fn take_quorum_events(&mut self, now: Now) {
         while let Some(node) = &mut self.node
+            && !node.has_failed
             && let Some(event) = node.quorum.next_event()
         {
             let Parts { identity, settings, prng, .. } = &mut self.parts;
             if let Err(reason) = node.take_event(now, event, identity.node, settings, prng) {
-                self.parts.stopping = true;
+                (node.has_failed, self.parts.stopping) = (true, true);
                 return self.effects.fail(reason);
             }
             self.carry_out_node(now);

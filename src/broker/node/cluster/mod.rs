@@ -78,6 +78,9 @@ pub struct ClusterNode {
     /// `None` until the partitions are recovered.
     membership: Option<Membership>,
     outputs: VecDeque<NodeOutput>,
+    /// Set once an event of the quorum has failed. The process exits at the end of the turn, and
+    /// no later event may be executed until then.
+    pub has_failed: bool,
 }
 
 impl ClusterNode {
@@ -132,6 +135,7 @@ impl ClusterNode {
             requests: ControllerRequests::default(),
             membership: None,
             outputs: cluster.is_controller.then_some(NodeOutput::Listen).into_iter().collect(),
+            has_failed: false,
         };
         node.report_fitness(Offset::ZERO);
         Some(node)
