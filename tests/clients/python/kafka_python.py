@@ -56,9 +56,18 @@ def consume(bootstrap, topic, count):
         sys.exit(f"only {read} of {count} records within 60 s")
 
 
+class Rebalances(kafka.ConsumerRebalanceListener):
+    has_new_assignment = False
+
+    def on_partitions_revoked(self, revoked):
+        pass
+
+    def on_partitions_assigned(self, assigned):
+        self.has_new_assignment = True
+
+
 def join(bootstrap, topic, group):
     consumer = kafka.KafkaConsumer(
-        topic,
         bootstrap_servers=bootstrap,
         group_id=group,
         enable_auto_commit=False,
@@ -66,10 +75,22 @@ def join(bootstrap, topic, group):
         session_timeout_ms=6000,
         heartbeat_interval_ms=1000,
     )
+    rebalances = Rebalances()
+    consumer.subscribe([topic], listener=rebalances)
 
     def poll():
         # Version 3.0 drops the assignment of a join that ends between two polls, so the join gets a long one.
         polled = consumer.poll(timeout_ms=200 if consumer.assignment() else 5000, max_records=200)
+        # It also keeps its position in a partition that it gets again, even if another member has read on meanwhile.
+        if rebalances.has_new_assignment:
+            rebalances.has_new_assignment = False
+            try:
+                for partition in consumer.assignment():
+                    consumer.seek(partition, consumer.committed(partition) or 0)
+            except (kafka.errors.KafkaError, ValueError) as error:
+                print(error, file=sys.stderr)
+                rebalances.has_new_assignment = True
+            return []
         return [
             lines.line(record.partition, record.offset, record.key, record.value)
             for records in polled.values() for record in records
