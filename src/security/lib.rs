@@ -1,0 +1,1 @@
+//! TLS, key stores and SASL mechanisms.
