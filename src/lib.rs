@@ -7,11 +7,14 @@
 
 pub mod cli;
 
-pub use millstream_base::{config, formats, io, metrics, planted, quota, record, trace};
+pub use millstream_base::{
+    acl, audit, config, formats, io, metrics, planted, quota, record, trace,
+};
 pub use millstream_broker::{
     balance, calls, connection, gate, node, partitions, peers, replication, request, shard,
 };
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata};
+pub use millstream_security as security;
 pub use millstream_server as runtime;
 pub use millstream_storage::{log, partition, store, wal};
 pub use millstream_tools::{client, load, verification};

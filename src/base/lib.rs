@@ -1,5 +1,7 @@
 //! Record batches, settings, metrics and I/O types.
 
+pub mod acl;
+pub mod audit;
 pub mod config;
 pub mod formats;
 pub mod io;

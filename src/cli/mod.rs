@@ -26,6 +26,7 @@ mod question;
 pub mod quotas;
 mod refresh;
 mod screen;
+pub mod secure;
 pub mod serve;
 mod signals;
 pub mod slowlog;
@@ -86,6 +87,7 @@ enum Command {
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
     LogDirs(log_dirs::LogDirsArgs),
+    Secure(secure::SecureArgs),
     Bench(Box<bench::BenchArgs>),
     Verify(verify::VerifyArgs),
     Check(check::CheckArgs),
@@ -156,6 +158,7 @@ pub fn run() -> ExitCode {
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),
         Command::LogDirs(args) => log_dirs::run(&args),
+        Command::Secure(args) => secure::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Verify(args) => verify::run(&args),
         Command::Check(args) => check::run(&args),

@@ -7,5 +7,5 @@ pub mod coordinator;
 pub mod membership;
 pub mod metadata;
 
-use millstream_base::{config, formats, io, planted, record, trace};
+use millstream_base::{acl, config, formats, io, planted, record, trace};
 use millstream_wire::{prng, protocol, types};

@@ -1,1 +1,24 @@
-//! TLS, key stores and SASL mechanisms.
+//! TLS, key stores and SASL mechanisms, for the broker and for the commands. This code reads files,
+//! clocks and the system's randomness, and some of it blocks, so no shard calls it.
+
+pub mod connector;
+pub mod sasl;
+pub mod tls;
+
+use core::fmt;
+
+use millstream_base::config;
+use millstream_wire::{protocol, types};
+pub use rustls;
+
+/// A failure, described for the operator: what failed, why, and what to do. It has no secret.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SecurityError(pub String);
+
+impl fmt::Display for SecurityError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl core::error::Error for SecurityError {}

@@ -26,7 +26,7 @@ mod wake;
 mod workers;
 mod zero_copy;
 
-use millstream_base::{config, io, metrics, record, trace};
+use millstream_base::{acl, audit, config, io, metrics, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::store;

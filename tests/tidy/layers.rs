@@ -6,7 +6,8 @@ use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
     &["types", "limits", "prng", "planted"],
-    &["io", "record", "config", "formats", "metrics", "trace", "quota"],
+    &["acl"],
+    &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["protocol", "log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
     &["store", "controller", "coordinator", "replication", "membership", "peers", "balance"],
@@ -17,6 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["gate"],
     &["node"],
     &["shard"],
+    &["security"],
     &["runtime", "sim", "client"],
     &["cli", "main", "lib"],
 ];

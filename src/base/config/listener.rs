@@ -34,6 +34,19 @@ impl SecurityProtocol {
         }
     }
 
+    /// The protocol's code in the registrations of nodes.
+    pub fn code(self) -> i16 {
+        self as i16
+    }
+
+    pub fn has_tls(self) -> bool {
+        matches!(self, Self::Tls | Self::SaslTls)
+    }
+
+    pub fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslTls)
+    }
+
     /// Kafka's name for the protocol.
     pub fn name(self) -> &'static str {
         match self {
@@ -106,6 +119,16 @@ pub(super) struct Listeners {
     pub(super) controller_names: Vec<String>,
     /// The protocol that this node uses to connect to controllers.
     pub(super) controller_protocol: SecurityProtocol,
+    /// The entries of `listener.security.protocol.map`.
+    protocols: BTreeMap<String, SecurityProtocol>,
+}
+
+impl Listeners {
+    /// The protocol of a client listener, which a controller may know only from the map.
+    pub(super) fn protocol_of(&self, name: &str) -> Option<SecurityProtocol> {
+        let own = self.for_clients.iter().find(|it| it.endpoint.name == name);
+        own.map(|it| it.protocol).or_else(|| self.protocols.get(name).copied())
+    }
 }
 
 pub(super) fn listeners(
@@ -143,6 +166,7 @@ pub(super) fn listeners(
         for_controller,
         controller_protocol: protocols.of_controller(&names[0]),
         controller_names: names,
+        protocols: protocols.by_name,
     })
 }
 
@@ -248,19 +272,14 @@ impl Protocols {
         self.by_name.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// The protocol of a client listener. Rejects protocols that are not supported.
+    /// The protocol of a client listener.
     fn of(&self, reader: &Reader<'_>, name: &str) -> Result<SecurityProtocol, SettingError> {
         // The file's protocol map may lack a listener that was given on the command line. In that
         // case, treat the listener's name (such as `PLAINTEXT`) as its protocol.
         let by_itself =
             || SecurityProtocol::from_name(name).filter(|_| replaces(reader, PROTOCOL_MAP));
         match self.by_name.get(name).copied().or_else(by_itself) {
-            Some(SecurityProtocol::Plaintext) => Ok(SecurityProtocol::Plaintext),
-            Some(protocol) => {
-                let protocol = protocol.name();
-                let problem = format!("{name} speaks {protocol}: only PLAINTEXT is served yet");
-                Err(reader.refuse_pair("listeners", PROTOCOL_MAP, problem))
-            }
+            Some(protocol) => Ok(protocol),
             None => {
                 let problem = format!("{name}: expected a name from {PROTOCOL_MAP}");
                 Err(reader.refuse_pair("listeners", PROTOCOL_MAP, problem))

@@ -19,23 +19,25 @@ mod properties;
 mod providers;
 mod quota;
 mod reader;
+mod security_options;
 mod topic;
 mod typing;
 mod value;
 
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
-    Assignor, BrokerSettings, ClassicGroups, ClusterSettings, CompactionSettings, ConsumerGroups,
-    LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings, QuotaSettings,
-    RUNS_STANDALONE, ReplicationSettings, Resolved, Sources, StorageSettings, StreamsGroups,
-    TopicCreation, TransactionSettings, Validation,
+    Assignor, AuditSettings, AuthorizerSettings, BrokerSettings, ClassicGroups, ClusterSettings,
+    CompactionSettings, ConsumerGroups, ListenerSecurity, LogFormat, Machine, NetworkSettings,
+    OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
+    ReplicationSettings, Resolved, SecuritySettings, Sources, StorageSettings, StreamsGroups,
+    TokenSettings, TopicCreation, TransactionSettings, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
 pub use definitions::{
-    address_quotas, broker_setting, broker_settings, broker_throttles, client_metrics_settings,
-    client_quotas, group_setting, group_settings, topic_setting, topic_settings,
-    undeclared_broker_settings,
+    SASL_MECHANISMS, address_quotas, broker_setting, broker_settings, broker_throttles,
+    client_metrics_settings, client_quotas, group_setting, group_settings, topic_setting,
+    topic_settings, undeclared_broker_settings,
 };
 pub use describe::{
     Described, ID_SHORTAGE, NO_EFFECT, Source, Synonym, VERSION, describe_broker,
@@ -50,6 +52,7 @@ pub use nearest::nearest;
 pub use properties::{Properties, PropertiesError, Property};
 pub use providers::Surroundings;
 pub use quota::{check_quota, quota};
+pub use security_options::{Secret, SecurityOptions};
 pub use topic::{
     CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,
     TopicSettings,

@@ -11,7 +11,7 @@ use crate::metadata::Image;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
 use crate::request::context::{Frame, Software};
-use crate::types::{ClientFault, ConnectionId};
+use crate::types::{ClientFault, ConnectionId, Principal, Requester};
 
 /// The reason to disconnect a client, and its text for the log.
 pub type Refusal = (ClientFault, &'static str);
@@ -65,6 +65,7 @@ pub enum Party {
 pub struct Session {
     /// The client's address and port.
     pub peer: SocketAddr,
+    pub requester: Requester,
     /// Name of the listener that accepted the connection.
     pub listener: Arc<str>,
     pub party: Party,
@@ -83,6 +84,7 @@ impl Session {
     pub fn new(peer: SocketAddr, listener: Arc<str>, party: Party, client: Arc<str>) -> Self {
         Self {
             peer,
+            requester: Requester { principal: Principal::anonymous(), host: peer.ip() },
             listener,
             party,
             client,
@@ -118,6 +120,7 @@ impl Session {
             client_id,
             connection,
             peer,
+            requester: &self.requester,
             listener,
             software,
             body,

@@ -4,35 +4,33 @@
 use core::ops::RangeInclusive;
 
 use super::operation::Kind;
+use crate::acl::AclOperation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
+    Write,
+};
+use crate::acl::AclResource::{self, Cluster, DelegationToken, Group, Topic, TransactionalId};
+use crate::acl::Permission;
 use crate::consensus::Quorum;
 use crate::controller::ControlError;
 use crate::handlers::control::{ControllerHandler, InOffice, nodes, partitions};
 use crate::handlers::{
     acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
-    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
-    consumer_group_heartbeat, control, create_partitions, create_topics, delegation_tokens,
-    delete_groups, delete_records, delete_topics, describe_client_quotas, describe_cluster,
-    describe_configs, describe_groups, describe_log_dirs, describe_producers, describe_quorum,
-    describe_topic_partitions, describe_transactions, describe_user_scram_credentials,
-    elect_leaders, end_txn, fetch, find_coordinator, heartbeat, init_producer_id, join_group,
-    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
-    list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
-    offset_for_leader_epoch, produce, raft_voters, streams_group_describe, streams_group_heartbeat,
-    sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
-    write_txn_markers,
+    alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials,
+    api_versions, consumer_group_describe, consumer_group_heartbeat, control, create_partitions,
+    create_topics, delegation_tokens, delete_groups, delete_records, delete_topics,
+    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
+    describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
+    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
+    list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, produce, raft_voters, streams_group_describe,
+    streams_group_heartbeat, sync_group, telemetry, txn_offset_commit, unregister_broker,
+    update_features, write_txn_markers,
 };
 use crate::protocol::ApiKey;
 use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
 use crate::request::access::Subject::{Groups, Records};
 use crate::request::context::{BoxedHandler, Context, Frame, Handled};
-use crate::request::permission::AclOperation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
-    Write,
-};
-use crate::request::permission::AclResource::{
-    self, Cluster, DelegationToken, Group, Topic, TransactionalId,
-};
-use crate::request::permission::Permission;
 
 /// Handles one API's requests.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +70,8 @@ pub enum Route {
     Controller(ControllerHandler),
     /// The metadata quorum decodes the request and responds.
     Quorum,
+    /// The request is part of a SASL login.
+    Login,
     /// The request is an Envelope. The forwarded request inside it still has to be admitted and
     /// routed.
     Envelope,
@@ -227,6 +227,7 @@ static TABLE: &[Row] = &[
         .needs(Describe, Group)
         .local(0..=6, describe_groups::handle),
     row(ApiKey::ListGroups, Reads(Groups)).needs(Describe, Group).local(0..=5, list_groups::handle),
+    row(ApiKey::SaslHandshake, Neither).broker(0..=1, Route::Login).controller(0..=1, Route::Login),
     row(ApiKey::ApiVersions, Neither)
         .local(api_versions::VERSIONS, broker_apis)
         .and_controller(controller_apis),
@@ -271,12 +272,12 @@ static TABLE: &[Row] = &[
         .and_controller(as_on_a_broker),
     row(ApiKey::CreateAcls, Changes)
         .needs(Alter, Cluster)
-        .local(1..=3, acls::create)
-        .and_controller(as_on_a_broker),
+        .forwarded(1..=3, acls::create)
+        .and_controller(as_a_command),
     row(ApiKey::DeleteAcls, Changes)
         .needs(Alter, Cluster)
-        .local(1..=3, acls::delete)
-        .and_controller(as_on_a_broker),
+        .forwarded(1..=3, acls::delete)
+        .and_controller(as_a_command),
     row(ApiKey::DescribeConfigs, Neither)
         .repeatable()
         .needs(DescribeConfigs, Topic)
@@ -292,6 +293,9 @@ static TABLE: &[Row] = &[
     row(ApiKey::DescribeLogDirs, Reads(Records))
         .needs(Describe, Cluster)
         .local(1..=5, describe_log_dirs::handle),
+    row(ApiKey::SaslAuthenticate, Neither)
+        .broker(0..=2, Route::Login)
+        .controller(0..=2, Route::Login),
     row(ApiKey::CreatePartitions, Changes)
         .mutates_partitions()
         .needs(Alter, Topic)
@@ -299,14 +303,14 @@ static TABLE: &[Row] = &[
         .and_controller(as_a_command),
     // Needs no permission, except CREATE_TOKENS to create a token for another user.
     row(ApiKey::CreateDelegationToken, Changes)
-        .local(1..=3, delegation_tokens::create)
-        .and_controller(as_on_a_broker),
+        .forwarded(1..=3, delegation_tokens::create)
+        .and_controller(as_a_command),
     row(ApiKey::RenewDelegationToken, Changes)
-        .local(1..=2, delegation_tokens::renew)
-        .and_controller(as_on_a_broker),
+        .forwarded(1..=2, delegation_tokens::renew)
+        .and_controller(as_a_command),
     row(ApiKey::ExpireDelegationToken, Changes)
-        .local(1..=2, delegation_tokens::expire)
-        .and_controller(as_on_a_broker),
+        .forwarded(1..=2, delegation_tokens::expire)
+        .and_controller(as_a_command),
     row(ApiKey::DescribeDelegationToken, Neither)
         .needs(Describe, DelegationToken)
         .local(1..=3, delegation_tokens::describe),
@@ -339,6 +343,10 @@ static TABLE: &[Row] = &[
     row(ApiKey::DescribeUserScramCredentials, Neither)
         .needs(Describe, Cluster)
         .local(0..=0, describe_user_scram_credentials::handle),
+    row(ApiKey::AlterUserScramCredentials, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=0, alter_user_scram_credentials::handle)
+        .and_controller(as_a_command),
     row(ApiKey::DescribeQuorum, Neither)
         .needs(Describe, Cluster)
         .forwarded(0..=2, describe_quorum::handle)

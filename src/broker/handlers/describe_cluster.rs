@@ -39,7 +39,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         cluster_id: &cluster_id,
         controller_id: super::metadata::controller_id(ctx),
         brokers: Array::new(&brokers),
-        cluster_authorized_operations: crate::request::permission::cluster_operations(
+        cluster_authorized_operations: crate::request::authorizer::cluster_operations(
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()

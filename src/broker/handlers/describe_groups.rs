@@ -6,10 +6,10 @@ use crate::protocol::messages::describe_groups::{
     DescribedGroupMember,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::authorizer::{GROUP_OPERATIONS, NO_OPERATIONS};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
-use crate::request::permission::{GROUP_OPERATIONS, NO_OPERATIONS};
 
 /// The first version in which an unknown group is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;

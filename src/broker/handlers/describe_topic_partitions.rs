@@ -13,8 +13,8 @@ use crate::protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::authorizer::TOPIC_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::permission::TOPIC_OPERATIONS;
 use crate::request::replicas::Replicas;
 use crate::types::CollectTree as _;
 

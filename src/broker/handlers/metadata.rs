@@ -17,8 +17,8 @@ use crate::protocol::messages::metadata::{
     MetadataResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::authorizer::{NO_OPERATIONS, TOPIC_OPERATIONS, cluster_operations};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
-use crate::request::permission::{NO_OPERATIONS, TOPIC_OPERATIONS, cluster_operations};
 use crate::request::replicas::Replicas;
 use crate::request::shared_responses::{MetadataQuery, Wanted};
 use crate::trace::Event;

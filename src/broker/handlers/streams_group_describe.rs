@@ -10,10 +10,10 @@ use crate::protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::authorizer::{GROUP_OPERATIONS, NO_OPERATIONS};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
-use crate::request::permission::{GROUP_OPERATIONS, NO_OPERATIONS};
 
 type Described = (String, Result<DescribedStreamsGroup, Refused>);
 

@@ -5,6 +5,7 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use super::authorizer::Authorizer;
 use super::responder::Responder;
 use super::shared_responses::SharedResponses;
 use super::subscriptions::{PushedMetrics, Subscriptions};
@@ -21,7 +22,8 @@ use crate::prng::Prng;
 use crate::protocol::{ApiKey, Response};
 use crate::store::{Acks, Destination, Reply, Store};
 use crate::types::{
-    Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
+    Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, Requester, ShardId,
+    TopicPartition,
 };
 
 /// The software name and version that a client reports (KIP-511).
@@ -94,7 +96,8 @@ pub struct Context<'a> {
     /// The buffer for the response.
     pub responder: &'a mut Responder,
     pub shared_responses: &'a mut SharedResponses,
-    /// Generates random ids.
+    pub authorizer: &'a mut Authorizer,
+    /// Generates random ids. They are predictable, so they must not be used as secrets.
     pub prng: &'a mut Prng,
     /// Fetch size limit that follows from the client's quota.
     pub fetch_bytes_max: u64,
@@ -158,6 +161,8 @@ pub struct Frame<'a> {
     pub connection: ConnectionId,
     /// The client's address.
     pub peer: SocketAddr,
+    /// The principal and host to authorize: those of the original client for a forwarded request.
+    pub requester: &'a Requester,
     /// Name of the listener that received the request. Responses contain that listener's addresses.
     pub listener: &'a Arc<str>,
     /// The client's software, if it was reported on this connection.

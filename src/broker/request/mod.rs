@@ -2,6 +2,7 @@
 //! and coordinators, and the mapping of internal errors to Kafka error codes.
 
 pub(crate) mod access;
+pub(crate) mod authorizer;
 pub(crate) mod context;
 pub(crate) mod control_error;
 pub(crate) mod coordinator_call;
@@ -9,16 +10,15 @@ pub(crate) mod coordinator_topics;
 pub(crate) mod error;
 pub(crate) mod leader_hints;
 pub(crate) mod partition_call;
-pub(crate) mod permission;
 pub(crate) mod replicas;
 pub(crate) mod responder;
 pub(crate) mod shared_responses;
 pub(crate) mod subscriptions;
 
 pub use self::access::{Access, PendingWrites, Subject};
+pub use self::authorizer::Authorizer;
 pub use self::context::{ClusterView, Context, Frame, Handled, Identity, Mutations, Software};
 pub use self::coordinator_topics::CoordinatorKind;
-pub use self::permission::{AclOperation, AclResource, Permission};
 pub use self::responder::Responder;
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::subscriptions::{PushedMetrics, Subscriptions};

@@ -63,7 +63,9 @@ use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::quota::Windows;
-use crate::request::{ClusterView, Identity, Mutations, Responder, SharedResponses, Subscriptions};
+use crate::request::{
+    Authorizer, ClusterView, Identity, Mutations, Responder, SharedResponses, Subscriptions,
+};
 use crate::store::{Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, Timestamp, TrustedClock, Uuid};
@@ -191,6 +193,7 @@ impl Shard {
                 responder: Responder::default(),
                 shared_responses: SharedResponses::default(),
                 mutations: Mutations::default(),
+                authorizer: Authorizer::default(),
                 prng,
                 serving: false,
                 stopping: false,

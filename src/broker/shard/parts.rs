@@ -15,8 +15,8 @@ use crate::partitions::{
 };
 use crate::prng::Prng;
 use crate::request::{
-    ClusterView, Context, Identity, Mutations, PushedMetrics, Responder, SharedResponses,
-    Subscriptions,
+    Authorizer, ClusterView, Context, Identity, Mutations, PushedMetrics, Responder,
+    SharedResponses, Subscriptions,
 };
 use crate::store::Store;
 use crate::types::{Address, NodeId, Now, ShardId};
@@ -43,6 +43,7 @@ pub(super) struct Parts {
     pub(super) responder: Responder,
     pub(super) shared_responses: SharedResponses,
     pub(super) mutations: Mutations,
+    pub(super) authorizer: Authorizer,
     pub(super) prng: Prng,
     /// Set once the shard accepts connections. It stays set during the shutdown.
     pub(super) serving: bool,
@@ -104,6 +105,7 @@ impl Parts {
             producer_ids: &mut self.producer_ids,
             responder: &mut self.responder,
             shared_responses: &mut self.shared_responses,
+            authorizer: &mut self.authorizer,
             prng: &mut self.prng,
             fetch_bytes_max: u64::MAX,
             allowance: Allowance::UNLIMITED,

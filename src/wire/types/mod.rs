@@ -5,6 +5,7 @@ mod client_fault;
 mod cluster_id;
 mod ids;
 mod offsets;
+mod principal;
 mod time;
 mod trees;
 mod uuid;
@@ -17,6 +18,7 @@ pub use ids::{
     ShardId, TopicPartition,
 };
 pub use offsets::{Lsn, Offset, PartitionSequence, Position};
+pub use principal::{LoginStep, Principal, Requester, SaslToken};
 pub use time::{Instant, Now, Timestamp, TrustedClock};
 pub use trees::CollectTree;
 pub use uuid::{ParseUuidError, Uuid};

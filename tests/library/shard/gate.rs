@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use millstream::acl::{AclOperation, AclResource, Permission};
 use millstream::consensus::Quorum;
 use millstream::gate::{self, ListenerKind};
 use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use millstream::protocol::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
 use millstream::protocol::{ApiKey, ErrorCode};
-use millstream::request::{AclOperation, AclResource, Permission};
 use millstream::types::ClientFault;
 
 use super::node::{Node, decode};
@@ -125,7 +125,7 @@ fn each_row_has_a_permission_that_exists_in_kafka_or_is_known_to_be_open() {
                 || (api, listener) == (ApiKey::DescribeCluster, ListenerKind::Broker);
             assert_eq!(permission.is_none(), is_open, "{api} at {listener:?}");
             if let Some(Permission { operation, resource }) = permission {
-                assert_ne!(resource.operations() & 1 << operation as i32, 0, "{api}");
+                assert_ne!(resource.operation_bits() & 1 << operation as i32, 0, "{api}");
             }
         }
     }

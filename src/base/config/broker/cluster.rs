@@ -12,6 +12,7 @@ pub(super) const ROLES: &str = "process.roles";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const INTER_BROKER: &str = "inter.broker.listener.name";
+const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 const SESSION: &str = "broker.session.timeout.ms";
 /// Ten years: used as the interval of a disabled timer, so that the timer never fires.
@@ -72,7 +73,7 @@ pub(super) fn has_role(reader: &Reader<'_>, role: &str) -> Result<bool, SettingE
     Ok(reader.list(ROLES)?.iter().any(|given| given == role))
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
@@ -123,9 +124,11 @@ pub(super) fn read(
     let has_others = needs_other_nodes(reader, node, listeners)?;
     match member(reader, node, listeners) {
         Ok(settings) => {
-            let is_exposed =
-                listeners.for_controller.iter().any(|it| !is_loopback(&it.endpoint.host));
+            let is_exposed = listeners.for_controller.iter().any(|it| {
+                it.protocol == SecurityProtocol::Plaintext && !is_loopback(&it.endpoint.host)
+            });
             let warning = match has_others {
+                _ if !reader.text("authorizer.class.name")?.is_empty() => None,
                 true => (listeners.for_clients.len() == 1).then_some(SHARED_LISTENER),
                 false => is_exposed.then_some(EXPOSED_CONTROLLER),
             };
@@ -259,13 +262,17 @@ fn advertised_controllers(listeners: &Listeners, own: Option<&Address>) -> Vec<L
     controllers
 }
 
-fn inter_broker_listener(reader: &Reader<'_>, all: &[Listener]) -> Result<String, SettingError> {
+pub(super) fn inter_broker_listener(
+    reader: &Reader<'_>,
+    all: &[Listener],
+) -> Result<String, SettingError> {
     let advertised = all.iter().filter_map(|listener| listener.advertised.as_ref());
     let names: Vec<&str> = advertised.map(|endpoint| endpoint.name.as_str()).collect();
     let given = reader.text(INTER_BROKER)?.to_uppercase();
+    let by_protocol = reader.text(INTER_BROKER_PROTOCOL)?;
     let name = match (given.as_str(), names.as_slice()) {
         ("", [only]) => *only,
-        ("", _) => "PLAINTEXT",
+        ("", _) => &by_protocol,
         (given, _) => given,
     };
     if names.contains(&name) || !has_role(reader, "broker")? {
@@ -326,13 +333,6 @@ fn check_listeners(
         let name = &listener.endpoint.name;
         let problem = format!("add the broker role, or remove {name} from listeners");
         return Err(reader.refuse(ROLES, problem));
-    }
-    let opened = listeners.for_controller.iter().map(|listener| listener.protocol);
-    let mut protocols = opened.chain([listeners.controller_protocol]);
-    if let Some(protocol) = protocols.find(|protocol| *protocol != SecurityProtocol::Plaintext) {
-        let protocol = protocol.name();
-        let problem = format!("{protocol} is not supported for controllers yet: use PLAINTEXT");
-        return Err(reader.refuse_pair("listener.security.protocol.map", "listeners", problem));
     }
     Ok(())
 }

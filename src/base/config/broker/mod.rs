@@ -10,6 +10,7 @@ mod network;
 mod operation;
 mod quotas;
 mod replicas;
+mod security;
 mod solitude;
 mod sources;
 mod storage;
@@ -24,6 +25,9 @@ pub use self::network::NetworkSettings;
 pub use self::operation::{LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;
 pub use self::replicas::ReplicationSettings;
+pub use self::security::{
+    AuditSettings, AuthorizerSettings, ListenerSecurity, Outgoing, SecuritySettings, TokenSettings,
+};
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
 use super::alteration::fitting;
@@ -68,6 +72,7 @@ pub struct BrokerSettings {
     pub needs_other_nodes: bool,
     pub replication: ReplicationSettings,
     pub network: NetworkSettings,
+    pub security: SecuritySettings,
     /// The data directories, at least one.
     pub log_directories: Vec<String>,
     /// Directories that get no new partitions, as configured. See [`BrokerSettings::is_cordoned`].
@@ -216,6 +221,7 @@ impl BrokerSettings {
             cluster,
             needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
             replication: replicas::read(&reader, notices)?,
+            security: security::read(&reader, &layers, &listeners, notices)?,
             listeners: listeners.for_clients,
             storage: storage::read(&reader, network.request_bytes_max)?,
             network,

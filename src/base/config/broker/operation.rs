@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
+use crate::config::security_options::Secret;
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +23,11 @@ pub struct OperationSettings {
     /// Set if `admin.listen` was configured explicitly, which rules out falling back to another
     /// address.
     pub admin_is_chosen: bool,
+    pub admin_has_tls: bool,
+    pub admin_needs_login: bool,
+    pub admin_token: Option<Secret>,
+    /// The names in `admin.allowed.hosts`.
+    pub admin_hosts: Vec<String>,
     pub log_format: LogFormat,
     /// Minimum level that is logged, as a `tracing` level name.
     pub log_level: String,
@@ -32,6 +38,12 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingErro
     Ok(OperationSettings {
         admin_address: admin_address(reader)?,
         admin_is_chosen: !reader.is_default("admin.listen"),
+        admin_has_tls: reader.boolean("admin.ssl.enable")?,
+        admin_needs_login: reader.boolean("admin.login.enable")?,
+        admin_token: Some(reader.text("admin.login.token")?)
+            .filter(|it| !it.is_empty())
+            .map(Secret),
+        admin_hosts: reader.list("admin.allowed.hosts")?,
         log_format: if json { LogFormat::Json } else { LogFormat::Text },
         log_level: reader.text("log.level")?,
     })

@@ -20,7 +20,7 @@ const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// cache would only help consumers that lag far behind.
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
-const ONE_LISTENER_LIKE_ANOTHER: &str = "listeners have no settings of their own yet";
+const ONE_LISTENER_LIKE_ANOTHER: &str = "only TLS and SASL can be set for one listener";
 
 /// The machine's resources, from which some defaults are computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -176,7 +176,7 @@ impl Sources<'_> {
             Effect::Refused { .. } => Ok(None),
             Effect::Effective => match mistake.or_else(|| limit_problem(name, text)) {
                 Some(problem) => Err(SettingError::new(place.clone(), name, Some(text), problem)),
-                None if name == definition.name => Ok(None),
+                None if name == definition.name || is_of_security(definition.name) => Ok(None),
                 None => Ok(no_effect(name, place, ONE_LISTENER_LIKE_ANOTHER)),
             },
         }
@@ -207,6 +207,10 @@ impl Sources<'_> {
         let (place, name) = (place.clone(), name.to_owned());
         Ok(Some(Notice::Unknown { place, name, nearest }))
     }
+}
+
+fn is_of_security(name: &str) -> bool {
+    name.starts_with("ssl.") || name.starts_with("sasl.") || name == "connections.max.reauth.ms"
 }
 
 fn no_effect(name: &str, place: &Place, reason: &'static str) -> Option<Notice> {

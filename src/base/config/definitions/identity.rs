@@ -1,6 +1,6 @@
 //! Settings for the broker's identity, listeners and startup.
 
-use super::reasons::{ONE_START, OUTGOING, SECURE_BROKERS, STABLE_ONLY, WAITS_FOR_QUORUM};
+use super::reasons::{ONE_START, OUTGOING, STABLE_ONLY, WAITS_FOR_QUORUM};
 use crate::config::definition::{
     Allowed::{Any, Items, ItemsOrNone, OneOf, SomeOf},
     Definition,
@@ -36,7 +36,7 @@ pub(super) static ROWS: &[Definition] = &[
     row("inter.broker.listener.name", Text, None, Any, ReadOnly, Effective,
         "The listener for traffic between brokers."),
     row("security.inter.broker.protocol", Text, Some("PLAINTEXT"),
-        OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), ReadOnly, SECURE_BROKERS,
+        OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), ReadOnly, Effective,
         "The security protocol between brokers if inter.broker.listener.name is not set."),
     row("initial.broker.registration.timeout.ms", Int, Some("60000"), Any, ReadOnly,
         WAITS_FOR_QUORUM,

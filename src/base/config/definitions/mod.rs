@@ -56,7 +56,10 @@ static SYNONYMS: &[&[&str]] = &[
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
 ];
 
-/// Settings that can be given per SASL mechanism: `listener.name.<listener>.<mechanism>.<setting>`.
+pub const SASL_MECHANISMS: &[&str] =
+    &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
+
+/// Settings that can be given for any SASL mechanism: `listener.name.<listener>.<mechanism>.<setting>`.
 static MECHANISM_SETTINGS: &[&str] = &[
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -172,5 +175,7 @@ pub(super) fn hidden_by(name: &str) -> &'static [&'static str] {
 fn of_listener(name: &str) -> Option<&str> {
     let (_, setting) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let of_mechanism = MECHANISM_SETTINGS.iter().find(|known| setting.ends_with(*known));
-    Some(of_mechanism.unwrap_or(&setting))
+    let (first, rest) = setting.split_once('.').unwrap_or_default();
+    let has_mechanism = SASL_MECHANISMS.iter().any(|known| known.to_ascii_lowercase() == first);
+    Some(of_mechanism.unwrap_or(if has_mechanism { &rest } else { &setting }))
 }

@@ -1,6 +1,6 @@
 //! Settings for threads, sockets, connections and request sizes.
 
-use super::reasons::{ONE_THREAD_PER_CORE, OUTGOING, PURGATORY, SASL};
+use super::reasons::{ONE_THREAD_PER_CORE, OUTGOING, PURGATORY};
 use crate::config::definition::{
     Allowed::Any,
     Definition,
@@ -51,7 +51,7 @@ pub(super) static ROWS: &[Definition] = &[
         "The maximum number of new connections that the broker accepts per second."),
     row("connections.max.idle.ms", Long, Some("600000"), Any, ReadOnly, Effective,
         "How long a connection may be idle before the broker closes it; -1 means no limit."),
-    row("connection.failed.authentication.delay.ms", Int, Some("100"), from(0), ReadOnly, SASL,
+    row("connection.failed.authentication.delay.ms", Int, Some("100"), from(0), ReadOnly, Effective,
         "How long the broker delays its response to a failed authentication."),
     row("max.request.partition.size.limit", Int, Some("2000"), from(1), ReadOnly, Effective,
         "The maximum number of partitions in a DescribeTopicPartitions response."),

@@ -1,10 +1,10 @@
 //! Settings that Millstream has and Kafka does not.
 
 use crate::config::definition::{
-    Allowed::{Any, OneOf},
+    Allowed::{Any, ItemsOrNone, OneOf},
     DURABILITIES, Definition,
     Effect::Effective,
-    Kind::{Boolean, Int, Long, Text},
+    Kind::{Boolean, Int, List, Long, Password, Text},
     Update::{ClusterWide, ReadOnly},
     between, from, inheriting, row, same,
 };
@@ -20,6 +20,32 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("admin.listen", Text, Some("127.0.0.1:9644"), Any, ReadOnly, Effective,
         "The address of the HTTP server for metrics and health checks, as ADDRESS:PORT; an empty \
          value disables the server."),
+    row("admin.ssl.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether the admin port speaks HTTPS, with the settings listener.name.admin.ssl.* or else \
+         ssl.*."),
+    row("admin.login.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether the admin port asks for a login, except for its health checks."),
+    row("admin.login.token", Password, None, Any, ReadOnly, Effective,
+        "A bearer token that the admin port accepts as a login, for example from Prometheus."),
+    row("admin.allowed.hosts", List, Some(""), ItemsOrNone, ReadOnly, Effective,
+        "Further host names under which the admin port may be requested."),
+    row("super.users", Text, Some(""), Any, ReadOnly, Effective,
+        "The principals that may do everything, separated by semicolons."),
+    row("allow.everyone.if.no.acl.found", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether a resource without any ACL is open to all principals."),
+    row("authorizer.mode", Text, Some("enforce"), OneOf(&["enforce", "log"]), ReadOnly, Effective,
+        "Whether a request that the ACLs deny is refused, or only logged and then served."),
+    row("audit.log.file", Text, None, Any, ReadOnly, Effective,
+        "The file for logins, denials and changes, in JSON lines; if unset, only denials and \
+         failed logins are written, to the broker's log."),
+    row("audit.log.bytes", Long, Some("268435456"), from(1 << 16), ReadOnly, Effective,
+        "The maximum size of the audit log and its one predecessor together."),
+    row("audit.log.allowed", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether the audit log also counts allowed requests; it always does with \
+         authorizer.mode=log."),
+    row("sasl.jaas.file", Text, None, Any, ReadOnly, Effective,
+        "The path of a JAAS file; if unset, -Djava.security.auth.login.config in KAFKA_OPTS is \
+         used."),
     row("log.format", Text, Some("text"), OneOf(&["text", "json"]), ReadOnly, Effective,
         "The format of the broker's log messages, which go to standard error, one line per event."),
     row("log.level", Text, Some("info"), OneOf(&["error", "warn", "info", "debug", "trace"]),

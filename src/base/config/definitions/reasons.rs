@@ -2,41 +2,19 @@
 //! its table row with `Effective`.
 //!
 //! A setting is rejected if ignoring it would serve clients without the authorization,
-//! authentication, quota or policy that it asks for. Settings that only tune TLS or SASL are
-//! accepted, because a listener that would use them is rejected.
+//! authentication, quota or policy that it asks for.
 
 use crate::config::definition::Effect::{self, NoEffect, Refused};
 
-/// Rejects `authorizer.class.name` and the settings of Kafka's built-in authorizer.
 pub(super) const AUTHORIZER: Effect = Refused {
-    harmless: &[""],
-    way_out: "authorization is not supported yet, so every client may do everything: remove this \
-              setting to start without it, and let only trusted clients reach the listeners",
-};
-pub(super) const ACLS_REQUIRED: Effect = Refused {
-    harmless: &["true"],
-    way_out: "ACLs are not supported yet, so every client may do everything: remove this setting to \
-              start without them, and let only trusted clients reach the listeners",
-};
-pub(super) const CERTIFICATES: Effect = Refused {
-    harmless: &["none"],
-    way_out: "TLS is not supported yet, so clients connect without a certificate: set none to start \
-              without it, and let only trusted clients reach the listeners",
-};
-pub(super) const REAUTHENTICATION: Effect = Refused {
-    harmless: &["0"],
-    way_out: "authentication is not supported yet: set 0 to start without it, and let only trusted \
-              clients reach the listeners",
-};
-pub(super) const SECURE_BROKERS: Effect = Refused {
-    harmless: &["PLAINTEXT"],
-    way_out: "TLS and SASL are not supported yet: set PLAINTEXT to start without them, on a network \
-              that you trust",
+    harmless: &["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"],
+    way_out: "Java classes cannot be loaded: set \
+              org.apache.kafka.metadata.authorizer.StandardAuthorizer, whose rules are built in",
 };
 pub(super) const PRINCIPALS: Effect = Refused {
     harmless: &["", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
-    way_out: "Java classes cannot be loaded, so every client is User:ANONYMOUS: remove this setting \
-              to start without it; quotas can be set by client id and by IP address",
+    way_out: "Java classes cannot be loaded, so principals would get other names: remove this \
+              setting, and use ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules",
 };
 pub(super) const POLICY: Effect = Refused {
     harmless: &[""],
@@ -76,12 +54,13 @@ pub(super) const PREALLOCATED: Effect = NoEffect("segments always allocate disk 
 pub(super) const PURGATORY: Effect = NoEffect("a waiting request is removed when it completes");
 pub(super) const REMOVED_AT_ONCE: Effect =
     NoEffect("readers keep their files open, so deletion needs no delay");
-pub(super) const SASL: Effect = NoEffect("there is no authentication yet");
+pub(super) const ON_DEMAND: Effect =
+    NoEffect("a node gets a new token or ticket when a connection needs one");
 pub(super) const SHARE: Effect = NoEffect("there are no share groups yet");
 pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served");
 pub(super) const TIERED: Effect = NoEffect("there is no tiered storage yet");
-pub(super) const TLS: Effect = NoEffect("there is no TLS yet");
-pub(super) const TOKENS: Effect = NoEffect("there are no delegation tokens yet");
+pub(super) const TLS_VERSIONS: Effect = NoEffect("see ssl.enabled.protocols instead");
+pub(super) const ANY_RENEWAL: Effect = NoEffect("a renewed certificate may have other names");
 pub(super) const TRANSACTION_WAITS: Effect =
     NoEffect("requests wait up to 1 s for the end of the previous transaction, without retries");
 pub(super) const TWO_PHASE: Effect = NoEffect("two-phase commit (KIP-939) is not supported");

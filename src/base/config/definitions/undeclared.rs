@@ -1,7 +1,7 @@
 //! Names that appear in Kafka configuration files although Kafka 4.3 does not define them: settings
 //! of older versions, and of components that parse their own settings.
 
-use super::reasons::{ACLS_REQUIRED, AUTHORIZER, TIERED};
+use super::reasons::TIERED;
 use crate::config::definition::Effect::{self, Effective, NoEffect};
 
 const BROKER_IDS: Effect = NoEffect("node.id sets the broker's id");
@@ -17,7 +17,6 @@ const ZOOKEEPER: Effect = NoEffect("there is no ZooKeeper; Kafka 4 dropped the s
 pub(super) static NAMES: &[(&str, Effect)] = &[
     ("advertised.host.name", OLD_ADDRESS),
     ("advertised.port", OLD_ADDRESS),
-    ("allow.everyone.if.no.acl.found", ACLS_REQUIRED),
     ("auto.include.jmx.reporter", JMX),
     ("broker.id.generation.enable", BROKER_IDS),
     ("control.plane.listener.name", REPLACED),
@@ -38,7 +37,6 @@ pub(super) static NAMES: &[(&str, Effect)] = &[
     ("offsets.commit.required.acks", REPLACED),
     ("port", OLD_ADDRESS),
     ("reserved.broker.max.id", BROKER_IDS),
-    ("super.users", AUTHORIZER),
 ];
 
 /// Name prefixes, sorted.

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use super::encoder::{framed, try_framed};
 use super::replay::FramedRecord;
 use super::{Loader, record_type};
+use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource, Acls};
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_records as wire;
 use crate::record::crc32c;
-use crate::types::{ClusterId, Offset};
+use crate::types::{ClusterId, Offset, Uuid};
 
 /// One of Kafka's records that stores or removes a carried value.
 pub trait CarriedMessage<'a>: Message<'a> {
@@ -165,6 +166,21 @@ impl CarriedRecord {
         (KINDS[self.kind].describe_key)(key).expect("`parse` has encoded the key")
     }
 
+    /// The record's ACL and its id; `None` for another record, or for an ACL with an unknown code.
+    pub fn acl(&self) -> Option<(Uuid, Acl)> {
+        let record: wire::AccessControlEntryRecord<'_> = self.decode()?;
+        let acl = Acl {
+            resource: AclResource::from_code(record.resource_type)?,
+            pattern: AclPattern::from_code(record.pattern_type)?,
+            name: record.resource_name.to_owned(),
+            principal: record.principal.to_owned(),
+            host: record.host.to_owned(),
+            operation: AclOperation::from_code(record.operation)?,
+            effect: AclEffect::from_code(record.permission_type)?,
+        };
+        Some((record.id, acl))
+    }
+
     fn removal(&self) -> Self {
         Self { kind: self.kind, key: Arc::clone(&self.key), value: None }
     }
@@ -242,6 +258,8 @@ fn bucket_of(key: &[u8]) -> usize {
 #[derive(Clone, PartialEq, Eq)]
 pub struct CarriedRecords {
     tables: [Arc<KindTable>; KINDS.len()],
+    /// An index of the ACL records.
+    acls: Arc<Acls>,
 }
 
 impl CarriedRecords {
@@ -249,7 +267,7 @@ impl CarriedRecords {
         let empty = Arc::default();
         let buckets = core::array::from_fn(|_| Arc::clone(&empty));
         let table = Arc::new(KindTable { len: 0, buckets });
-        Self { tables: core::array::from_fn(|_| Arc::clone(&table)) }
+        Self { tables: core::array::from_fn(|_| Arc::clone(&table)), acls: Arc::default() }
     }
 
     /// Stores a record, or removes the record that it names. Removing an absent record is not an
@@ -258,11 +276,22 @@ impl CarriedRecords {
         let table = Arc::make_mut(&mut self.tables[record.kind]);
         let bucket = Arc::make_mut(&mut table.buckets[bucket_of(&record.key)]);
         table.len -= bucket.len();
-        match record.value {
+        let replaced = match record.value {
             Some(_) => bucket.insert(Arc::clone(&record.key), record.clone()),
             None => bucket.remove(&record.key),
         };
         table.len += bucket.len();
+        if let Some((id, acl)) = replaced.and_then(|it| it.acl()) {
+            Arc::make_mut(&mut self.acls).remove(id, &acl);
+        }
+        if let Some((id, acl)) = record.acl() {
+            Arc::make_mut(&mut self.acls).insert(id, acl);
+        }
+    }
+
+    #[inline]
+    pub fn acls(&self) -> &Arc<Acls> {
+        &self.acls
     }
 
     /// The number of stored records of the kind that `M` belongs to.

@@ -1,0 +1,104 @@
+use proptest::prelude::*;
+
+use super::AclEffect::{Allow, Deny};
+use super::AclOperation::{All, Describe, Read, Write};
+use super::AclPattern::{Literal, Prefixed};
+use super::AclResource::Topic;
+use super::*;
+use crate::types::Principal;
+
+fn alice() -> Requester {
+    Requester { principal: Principal::user("alice"), host: [10, 0, 0, 1].into() }
+}
+
+fn acl(effect: AclEffect, operation: AclOperation, pattern: AclPattern, name: &str) -> Acl {
+    let (name, principal, host) = (name.into(), "User:alice".into(), WILDCARD.into());
+    Acl { resource: Topic, pattern, name, principal, host, operation, effect }
+}
+
+fn id(index: usize) -> Uuid {
+    Uuid::from_bytes((index as u128).to_be_bytes())
+}
+
+fn set(all: &[Acl]) -> Acls {
+    let mut acls = Acls::default();
+    all.iter().enumerate().for_each(|(index, acl)| acls.insert(id(index), acl.clone()));
+    acls
+}
+
+fn allows(all: &[Acl], operation: AclOperation, name: &str) -> bool {
+    set(all).decide(&AclPolicy::default(), &alice(), operation, (Topic, name)).is_allowed()
+}
+
+#[test]
+fn operations_have_the_bits_that_kafka_reports() {
+    assert_eq!(AclResource::Cluster.operation_bits(), 0b1_1111_1010_0000);
+    assert_eq!(Topic.operation_bits(), 0b1101_1111_1000);
+    assert_eq!(AclResource::Group.operation_bits(), 0b1101_0100_1000);
+}
+
+#[test]
+fn only_a_grant_implies_describe() {
+    let reads = acl(Allow, Read, Literal, "a");
+    assert!(allows(&[reads.clone(), acl(Deny, Write, Literal, "a")], Describe, "a"));
+    assert!(!allows(&[reads.clone(), acl(Deny, Describe, Prefixed, "a")], Describe, "a"));
+    assert!(!allows(&[reads], Write, "a"));
+}
+
+#[test]
+fn a_host_matches_in_any_notation() {
+    let at = |host: &str| [Acl { host: host.into(), ..acl(Allow, Read, Literal, "a") }];
+    let who = Requester { host: "::1".parse().unwrap(), ..alice() };
+    let policy = AclPolicy::default();
+    assert!(set(&at("0:0:0:0:0:0:0:1")).decide(&policy, &who, Read, (Topic, "a")).is_allowed());
+    assert!(!allows(&at("10.0.0.2"), Read, "a"));
+}
+
+#[test]
+fn a_denied_prefix_hides_the_grants_below_it() {
+    let any = |all: &[Acl]| set(all).allows_any(&AclPolicy::default(), &alice(), Write, Topic);
+    let grant = acl(Allow, Write, Literal, "ab");
+    assert!(any(&[grant.clone(), acl(Deny, Write, Prefixed, "abc")]));
+    assert!(!any(&[grant.clone(), acl(Deny, All, Prefixed, "a")]));
+    assert!(!any(&[grant, acl(Deny, Write, Literal, WILDCARD)]));
+    assert!(any(&[acl(Allow, All, Prefixed, "a"), acl(Deny, Write, Literal, "a")]));
+}
+
+fn any_acl() -> impl Strategy<Value = Acl> {
+    use proptest::sample::select;
+    let who =
+        (select(&["User:alice", "User:al", ANY_USER][..]), select(&["*", "10.0.0.1", "::1"][..]));
+    let rule = (select(AclEffect::ALL), select(&[All, Read, Write, Describe][..]));
+    (rule, select(AclPattern::ALL), "[aéê]{1,3}|\\*", who).prop_map(
+        |((effect, operation), pattern, name, (principal, host))| Acl {
+            principal: principal.into(),
+            host: host.into(),
+            ..acl(effect, operation, pattern, &name)
+        },
+    )
+}
+
+proptest! {
+    #[test]
+    fn the_index_decides_like_a_scan(
+        all in proptest::collection::vec(any_acl(), 0..12),
+        removed in 0..4_usize,
+        name in "[aéê]{0,4}",
+        allows_without_acl: bool,
+    ) {
+        let mut acls = set(&all);
+        all.iter().enumerate().take(removed).for_each(|(index, acl)| acls.remove(id(index), acl));
+        let matching: Vec<&Acl> = all.iter().skip(removed).filter(|acl| match acl.pattern {
+            Literal => acl.name == name || acl.name == "*",
+            Prefixed => name.starts_with(&acl.name),
+        }).collect();
+        let has = |effect, operations: &[AclOperation]| matching.iter().any(|acl| {
+            acl.effect == effect && acl.principal != "User:al" && acl.host != "::1"
+                && operations.contains(&acl.operation)
+        });
+        let expected = !has(Deny, &[All, Describe])
+            && (has(Allow, &[All, Read, Write, Describe]) || matching.is_empty() && allows_without_acl);
+        let policy = AclPolicy { allows_without_acl, ..AclPolicy::default() };
+        prop_assert_eq!(acls.decide(&policy, &alice(), Describe, (Topic, &name)).is_allowed(), expected);
+    }
+}
