@@ -4,5 +4,6 @@
 mod bad_input;
 mod cli;
 mod packaging;
+mod security;
 mod serve;
 mod transactional;

@@ -1,0 +1,1 @@
+//! Authorization of administration, forwarding and the controller listener.

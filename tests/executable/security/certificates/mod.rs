@@ -1,0 +1,1 @@
+//! Key stores, `secure init` and the admin port.

@@ -1,0 +1,1 @@
+//! The APIs for ACLs, SCRAM users and delegation tokens.

@@ -1,0 +1,1 @@
+//! TLS connections and the login at the gate.
