@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::Answer;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
@@ -34,6 +35,16 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddOffsetsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddOffsetsToTxn request that cannot be decoded");
     };
+    let who = frame.requester;
+    let denial = ctx
+        .denial(who, AclOperation::Write, AclResource::TransactionalId, request.transactional_id)
+        .or_else(|| ctx.denial(who, AclOperation::Read, AclResource::Group, request.group_id));
+    if let Some(error) = denial {
+        return ctx.respond(
+            frame,
+            &AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() },
+        );
+    }
     let add = AddOffsetsToTxn {
         caller: Caller::of(frame),
         transactional_id: request.transactional_id.into(),

@@ -1,13 +1,15 @@
 //! AddPartitionsToTxn. Clients send one transaction; brokers (version 4 and later) send many and
-//! may ask only to verify. An unknown partition fails all partitions of its transaction, as in
-//! Kafka.
+//! may ask only to verify. An unknown or denied partition fails all partitions of its transaction,
+//! as in Kafka.
 
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+use crate::partitions::is_internal;
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
@@ -34,6 +36,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");
     };
+    if frame.version >= BATCHED_FROM
+        && !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
+    {
+        let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+        return ctx
+            .respond(frame, &AddPartitionsToTxnResponse { error_code, ..Default::default() });
+    }
     let single = (frame.version < BATCHED_FROM).then_some(AddPartitionsToTxnTransaction {
         transactional_id: request.v3_and_below_transactional_id,
         producer_id: request.v3_and_below_producer_id,
@@ -49,9 +58,42 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
     let protocol = TransactionProtocol::of_version(frame.version, BATCHED_FROM);
     let mut questions = Vec::new();
-    let transactions = transactions().map(|it| look_up(ctx, &it, protocol, &mut questions));
+    let transactions = transactions().map(|it| {
+        let denied = (frame.version < BATCHED_FROM).then(|| deny(ctx, frame, &it)).flatten();
+        denied.unwrap_or_else(|| look_up(ctx, &it, protocol, &mut questions))
+    });
     let api = AddPartitionsToTxn { transactions: transactions.collect() };
     ctx.ask_transactions(Caller::of(frame), questions, api).into()
+}
+
+/// Authorizes a client's transaction. Returns the errors of its partitions if anything is denied.
+fn deny(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    transaction: &AddPartitionsToTxnTransaction<'_>,
+) -> Option<(Arc<str>, Vec<AddedTopic>)> {
+    if !ctx.has_authorizer() {
+        return None;
+    }
+    let (who, id) = (frame.requester, transaction.transactional_id);
+    let of_id = ctx.denial(who, AclOperation::Write, AclResource::TransactionalId, id);
+    let denials = transaction.topics.iter().map(|topic| {
+        of_id
+            .or(is_internal(topic.name).then_some(ErrorCode::TopicAuthorizationFailed))
+            .or_else(|| ctx.denial(who, AclOperation::Write, AclResource::Topic, topic.name))
+    });
+    let denials: Vec<Option<ErrorCode>> = denials.collect();
+    if of_id.is_none() && denials.iter().all(Option::is_none) {
+        return None;
+    }
+    let topics = transaction.topics.iter().zip(denials).map(|(topic, denial)| {
+        let error = |index| match ctx.topics.partition(topic.name, index) {
+            Some(_) => denial.unwrap_or(ErrorCode::OperationNotAttempted),
+            None => denial.unwrap_or(ErrorCode::UnknownTopicOrPartition),
+        };
+        (topic.name.to_owned(), topic.partitions.iter().map(|it| (it, Err(error(it)))).collect())
+    });
+    Some((id.into(), topics.collect()))
 }
 
 /// Appends one transaction's coordinator requests to `questions`. Returns the transactional id and

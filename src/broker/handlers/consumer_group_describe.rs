@@ -1,6 +1,7 @@
 //! ConsumerGroupDescribe: describes consumer-protocol groups and their members' current and target
 //! assignments.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupError, Refused, Request,
     Response,
@@ -10,10 +11,10 @@ use crate::protocol::messages::consumer_group_describe::{
     Member, TopicPartitions,
 };
 use crate::protocol::{Array, Message as _};
-use crate::request::authorizer::{GROUP_OPERATIONS, NO_OPERATIONS};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
+use crate::types::Requester;
 
 type Described = (String, Result<DescribedConsumerGroup, Refused>);
 
@@ -24,29 +25,26 @@ const CONSUMER: i8 = 1;
 #[derive(Debug)]
 struct ConsumerGroupDescribe {
     places: Vec<usize>,
-    operations: i32,
+    requester: Requester,
+    has_operations: bool,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupDescribe request that cannot be decoded");
     };
-    let asked = request.include_authorized_operations;
-    let operations = if asked { GROUP_OPERATIONS } else { NO_OPERATIONS };
+    let (requester, has_operations) =
+        (frame.requester.clone(), request.include_authorized_operations);
+    let api = |places| ConsumerGroupDescribe { places, requester, has_operations };
     let groups = request.group_ids.iter().map(str::to_owned);
     if !ctx.serves_consumer_groups() {
         let refused = || Err(GroupError::UnsupportedVersion.into());
         let groups: Vec<Described> = groups.map(|group| (group, refused())).collect();
-        let to = Caller::of(frame);
-        respond(ctx, &groups, operations, to);
+        respond(ctx, &groups, &api(Vec::new()), Caller::of(frame));
         return Handled::Responded;
     }
-    let (shares, places) = ctx.shares(groups, |group| group);
-    let questions = shares
-        .into_iter()
-        .map(|(id, groups)| (id, Request::DescribeConsumers { groups }))
-        .collect();
-    ctx.ask_groups(frame, questions, ConsumerGroupDescribe { places, operations })
+    let question = |groups| Request::DescribeConsumers { groups };
+    ctx.ask_about_groups(frame, AclOperation::Describe, (groups, String::as_str), question, api)
 }
 
 impl Respond for ConsumerGroupDescribe {
@@ -55,7 +53,20 @@ impl Respond for ConsumerGroupDescribe {
             Response::DescribeConsumers(groups) => groups,
             other => unreachable!("a description was answered by {other:?}"),
         });
-        respond(ctx, &in_order(&self.places, described), self.operations, to);
+        let mut groups = in_order(&self.places, described);
+        for (_, group) in &mut groups {
+            let checked = group.as_ref().map_or(Ok(()), |described| {
+                let assigned =
+                    described.members.iter().flat_map(|it| it.assigned.iter().chain(&it.target));
+                let topics = assigned.map(|topic| topic.name.as_str());
+                ctx.check_group_topics(&self.requester, topics)
+            });
+            if let Err(error) = checked {
+                let message = "the client may not describe all topics of the group".to_owned();
+                *group = Err(Refused { error, message });
+            }
+        }
+        respond(ctx, &groups, self, to);
     }
 }
 
@@ -102,7 +113,7 @@ impl<'a> From<&'a Lists<'_>> for Member<'a> {
     }
 }
 
-fn respond(ctx: &mut Context<'_>, groups: &[Described], operations: i32, to: Caller) {
+fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &ConsumerGroupDescribe, to: Caller) {
     let lists = groups.iter().map(|(_, group)| {
         let members = group.as_ref().map_or(&[][..], |group| &group.members);
         members.iter().map(Lists::of).collect()
@@ -121,7 +132,12 @@ fn respond(ctx: &mut Context<'_>, groups: &[Described], operations: i32, to: Cal
                 assignment_epoch: group.target_epoch,
                 assignor_name: group.assignor.name(),
                 members: members.into(),
-                authorized_operations: operations,
+                authorized_operations: ctx.authorized_operations(
+                    &api.requester,
+                    api.has_operations,
+                    AclResource::Group,
+                    id,
+                ),
                 ..Default::default()
             },
             Err(Refused { error, message }) => DescribedGroup {

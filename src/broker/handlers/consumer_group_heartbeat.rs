@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::GROUP_VERSION;
 use crate::coordinator::group::{
     ConsumerHeartbeat, ConsumerHeartbeatRequest as Beat, GroupError, Refused, Request, Response,
@@ -14,7 +15,7 @@ use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, only};
 use crate::request::error::group_error_code;
-use crate::types::{PartitionIndex, TopicPartition, Uuid};
+use crate::types::{PartitionIndex, Requester, TopicPartition, Uuid};
 
 /// The first version in which clients generate their own member ids.
 const OWN_MEMBER_ID_FROM: i16 = 1;
@@ -26,9 +27,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupHeartbeat request that cannot be decoded");
     };
-    if !ctx.serves_consumer_groups() {
-        let refused = Err(GroupError::UnsupportedVersion.into());
-        respond(ctx, &refused, frame.correlation_id, frame.version);
+    if let Err(error) = admit(ctx, frame, &request) {
+        respond(ctx, &Err(error.into()), frame.correlation_id, frame.version);
         return Handled::Responded;
     }
     let rebalance_timeout = u64::try_from(request.rebalance_timeout_ms).ok();
@@ -55,13 +55,42 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         makes_member_id: frame.version >= OWN_MEMBER_ID_FROM,
     };
     let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::ConsumerHeartbeat(beat))], ConsumerGroupHeartbeat)
+    let beat = match ctx.topic_screen(frame.requester) {
+        Some(screen) => Request::ScreenedHeartbeat(beat, Box::new(screen)),
+        None => Request::ConsumerHeartbeat(beat),
+    };
+    ctx.ask_groups(frame, vec![(id, beat)], ConsumerGroupHeartbeat)
+}
+
+fn admit(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    request: &ConsumerGroupHeartbeatRequest<'_>,
+) -> Result<(), GroupError> {
+    if !ctx.serves_consumer_groups() {
+        return Err(GroupError::UnsupportedVersion);
+    }
+    if !ctx.may(frame.requester, AclOperation::Read, AclResource::Group, request.group_id) {
+        return Err(GroupError::GroupAuthorizationFailed);
+    }
+    ctx.check_group_topics(frame.requester, request.subscribed_topic_names.into_iter().flatten())
 }
 
 impl Context<'_> {
     /// Whether both the broker's settings and the cluster's features enable the consumer protocol.
     pub(super) fn serves_consumer_groups(&self) -> bool {
         self.settings.consumer_groups.served && self.has_feature(GROUP_VERSION)
+    }
+
+    /// Checks that `who` may describe all of a group's `topics`.
+    pub(super) fn check_group_topics<'a>(
+        &mut self,
+        who: &Requester,
+        mut topics: impl Iterator<Item = &'a str>,
+    ) -> Result<(), GroupError> {
+        let is_allowed = !self.has_authorizer()
+            || topics.all(|topic| self.may(who, AclOperation::Describe, AclResource::Topic, topic));
+        if is_allowed { Ok(()) } else { Err(GroupError::TopicAuthorizationFailed) }
     }
 
     /// Whether a feature is enabled (level above 0).

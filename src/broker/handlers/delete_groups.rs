@@ -1,5 +1,6 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
+use crate::acl::AclOperation;
 use crate::coordinator::group::{Request, Response};
 use crate::protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
@@ -18,11 +19,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteGroups request that cannot be decoded");
     };
-    let groups = request.groups_names.iter().map(str::to_owned);
-    let (shares, places) = ctx.shares(groups, |group| group);
-    let questions =
-        shares.into_iter().map(|(id, groups)| (id, Request::Delete { groups })).collect();
-    ctx.ask_groups(frame, questions, DeleteGroups { places })
+    let groups = (request.groups_names.iter().map(str::to_owned), String::as_str);
+    let (question, api) = (|groups| Request::Delete { groups }, |places| DeleteGroups { places });
+    ctx.ask_about_groups(frame, AclOperation::Delete, groups, question, api)
 }
 
 impl Respond for DeleteGroups {

@@ -8,6 +8,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -51,9 +52,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         call.begin_topic(topic.name);
+        let is_allowed =
+            ctx.may(frame.requester, AclOperation::Delete, AclResource::Topic, topic.name);
         for wanted in topic.partitions {
             let partition = wanted.partition_index;
             let id = match seen.insert((topic.name, partition)) {
+                _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 true => deletable(ctx, topic.name, partition),
                 false => Err(ErrorCode::InvalidRequest),
             };

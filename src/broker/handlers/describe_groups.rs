@@ -1,15 +1,16 @@
 //! DescribeGroups: state, members and assignments.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
     DescribedGroupMember,
 };
 use crate::protocol::{Array, Message as _};
-use crate::request::authorizer::{GROUP_OPERATIONS, NO_OPERATIONS};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
+use crate::types::Requester;
 
 /// The first version in which an unknown group is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
@@ -17,19 +18,25 @@ const NOT_FOUND_FROM: i16 = 6;
 #[derive(Debug)]
 struct DescribeGroups {
     places: Vec<usize>,
-    operations: i32,
+    requester: Requester,
+    has_operations: bool,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeGroups request that cannot be decoded");
     };
-    let asked = request.include_authorized_operations;
-    let operations = if asked { GROUP_OPERATIONS } else { NO_OPERATIONS };
-    let (shares, places) = ctx.shares(request.groups.iter().map(str::to_owned), |group| group);
-    let questions =
-        shares.into_iter().map(|(id, groups)| (id, Request::Describe { groups })).collect();
-    ctx.ask_groups(frame, questions, DescribeGroups { places, operations })
+    let (requester, has_operations) =
+        (frame.requester.clone(), request.include_authorized_operations);
+    let api = |places| DescribeGroups { places, requester, has_operations };
+    let groups = (request.groups.iter().map(str::to_owned), String::as_str);
+    ctx.ask_about_groups(
+        frame,
+        AclOperation::Describe,
+        groups,
+        |groups| Request::Describe { groups },
+        api,
+    )
 }
 
 impl Respond for DescribeGroups {
@@ -47,11 +54,19 @@ impl Respond for DescribeGroups {
                 error_code: error_code(group, to.version),
                 error_message: group.message.as_deref(),
                 group_id: &group.group,
-                group_state: group.state.name(),
+                group_state: match group.error {
+                    Some(GroupError::GroupAuthorizationFailed) => "",
+                    _ => group.state.name(),
+                },
                 protocol_type: &group.protocol_type,
                 protocol_data: &group.protocol,
                 members: Array::new(members),
-                authorized_operations: self.operations,
+                authorized_operations: ctx.authorized_operations(
+                    &self.requester,
+                    self.has_operations && error_code(group, to.version) == 0,
+                    AclResource::Group,
+                    &group.group,
+                ),
             })
             .collect();
         let response = DescribeGroupsResponse { groups: Array::new(&groups), ..Default::default() };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
@@ -40,7 +41,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut call = PartitionCall::new(DescribeProducers { version: frame.version, producers: 0 });
     for (topic, partitions) in wanted {
         call.begin_topic(topic);
+        let denial = ctx.denial(frame.requester, AclOperation::Read, AclResource::Topic, topic);
         for partition in partitions {
+            if let Some(error) = denial {
+                call.add_done((partition, Some(Err((error, "the client may not read the topic")))));
+                continue;
+            }
             let Some(id) = ctx.topics.partition(topic, partition) else {
                 let unknown = (ErrorCode::UnknownTopicOrPartition, "there is no such partition");
                 call.add_done((partition, Some(Err(unknown))));

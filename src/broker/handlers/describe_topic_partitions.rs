@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::describe_topic_partitions::{
@@ -13,7 +14,6 @@ use crate::protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::authorizer::TOPIC_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::replicas::Replicas;
 use crate::types::CollectTree as _;
@@ -60,12 +60,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             .filter(|name| *name >= from)
             .collect_tree(),
     };
+    let (who, describe) = (frame.requester, AclOperation::Describe);
+    let (names, denied): (Vec<&str>, Vec<&str>) = match request.topics.is_empty() {
+        true => (names.into_iter().collect(), Vec::new()),
+        false => names.into_iter().partition(|it| ctx.may(who, describe, AclResource::Topic, it)),
+    };
     let most = ctx.settings.network.partitions_described_max;
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut left = asked.min(most).max(1);
     let mut shown = Vec::new();
     let mut next_cursor = None;
-    for name in names {
+    for name in names.into_iter().filter(|it| ctx.sees(who, describe, AclResource::Topic, it)) {
         let first = request.cursor.filter(|cursor| cursor.topic_name == name);
         let first = first.map_or(0, |cursor| cursor.partition_index as usize);
         let topic = image.topic_named(name);
@@ -83,13 +88,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             break;
         }
     }
-    respond(ctx, frame, &shown, next_cursor)
+    respond(ctx, frame, (&shown, &denied), next_cursor)
 }
 
 fn respond(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
-    shown: &[Shown<'_>],
+    (shown, denied): (&[Shown<'_>], &[&str]),
     next_cursor: Option<Cursor<'_>>,
 ) -> Handled {
     let replicas =
@@ -97,8 +102,20 @@ fn respond(
     let replicas: Vec<Vec<Replicas>> = replicas.collect();
     let partitions: Vec<Vec<DescribeTopicPartitionsResponsePartition<'_>>> =
         shown.iter().zip(&replicas).map(|(shown, of)| partitions_of(shown, of)).collect();
-    let topics: Vec<DescribeTopicPartitionsResponseTopic<'_>> =
-        shown.iter().zip(&partitions).map(|(shown, partitions)| topic(shown, partitions)).collect();
+    let topics = shown.iter().zip(&partitions).map(|(shown, partitions)| {
+        let operations =
+            ctx.authorized_operations(frame.requester, true, AclResource::Topic, shown.name);
+        DescribeTopicPartitionsResponseTopic {
+            topic_authorized_operations: operations,
+            ..topic(shown, partitions)
+        }
+    });
+    let denied = denied.iter().map(|name| DescribeTopicPartitionsResponseTopic {
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        name: Some(name),
+        ..Default::default()
+    });
+    let topics: Vec<DescribeTopicPartitionsResponseTopic<'_>> = topics.chain(denied).collect();
     let topics = Array::new(&topics);
     let response = DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() };
     ctx.respond(frame, &response)
@@ -143,6 +160,6 @@ fn topic<'a>(
         topic_id: topic.id,
         is_internal: is_internal(&topic.name),
         partitions: Array::new(partitions),
-        topic_authorized_operations: TOPIC_OPERATIONS,
+        ..Default::default()
     }
 }

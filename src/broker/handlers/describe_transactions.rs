@@ -4,20 +4,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use crate::protocol::{ApiKey, Array, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
-use crate::types::ClientFault;
+use crate::types::{ClientFault, Requester};
 
 #[derive(Debug)]
 struct DescribeTransactions {
+    requester: Requester,
     ids: Vec<Arc<str>>,
+    denied: Vec<Arc<str>>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -30,7 +33,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
     let mut seen = BTreeSet::new();
     let ids = request.transactional_ids.iter().filter(|id| seen.insert(*id));
-    let api = DescribeTransactions { ids: ids.map(Arc::from).collect() };
+    let requester = frame.requester.clone();
+    let (ids, denied) = ids.map(Arc::<str>::from).partition(|id| {
+        ctx.may(&requester, AclOperation::Describe, AclResource::TransactionalId, id)
+    });
+    let api = DescribeTransactions { requester, ids, denied };
     let questions: Vec<_> = api.ids.iter().cloned().map(TransactionRequest::Describe).collect();
     if ctx.topics.by_name(TRANSACTIONS_TOPIC).is_some() {
         return ctx.ask_transactions(Caller::of(frame), questions, api).into();
@@ -53,12 +60,20 @@ impl Respond<TransactionResponse> for DescribeTransactions {
         let topics: Vec<Vec<_>> = partitions
             .iter()
             .map(|topics| {
-                let topics = topics.iter();
+                let topics = topics.iter().filter(|(topic, _)| {
+                    ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, topic)
+                });
                 topics.map(|(topic, it)| TopicData { topic, partitions: Array::new(it) }).collect()
             })
             .collect();
         let states = self.ids.iter().zip(&answers).zip(&topics);
-        let states: Vec<_> = states.map(|((id, it), topics)| state(id, it, topics, to)).collect();
+        let states = states.map(|((id, it), topics)| state(id, it, topics, to));
+        let denied = self.denied.iter().map(|transactional_id| TransactionState {
+            error_code: ErrorCode::TransactionalIdAuthorizationFailed.code(),
+            transactional_id,
+            ..Default::default()
+        });
+        let states: Vec<_> = states.chain(denied).collect();
         let transaction_states = Array::new(&states);
         let response = DescribeTransactionsResponse { transaction_states, ..Default::default() };
         ctx.responder.respond(to.correlation_id, to.version, &response, []);

@@ -1,6 +1,7 @@
 //! EndTxn: commits or aborts a transaction. The response is sent once the outcome is committed in
 //! `__transaction_state`; the markers are written afterwards.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
@@ -21,12 +22,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = EndTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an EndTxn request that cannot be decoded");
     };
+    let (who, id) = (frame.requester, request.transactional_id);
+    if let Some(error) = ctx.denial(who, AclOperation::Write, AclResource::TransactionalId, id) {
+        return ctx
+            .respond(frame, &EndTxnResponse { error_code: error.code(), ..Default::default() });
+    }
     let end = ProducerRequest::End {
         producer: TransactionalProducer::new(request.producer_id, request.producer_epoch),
         commit: request.committed,
         protocol: TransactionProtocol::of_version(frame.version, RAISES_EPOCH_FROM),
     };
-    let end = TransactionRequest::Producer(request.transactional_id.into(), end);
+    let end = TransactionRequest::Producer(id.into(), end);
     ctx.ask_transactions(Caller::of(frame), [end], EndTxn).into()
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::Answer;
 use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
@@ -22,6 +23,10 @@ const NO_SHARE_GROUPS: &str = "this broker does not serve share groups yet";
 const NOT_ADVERTISED: &str = "advertised.listeners does not name this listener";
 const NO_LEADER: &str = "the partition of the coordinator has no leader";
 const OFFLINE: &str = "the log directory of the coordinator is missing or has failed";
+const DENIED: &str = "the client is not authorized to look up this coordinator";
+
+/// A key, with an error code if the client may not look it up.
+type AuthorizedKey = (String, Option<ErrorCode>);
 
 /// A request that waits for the creation of the internal topic.
 #[derive(Debug)]
@@ -30,7 +35,7 @@ struct FindCoordinator {
     version: i16,
     /// The listener whose addresses go into the response.
     listener: Arc<str>,
-    keys: Vec<String>,
+    keys: Vec<AuthorizedKey>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -47,11 +52,14 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         SHARE => Err((ErrorCode::UnsupportedVersion, NO_SHARE_GROUPS.to_owned())),
         _ => Err((ErrorCode::InvalidRequest, "there is no such kind of coordinator".to_owned())),
     };
+    let keys =
+        keys.into_iter().map(|key| (key.to_owned(), denial(ctx, frame, request.key_type, key)));
+    let keys: Vec<AuthorizedKey> = keys.collect();
     if let Ok(kind) = kind
+        && keys.iter().any(|(_, denial)| denial.is_none())
         && ctx.topics.by_name(kind.topic_name()).is_none()
     {
         ctx.create_coordinator_topic(kind);
-        let keys = keys.into_iter().map(str::to_owned).collect();
         let listener = Arc::clone(frame.listener);
         let find = FindCoordinator { kind, version: frame.version, listener, keys };
         return Handled::wait_for(find);
@@ -60,23 +68,31 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::Responded
 }
 
+fn denial(ctx: &mut Context<'_>, frame: &Frame<'_>, key_type: i8, key: &str) -> Option<ErrorCode> {
+    let resource = match key_type {
+        GROUP => AclResource::Group,
+        TRANSACTION => AclResource::TransactionalId,
+        _ => return None,
+    };
+    ctx.denial(frame.requester, AclOperation::Describe, resource, key)
+}
+
 impl Pending for FindCoordinator {
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let created = ctx.coordinator_topic_created(self.kind, answer).map(|()| self.kind);
         let created = created.map_err(|problem| (ErrorCode::CoordinatorNotAvailable, problem));
-        let keys: Vec<&str> = self.keys.iter().map(String::as_str).collect();
-        respond(ctx, correlation_id, self.version, &self.listener, &keys, &created);
+        respond(ctx, correlation_id, self.version, &self.listener, &self.keys, &created);
         Step::Responded
     }
 }
 
-/// Writes the response. If `result` is an error, every key gets that error.
+/// Writes the response. If `result` is an error, every allowed key gets that error.
 fn respond(
     ctx: &mut Context<'_>,
     correlation_id: i32,
     version: i16,
     listener: &str,
-    keys: &[&str],
+    keys: &[AuthorizedKey],
     result: &Result<CoordinatorKind, (ErrorCode, String)>,
 ) {
     let (image, topics, own) = (ctx.image, ctx.topics, ctx.identity.node);
@@ -87,16 +103,17 @@ fn respond(
         error_message: Some(message),
         ..Default::default()
     };
-    let coordinator_of = |key: &str| match result {
-        Ok(kind) => {
+    let coordinator_of = |(key, denial): &AuthorizedKey| match (denial, result) {
+        (Some(error), _) => none(*error, DENIED),
+        (None, Ok(kind)) => {
             let state = kind.partition_of(topics, key).and_then(|id| image.partition(id));
             leader_of(image, state, own, listener)
                 .unwrap_or_else(|why| none(ErrorCode::CoordinatorNotAvailable, why))
         }
-        Err((error, message)) => none(*error, message),
+        (None, Err((error, message))) => none(*error, message),
     };
     if version < BATCHED_FROM {
-        let coordinator = coordinator_of(keys.first().copied().unwrap_or_default());
+        let coordinator = coordinator_of(&keys[0]);
         let Coordinator { node_id, host, port, error_code, error_message, .. } = coordinator;
         let response = FindCoordinatorResponse {
             error_code,
@@ -109,7 +126,7 @@ fn respond(
         return ctx.responder.respond(correlation_id, version, &response, []);
     }
     let coordinators: Vec<Coordinator<'_>> =
-        keys.iter().map(|key| Coordinator { key, ..coordinator_of(key) }).collect();
+        keys.iter().map(|key| Coordinator { key: &key.0, ..coordinator_of(key) }).collect();
     let coordinators = Array::new(&coordinators);
     let response = FindCoordinatorResponse { coordinators, ..Default::default() };
     ctx.responder.respond(correlation_id, version, &response, []);

@@ -20,8 +20,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         member_id: request.member_id.to_owned(),
         instance_id: request.group_instance_id.map(str::to_owned),
     };
-    let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::Heartbeat(beat))], Heartbeat)
+    ctx.ask_as_member(frame, request.group_id, Request::Heartbeat(beat), Heartbeat)
 }
 
 impl Respond for Heartbeat {

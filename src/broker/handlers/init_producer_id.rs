@@ -5,6 +5,7 @@
 //! If no id is left and there is no controller, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command};
 use crate::coordinator::TransactionalProducer;
@@ -15,7 +16,7 @@ use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::{Caller, Respond, only};
 use crate::request::error::transaction_error_code;
 use crate::request::responder::Responder;
-use crate::types::{Instant, ProducerId};
+use crate::types::{Instant, ProducerId, Requester};
 
 /// A request that waits for the controller or for the transaction coordinator.
 #[derive(Debug)]
@@ -29,6 +30,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = InitProducerIdRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an InitProducerId request that cannot be decoded");
     };
+    if let Some(error) = denial(ctx, frame.requester, request.transactional_id) {
+        return ctx.respond(frame, &refused(error));
+    }
     let is_half_named = (request.producer_id < 0) != (request.producer_epoch < 0);
     if is_half_named || request.transactional_id == Some("") {
         return ctx.respond(frame, &refused(ErrorCode::InvalidRequest));
@@ -53,6 +57,20 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             Handled::wait_for(InitProducerId { version: frame.version, deadline })
         }
     }
+}
+
+/// Idempotence is on by default in clients, so WRITE on any topic is enough for it (KIP-679).
+fn denial(
+    ctx: &mut Context<'_>,
+    who: &Requester,
+    transactional_id: Option<&str>,
+) -> Option<ErrorCode> {
+    if let Some(id) = transactional_id {
+        return ctx.denial(who, AclOperation::Write, AclResource::TransactionalId, id);
+    }
+    let is_allowed = ctx.holds_on_cluster(who, AclOperation::IdempotentWrite)
+        || ctx.may_on_any(who, AclOperation::Write, AclResource::Topic);
+    (!is_allowed).then_some(ErrorCode::ClusterAuthorizationFailed)
 }
 
 fn refused(error: ErrorCode) -> InitProducerIdResponse {

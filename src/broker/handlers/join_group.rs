@@ -48,8 +48,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         takes_member_id: frame.version >= MEMBER_ID_FROM,
         can_skip_assignment: frame.version >= SKIP_ASSIGNMENT_FROM,
     };
-    let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::Join(join))], JoinGroup)
+    ctx.ask_as_member(frame, request.group_id, Request::Join(join), JoinGroup)
 }
 
 fn millis(millis: i32) -> Duration {

@@ -31,8 +31,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         members.collect()
     };
     let leave = LeaveRequest { group: request.group_id.to_owned(), members };
-    let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::Leave(leave))], LeaveGroup)
+    ctx.ask_as_member(frame, request.group_id, Request::Leave(leave), LeaveGroup)
 }
 
 impl Respond for LeaveGroup {

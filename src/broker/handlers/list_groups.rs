@@ -1,5 +1,7 @@
 //! ListGroups: collects the groups of every `__consumer_offsets` partition that this broker leads.
+//! Without DESCRIBE on the cluster, a client gets only the groups that it may describe.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{ListRequest, Request, Response};
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
@@ -9,9 +11,10 @@ use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::error::group_error_code;
+use crate::types::Requester;
 
 #[derive(Debug)]
-struct ListGroups;
+struct ListGroups(Requester);
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListGroupsRequest::decode(frame.body, frame.version) else {
@@ -23,7 +26,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let ids = CoordinatorKind::Groups.partitions(ctx);
     let questions = ids.map(|id| (Some(id), Request::List(list.clone()))).collect();
-    ctx.ask_groups(frame, questions, ListGroups)
+    ctx.ask_groups(frame, questions, ListGroups(frame.requester.clone()))
 }
 
 impl Respond for ListGroups {
@@ -37,6 +40,11 @@ impl Respond for ListGroups {
                 // As in Kafka, the groups of the other partitions are still listed.
                 Err(error) => error_code = group_error_code(error).code(),
             }
+        }
+        if !ctx.holds_on_cluster(&self.0, AclOperation::Describe) {
+            groups.retain(|it| {
+                ctx.sees(&self.0, AclOperation::Describe, AclResource::Group, &it.group)
+            });
         }
         let listed: Vec<Listed<'_>> = groups
             .iter()

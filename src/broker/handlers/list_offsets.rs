@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::fetch::READ_COMMITTED;
+use crate::acl::{AclOperation, AclResource};
 use crate::log::TimestampTarget;
 use crate::partitions::{Answer, Ask, Bounds, FoundRecord};
 use crate::protocol::messages::list_offsets::{
@@ -78,13 +79,20 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let misplaced = ctx
         .is_misplaced_replica(request.replica_id, frame)
         .then_some(ErrorCode::ClusterAuthorizationFailed);
+    // Followers list offsets too. Unlike in Kafka, CLUSTER_ACTION is all that they need.
+    let who = frame.requester;
+    let is_broker = call.api.is_replica && ctx.holds_on_cluster(who, AclOperation::ClusterAction);
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         call.begin_topic(topic.name);
+        let denial = match is_broker {
+            true => None,
+            false => ctx.denial(who, AclOperation::Describe, AclResource::Topic, topic.name),
+        };
         for wanted in topic.partitions {
             let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
             let twice = !seen.insert((topic.name, partition));
-            let refusal = misplaced.or(twice.then_some(ErrorCode::InvalidRequest));
+            let refusal = denial.or(misplaced).or(twice.then_some(ErrorCode::InvalidRequest));
             let mut item = OffsetItem { partition, timestamp, result: None, last_stable: None };
             item.result = refusal
                 .map(Err)

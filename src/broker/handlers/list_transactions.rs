@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::re2;
 use crate::coordinator::transaction::{
     TransactionError, TransactionFilter, TransactionRequest, TransactionResponse, TransactionStatus,
@@ -17,7 +18,7 @@ use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::error::transaction_error_code;
-use crate::types::{CollectTree as _, ProducerId, Timestamp};
+use crate::types::{CollectTree as _, ProducerId, Requester, Timestamp};
 
 /// The ids in one response may use at most 1/64 of `memory.bytes`. The share is small because every
 /// connection may hold such a response.
@@ -25,6 +26,7 @@ const LISTING_SHARE: usize = 64;
 
 #[derive(Debug)]
 struct ListTransactions {
+    requester: Requester,
     unknown_states: BTreeSet<String>,
 }
 
@@ -54,7 +56,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut unknown_states = BTreeSet::new();
     let unknown = states.iter().filter(|state| TransactionStatus::named(state).is_none());
     unknown_states.extend(unknown.map(str::to_owned));
-    let api = CallingApi::Transactions(Box::new(ListTransactions { unknown_states }));
+    let api = CallingApi::Transactions(Box::new(ListTransactions {
+        requester: frame.requester.clone(),
+        unknown_states,
+    }));
     ctx.call_coordinators(Caller::of(frame), questions, api).into()
 }
 
@@ -79,6 +84,10 @@ impl Respond<TransactionResponse> for ListTransactions {
                 other => unreachable!("a listing was answered by {other:?}"),
             }
         }
+        states.retain(|state| {
+            let id = state.transactional_id;
+            ctx.sees(&self.requester, AclOperation::Describe, AclResource::TransactionalId, id)
+        });
         let bytes: usize = states.iter().map(|state| state.transactional_id.len()).sum();
         if bytes > ctx.settings.storage.memory_bytes / LISTING_SHARE {
             (error_code, states) = (ErrorCode::MessageTooLarge, Vec::new());

@@ -4,10 +4,14 @@
 //! created once even if many clients request it, and the response then names its leaders, unless
 //! the cluster's controller is unavailable. Authorized operations are -2^31 if not requested. As in
 //! Kafka, a topic that is named twice is reported once.
+//!
+//! A topic that the client may not describe is left out of "all topics". If it is requested, it
+//! gets TOPIC_AUTHORIZATION_FAILED, without the name or id that the client did not send.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
 use crate::metadata::{Broker, Image, Topic, validate_topic_name};
@@ -16,13 +20,13 @@ use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::authorizer::{NO_OPERATIONS, TOPIC_OPERATIONS, cluster_operations};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::request::authorizer::NO_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::replicas::Replicas;
-use crate::request::shared_responses::{MetadataQuery, Wanted};
+use crate::request::shared_responses::{MetadataQuery, MetadataView, Wanted};
 use crate::trace::Event;
-use crate::types::Uuid;
+use crate::types::{Requester, Uuid};
 
 /// Maximum number of failed topic creations logged per request.
 const REPORTED_MAX: usize = 100;
@@ -54,6 +58,7 @@ pub(super) fn named_brokers<'a>(
 #[derive(Debug)]
 struct Metadata {
     query: MetadataQuery,
+    requester: Requester,
     /// Topics that the controller was asked to create.
     missing: Vec<String>,
 }
@@ -84,17 +89,26 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             .collect()
     });
     let (version, listener) = (frame.version, Arc::clone(frame.listener));
-    let query = MetadataQuery { version, listener, operations, wanted, refused: BTreeMap::new() };
+    let (who, refused) = (frame.requester, BTreeMap::new());
+    let mut query = MetadataQuery { version, listener, operations, wanted, refused, view: None };
     let creates = request.allow_auto_topic_creation && ctx.settings.topic_creation.automatic;
-    let topics = if creates { query.missing(ctx.image) } else { Vec::new() };
+    let mut topics = if creates { query.missing(ctx.image) } else { Vec::new() };
+    topics.retain(|NewTopic { name, .. }| {
+        let is_allowed = ctx.sees(who, AclOperation::Describe, AclResource::Topic, name)
+            && ctx.may_create_implicitly(who, name);
+        if !is_allowed {
+            query.refused.insert(name.clone(), ErrorCode::TopicAuthorizationFailed);
+        }
+        is_allowed
+    });
     if topics.is_empty() {
-        query.respond(ctx, frame.correlation_id);
+        query.respond(ctx, who, frame.correlation_id);
         return Handled::Responded;
     }
     let missing = topics.iter().map(|topic| topic.name.clone()).collect();
     let allowance = Allowance::UNLIMITED;
     ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
-    Handled::wait_for(Metadata { query, missing })
+    Handled::wait_for(Metadata { query, requester: who.clone(), missing })
 }
 
 impl Pending for Metadata {
@@ -104,7 +118,10 @@ impl Pending for Metadata {
             unreachable!("a creation was answered by {answer:?}")
         };
         for (topic, result) in std::mem::take(&mut self.missing).into_iter().zip(results) {
-            let Err(error) = result else { continue };
+            let Err(error) = result else {
+                ctx.audit_implicit_creation(&self.requester, ApiKey::Metadata, &topic);
+                continue;
+            };
             let (code, remedy) = match error {
                 // A concurrent request created the topic.
                 CreateTopicError::Exists(_) => continue,
@@ -131,7 +148,7 @@ impl Pending for Metadata {
     }
 
     fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
-        self.query.respond(ctx, correlation_id);
+        self.query.respond(ctx, &self.requester, correlation_id);
         Step::Responded
     }
 }
@@ -154,7 +171,40 @@ impl MetadataQuery {
             .collect()
     }
 
-    pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn view_of(&self, ctx: &mut Context<'_>, who: &Requester) -> MetadataView {
+        let (image, describe) = (ctx.image, AclOperation::Describe);
+        let operations = |ctx: &mut Context<'_>, name: &str| {
+            ctx.authorized_operations(who, self.operations.1, AclResource::Topic, name)
+        };
+        let topics = match &self.wanted {
+            None => image
+                .topics()
+                .map(|topic| {
+                    ctx.sees(who, describe, AclResource::Topic, &topic.name)
+                        .then(|| operations(ctx, &topic.name))
+                })
+                .collect(),
+            Some(named) => named
+                .iter()
+                .map(|wanted| {
+                    let name = match wanted {
+                        Wanted::Name(name) => Some(name.as_str()),
+                        Wanted::Id(id) => image.topic(*id).map(|topic| &*topic.name),
+                    };
+                    let Some(name) = name else { return Some(NO_OPERATIONS) };
+                    ctx.may(who, describe, AclResource::Topic, name).then(|| operations(ctx, name))
+                })
+                .collect(),
+        };
+        let cluster_operations = match self.operations.0 {
+            true if !ctx.sees(who, describe, AclResource::Cluster, CLUSTER_NAME) => 0,
+            asked => ctx.authorized_operations(who, asked, AclResource::Cluster, CLUSTER_NAME),
+        };
+        MetadataView { cluster_operations, topics }
+    }
+
+    fn respond(&mut self, ctx: &mut Context<'_>, who: &Requester, correlation_id: i32) {
+        self.view = ctx.has_authorizer().then(|| self.view_of(ctx, who));
         if let Some(frame) = ctx.shared_responses.find(self, ctx.image) {
             return ctx.responder.repeat(correlation_id, frame);
         }
@@ -164,12 +214,20 @@ impl MetadataQuery {
 
     fn build(&self, ctx: &mut Context<'_>, correlation_id: i32) {
         let image = Arc::clone(ctx.image);
+        let unrestricted = |is_requested, resource: AclResource| match is_requested {
+            true => resource.operation_bits(),
+            false => NO_OPERATIONS,
+        };
+        let operations = |index: usize| match &self.view {
+            Some(view) => view.topics[index],
+            None => Some(unrestricted(self.operations.1, AclResource::Topic)),
+        };
         let all: Vec<Wanted>;
-        let wanted = match &self.wanted {
-            Some(named) => named,
+        let wanted: Vec<(&Wanted, Option<i32>)> = match &self.wanted {
+            Some(named) => named.iter().zip((0..named.len()).map(operations)).collect(),
             None => {
                 all = image.topics().map(|topic| Wanted::Name(topic.name.to_string())).collect();
-                &all
+                all.iter().zip((0..all.len()).map(operations)).filter(|it| it.1.is_some()).collect()
             }
         };
         let brokers: Vec<MetadataResponseBroker<'_>> = named_brokers(&image, &self.listener, false)
@@ -182,7 +240,8 @@ impl MetadataQuery {
             .collect();
         let found: Vec<Option<&Arc<Topic>>> = wanted
             .iter()
-            .map(|wanted| match wanted {
+            .map(|(wanted, operations)| match wanted {
+                _ if operations.is_none() => None,
                 Wanted::Name(name) => image.topic_named(name),
                 Wanted::Id(id) => image.topic(*id),
             })
@@ -200,7 +259,7 @@ impl MetadataQuery {
             .iter()
             .zip(found)
             .zip(&partitions)
-            .map(|((wanted, topic), partitions)| self.topic(wanted, topic, partitions))
+            .map(|((wanted, topic), partitions)| self.topic(*wanted, topic, partitions))
             .collect();
         let cluster_id = image.cluster_id.to_string();
         let response = MetadataResponse {
@@ -208,7 +267,10 @@ impl MetadataQuery {
             cluster_id: Some(&cluster_id),
             controller_id: controller_id(ctx),
             topics: Array::new(&topics),
-            cluster_authorized_operations: cluster_operations(self.operations.0),
+            cluster_authorized_operations: match &self.view {
+                Some(view) => view.cluster_operations,
+                None => unrestricted(self.operations.0, AclResource::Cluster),
+            },
             ..Default::default()
         };
         ctx.responder.respond(correlation_id, self.version, &response, []);
@@ -216,11 +278,11 @@ impl MetadataQuery {
 
     fn topic<'a>(
         &'a self,
-        wanted: &'a Wanted,
+        (wanted, operations): (&'a Wanted, Option<i32>),
         topic: Option<&'a Arc<Topic>>,
         partitions: &'a [MetadataResponsePartition<'a>],
     ) -> MetadataResponseTopic<'a> {
-        let asked = if self.operations.1 { TOPIC_OPERATIONS } else { NO_OPERATIONS };
+        let asked = operations.unwrap_or(NO_OPERATIONS);
         if let Some(topic) = topic {
             return MetadataResponseTopic {
                 error_code: 0,
@@ -243,11 +305,13 @@ impl MetadataQuery {
                 (Some(name.as_str()), Uuid::ZERO, error)
             }
         };
+        let error = operations.map_or(ErrorCode::TopicAuthorizationFailed, |_| error);
+        let has_operations = name.is_some() && error != ErrorCode::TopicAuthorizationFailed;
         MetadataResponseTopic {
             error_code: error.code(),
             name,
             topic_id,
-            topic_authorized_operations: NO_OPERATIONS,
+            topic_authorized_operations: if has_operations { asked } else { NO_OPERATIONS },
             ..Default::default()
         }
     }
@@ -288,7 +352,8 @@ mod tests {
         let wanted = Some(names.into_iter().map(Wanted::Name).collect());
         let (operations, refused) = ((false, false), BTreeMap::new());
         let listener = Arc::from("PLAINTEXT");
-        let metadata = MetadataQuery { version: 9, listener, wanted, operations, refused };
+        let metadata =
+            MetadataQuery { version: 9, listener, wanted, operations, refused, view: None };
         let start = std::time::Instant::now();
         assert_eq!(metadata.missing(&Image::new(Uuid::ZERO)).len(), 200_000);
         // A quadratic algorithm would take twenty billion steps.

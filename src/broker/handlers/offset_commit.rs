@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
@@ -14,7 +15,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, only};
 use crate::request::error::group_error_code;
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, Requester, Uuid};
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
@@ -23,8 +24,10 @@ const TOPIC_IDS_FROM: i16 = 10;
 const EPOCHS_FROM: i16 = 9;
 
 /// The topics and partitions of an offset commit, kept to build its response.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct CommitOutline {
+    /// The error of every partition if the client lacks a permission for the whole request.
+    denial: Option<ErrorCode>,
     pub(super) topics: Vec<OutlinedTopic>,
 }
 
@@ -40,17 +43,22 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetCommit request that cannot be decoded");
     };
-    let mut outline = CommitOutline::default();
+    let who = frame.requester;
+    let denial = ctx.denial(who, AclOperation::Read, AclResource::Group, request.group_id);
+    let mut outline = CommitOutline::new(denial);
     let topics = request.topics.iter().filter_map(|topic| {
         let id = (frame.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
         outline.look_up(
             ctx,
-            topic.name,
-            id,
+            who,
+            (topic.name, id),
             topic.partitions.iter().map(|it| commit_partition(&it)),
         )
     });
-    let topics = topics.collect();
+    let topics: Vec<CommitTopic> = topics.collect();
+    if topics.is_empty() {
+        return outline.go_on(ctx, vec![Response::Commit(Vec::new())], Caller::of(frame)).into();
+    }
     let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
     let commit = CommitRequest {
         group: request.group_id.to_owned(),
@@ -66,28 +74,37 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl CommitOutline {
+    pub(super) fn new(denial: Option<ErrorCode>) -> Self {
+        Self { denial, topics: Vec::new() }
+    }
+
     /// Looks up a topic by `id` if given and otherwise by name, and records it for the response.
     /// Returns the topic with only its existing partitions, or `None` if no requested partition
-    /// exists.
+    /// exists or the client may not commit it.
     pub(super) fn look_up(
         &mut self,
-        ctx: &Context<'_>,
-        name: &str,
-        id: Option<Uuid>,
+        ctx: &mut Context<'_>,
+        who: &Requester,
+        (name, id): (&str, Option<Uuid>),
         partitions: impl Iterator<Item = CommitPartition>,
     ) -> Option<CommitTopic> {
-        let entry = id.map_or_else(|| ctx.topics.by_name(name), |id| ctx.topics.by_id(id));
-        let unknown = match (entry, id) {
-            (None, Some(_)) => ErrorCode::UnknownTopicId,
-            _ => ErrorCode::UnknownTopicOrPartition,
-        };
+        let topics = ctx.topics;
+        let entry = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));
+        let refusal = self.denial.or_else(|| match (entry, id) {
+            (None, Some(_)) => Some(ErrorCode::UnknownTopicId),
+            _ => {
+                let name = entry.map_or(name, |entry| &entry.topic.name);
+                ctx.denial(who, AclOperation::Read, AclResource::Topic, name)
+            }
+        });
         let count = entry.map_or(0, |entry| entry.topic.partitions.len());
         let (mut all, mut known) = (Vec::new(), Vec::new());
         for partition in partitions {
             let index = partition.partition.get();
             let exists = usize::try_from(index).is_ok_and(|index| index < count);
-            all.push((index, (!exists).then_some(unknown)));
-            known.extend(exists.then_some(partition));
+            let refusal = refusal.or((!exists).then_some(ErrorCode::UnknownTopicOrPartition));
+            all.push((index, refusal));
+            known.extend(refusal.is_none().then_some(partition));
         }
         let id = id.unwrap_or(Uuid::ZERO);
         self.topics.push(OutlinedTopic { name: name.to_owned(), id, partitions: all });

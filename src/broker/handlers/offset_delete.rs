@@ -1,5 +1,6 @@
 //! OffsetDelete: deletes a group's offsets for topics that it no longer consumes (KIP-496).
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
@@ -28,16 +29,26 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetDeleteRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetDelete request that cannot be decoded");
     };
+    let who = frame.requester;
+    if let Some(error) = ctx.denial(who, AclOperation::Delete, AclResource::Group, request.group_id)
+    {
+        return ctx.respond(
+            frame,
+            &OffsetDeleteResponse { error_code: error.code(), ..Default::default() },
+        );
+    }
     let mut outline = Vec::new();
     let mut topics = Vec::new();
     for topic in request.topics {
+        let denial = ctx.denial(who, AclOperation::Read, AclResource::Topic, topic.name);
         let indexes = || topic.partitions.iter().map(|partition| partition.partition_index);
         let exists = |index: i32| ctx.topics.partition(topic.name, index).is_some();
-        let refused = |index| (!exists(index)).then_some(ErrorCode::UnknownTopicOrPartition);
+        let refused =
+            |index| denial.or((!exists(index)).then_some(ErrorCode::UnknownTopicOrPartition));
         let partitions = indexes().map(|index| (index, refused(index))).collect();
         outline.push(Topic { name: topic.name.to_owned(), partitions });
         let known: Vec<PartitionIndex> =
-            indexes().filter(|index| exists(*index)).map(PartitionIndex::new).collect();
+            indexes().filter(|index| refused(*index).is_none()).map(PartitionIndex::new).collect();
         if !known.is_empty() {
             topics.push((topic.name.to_owned(), known));
         }

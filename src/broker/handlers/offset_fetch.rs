@@ -1,5 +1,6 @@
 //! OffsetFetch: reads the committed offsets of groups.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, FetchedTopic, Request,
     Response,
@@ -13,7 +14,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
-use crate::types::{LeaderEpoch, PartitionIndex, Uuid};
+use crate::types::{LeaderEpoch, PartitionIndex, Requester, Uuid};
 
 /// The first version whose response has an error for the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
@@ -22,12 +23,16 @@ const BATCHED_FROM: i16 = 8;
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
+/// A topic that is not passed to the coordinator, and the error of its partitions.
+type RefusedTopic = (FetchTopic, ErrorCode);
+
 #[derive(Debug)]
 struct OffsetFetch {
     /// The index of each group in the request.
     places: Vec<usize>,
-    /// The topics with unknown ids for each group, in request order.
-    unknown: Vec<Vec<FetchTopic>>,
+    requester: Requester,
+    /// The refused topics of each group, in request order.
+    refused: Vec<Vec<RefusedTopic>>,
     /// The requested topics. Kept only for versions before [`GROUP_ERROR_FROM`], whose responses
     /// repeat the group's error in each partition.
     topics: Vec<FetchTopic>,
@@ -37,23 +42,46 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetFetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetFetch request that cannot be decoded");
     };
-    let (groups, unknown): (Vec<FetchGroup>, Vec<Vec<FetchTopic>>) = if frame.version < BATCHED_FROM
-    {
-        (vec![only_group(&request)], vec![Vec::new()])
-    } else {
-        request.groups.iter().map(|group| look_up(ctx, frame.version, &group)).unzip()
+    let mut groups: Vec<FetchGroup> = match frame.version {
+        ..BATCHED_FROM => vec![only_group(&request)],
+        _ => request.groups.iter().map(|group| look_up(ctx, frame.version, &group)).collect(),
     };
     let topics = match (&groups[..], frame.version) {
         ([only], ..GROUP_ERROR_FROM) => only.topics.clone().unwrap_or_default(),
         _ => Vec::new(),
     };
-    let (shares, places) = ctx.shares(groups.into_iter(), |group| &group.group);
-    let require_stable = request.require_stable;
-    let questions = shares
-        .into_iter()
-        .map(|(id, groups)| (id, Request::Fetch(FetchRequest { groups, require_stable })))
-        .collect();
-    ctx.ask_groups(frame, questions, OffsetFetch { places, unknown, topics })
+    let refused = groups.iter_mut().map(|group| take_refused(ctx, frame, group)).collect();
+    let (requester, require_stable) = (frame.requester.clone(), request.require_stable);
+    ctx.ask_about_groups(
+        frame,
+        AclOperation::Describe,
+        (groups.into_iter(), |group: &FetchGroup| group.group.as_str()),
+        |groups| Request::Fetch(FetchRequest { groups, require_stable }),
+        |places| OffsetFetch { places, requester, refused, topics },
+    )
+}
+
+/// Removes and returns the topics that have unknown ids or that the client may not describe.
+fn take_refused(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    group: &mut FetchGroup,
+) -> Vec<RefusedTopic> {
+    let mut refused = Vec::new();
+    let Some(topics) = &mut group.topics else { return refused };
+    for topic in core::mem::take(topics) {
+        let error = match frame.version >= TOPIC_IDS_FROM && topic.name.is_empty() {
+            true => Some(ErrorCode::UnknownTopicId),
+            false => {
+                ctx.denial(frame.requester, AclOperation::Describe, AclResource::Topic, &topic.name)
+            }
+        };
+        match error {
+            Some(error) => refused.push((topic, error)),
+            None => topics.push(topic),
+        }
+    }
+    refused
 }
 
 fn only_group(request: &OffsetFetchRequest<'_>) -> FetchGroup {
@@ -68,37 +96,25 @@ fn only_group(request: &OffsetFetchRequest<'_>) -> FetchGroup {
     FetchGroup { group: request.group_id.to_owned(), member_id: None, member_epoch: -1, topics }
 }
 
-/// Resolves a group's topics. Returns the group and, separately, its topics with unknown ids.
-fn look_up(
-    ctx: &Context<'_>,
-    version: i16,
-    group: &OffsetFetchRequestGroup<'_>,
-) -> (FetchGroup, Vec<FetchTopic>) {
-    let mut unknown = Vec::new();
+/// Resolves a group's topics. A topic with an unknown id gets an empty name.
+fn look_up(ctx: &Context<'_>, version: i16, group: &OffsetFetchRequestGroup<'_>) -> FetchGroup {
     let topics = group.topics.map(|topics| {
-        let mut known = Vec::new();
-        for topic in topics {
-            let by_id = ctx.topics.by_id(topic.topic_id).map(|entry| entry.topic.name.to_string());
+        let topics = topics.iter().map(|topic| {
             let name = match version {
-                ..TOPIC_IDS_FROM => Some(topic.name.to_owned()),
-                _ => by_id,
+                ..TOPIC_IDS_FROM => topic.name,
+                _ => ctx.topics.by_id(topic.topic_id).map_or("", |entry| &entry.topic.name),
             };
-            let to = if name.is_some() { &mut known } else { &mut unknown };
-            to.push(FetchTopic {
-                name: name.unwrap_or_default(),
-                id: topic.topic_id,
-                partitions: topic.partition_indexes.iter().map(PartitionIndex::new).collect(),
-            });
-        }
-        known
+            let partitions = topic.partition_indexes.iter().map(PartitionIndex::new).collect();
+            FetchTopic { name: name.to_owned(), id: topic.topic_id, partitions }
+        });
+        topics.collect()
     });
-    let group = FetchGroup {
+    FetchGroup {
         group: group.group_id.to_owned(),
         member_id: group.member_id.map(str::to_owned),
         member_epoch: group.member_epoch,
         topics,
-    };
-    (group, unknown)
+    }
 }
 
 impl Respond for OffsetFetch {
@@ -108,6 +124,12 @@ impl Respond for OffsetFetch {
             other => unreachable!("a fetch was answered by {other:?}"),
         });
         let mut groups = in_order(&self.places, fetched);
+        // A request for all topics has not named the topics that the coordinator found.
+        for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut().ok()) {
+            topics.retain(|it| {
+                ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, &it.name)
+            });
+        }
         if to.version < BATCHED_FROM {
             let group = groups.pop().expect("one group was asked about");
             return self.respond_one(ctx, &group, to);
@@ -129,17 +151,21 @@ impl OffsetFetch {
     fn respond_one(&self, ctx: &mut Context<'_>, group: &FetchedGroup, to: Caller) {
         let code = group.topics.as_ref().err().map_or(0, |error| group_error_code(*error).code());
         let per_partition = code != 0 && to.version < GROUP_ERROR_FROM;
-        let refused: Vec<FetchedTopic> = if per_partition {
-            self.topics.iter().map(without_offsets).collect()
-        } else {
-            Vec::new()
+        let refused: Vec<(FetchedTopic, i16)> = match &group.topics {
+            Ok(_) => self.refused[0]
+                .iter()
+                .map(|(it, error)| (without_offsets(it), error.code()))
+                .collect(),
+            Err(_) => self.topics.iter().map(|it| (without_offsets(it), code)).collect(),
         };
-        let topics = group.topics.as_ref().unwrap_or(&refused);
+        let fetched = group.topics.iter().flatten().map(|topic| (topic, None));
+        let topics: Vec<_> =
+            fetched.chain(refused.iter().map(|(it, code)| (it, Some(*code)))).collect();
         let partitions: Vec<Vec<OffsetFetchResponsePartition<'_>>> = topics
             .iter()
-            .map(|topic| {
+            .map(|(topic, refusal)| {
                 let partitions = topic.partitions.iter().map(|partition| {
-                    let error_code = if per_partition { code } else { error_code(partition) };
+                    let error_code = refusal.unwrap_or_else(|| error_code(partition));
                     OffsetFetchResponsePartition {
                         partition_index: partition.partition.get(),
                         committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
@@ -154,7 +180,7 @@ impl OffsetFetch {
         let topics: Vec<OffsetFetchResponseTopic<'_>> = topics
             .iter()
             .zip(&partitions)
-            .map(|(topic, partitions)| OffsetFetchResponseTopic {
+            .map(|((topic, _), partitions)| OffsetFetchResponseTopic {
                 name: &topic.name,
                 partitions: Array::new(partitions),
             })
@@ -170,19 +196,19 @@ impl OffsetFetch {
     fn respond_all(&self, ctx: &mut Context<'_>, groups: &[FetchedGroup], to: Caller) {
         let partitions: Vec<Vec<Vec<OffsetFetchResponsePartitions<'_>>>> = groups
             .iter()
-            .zip(&self.unknown)
-            .map(|(group, unknown)| {
+            .zip(&self.refused)
+            .map(|(group, refused)| {
                 let known = group.topics.iter().flatten().map(|topic| fetched(&topic.partitions));
-                known.chain(unknown.iter().map(unknown_partitions)).collect()
+                known.chain(refused.iter().map(refused_partitions)).collect()
             })
             .collect();
         let topics: Vec<Vec<OffsetFetchResponseTopics<'_>>> = groups
             .iter()
-            .zip(&self.unknown)
+            .zip(&self.refused)
             .zip(&partitions)
-            .map(|((group, unknown), partitions)| {
+            .map(|((group, refused), partitions)| {
                 let known = group.topics.iter().flatten().map(|topic| (&topic.name, topic.id));
-                let names = known.chain(unknown.iter().map(|topic| (&topic.name, topic.id)));
+                let names = known.chain(refused.iter().map(|(topic, _)| (&topic.name, topic.id)));
                 let topics = names.zip(partitions).map(|((name, topic_id), partitions)| {
                     OffsetFetchResponseTopics { name, topic_id, partitions: Array::new(partitions) }
                 });
@@ -225,7 +251,7 @@ fn fetched(partitions: &[FetchedPartition]) -> Vec<OffsetFetchResponsePartitions
         .collect()
 }
 
-fn unknown_partitions(topic: &FetchTopic) -> Vec<OffsetFetchResponsePartitions<'_>> {
+fn refused_partitions((topic, error): &RefusedTopic) -> Vec<OffsetFetchResponsePartitions<'_>> {
     topic
         .partitions
         .iter()
@@ -234,7 +260,7 @@ fn unknown_partitions(topic: &FetchTopic) -> Vec<OffsetFetchResponsePartitions<'
             committed_offset: -1,
             committed_leader_epoch: -1,
             metadata: Some(""),
-            error_code: ErrorCode::UnknownTopicId.code(),
+            error_code: error.code(),
         })
         .collect()
 }

@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which lets consumers detect log
 //! truncation (KIP-320).
 
+use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -32,12 +33,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let mut call = PartitionCall::new(OffsetForLeaderEpoch { version: frame.version });
     let is_misplaced = ctx.is_misplaced_replica(request.replica_id, frame);
+    let who = frame.requester;
+    let is_broker = ctx.holds_on_cluster(who, AclOperation::ClusterAction);
     for topic in request.topics {
         call.begin_topic(topic.topic);
+        let is_allowed =
+            is_broker || ctx.may(who, AclOperation::Describe, AclResource::Topic, topic.topic);
         for wanted in topic.partitions {
             let partition = wanted.partition;
             let refused = |error| EpochItem { partition, result: Some(Err(error)) };
             match ctx.topics.partition(topic.topic, partition) {
+                _ if !is_allowed => call.add_done(refused(ErrorCode::TopicAuthorizationFailed)),
                 _ if is_misplaced => call.add_done(refused(ErrorCode::ClusterAuthorizationFailed)),
                 None => call.add_done(refused(ErrorCode::UnknownTopicOrPartition)),
                 Some(id) => {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
 use crate::partitions::{
@@ -154,7 +155,11 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         transactional_id: id.into(),
         protocol: TransactionProtocol::of_version(frame.version, ADDS_PARTITIONS_FROM),
     });
+    let mut may_transact = None;
     for data in request.topic_data {
+        if ctx.has_authorizer() && produce.denies(ctx, frame, &request, &data, &mut may_transact) {
+            continue;
+        }
         produce.topic(ctx, frame, &data, transaction.as_ref());
     }
     if produce.waiting > 0 {
@@ -180,6 +185,11 @@ fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
     (parts, bytes)
 }
 
+fn is_transactional(data: &PartitionProduceData<'_>) -> bool {
+    let header = BatchHeader::decode(data.records.as_ref().map_or(&[][..], Records::bytes));
+    header.is_ok_and(|header| header.attributes.is_transactional())
+}
+
 /// Queues a batch until its transaction is verified and the connection's earlier batches for the
 /// partition are appended.
 #[cold]
@@ -199,6 +209,56 @@ fn hold(
 }
 
 impl Produce {
+    /// Authorizes a topic of the request, and records a denial for all its partitions.
+    /// `may_transact` keeps the decision on the transactional id between calls. Only the batch
+    /// headers say whether a request is transactional.
+    #[inline(never)]
+    fn denies(
+        &mut self,
+        ctx: &mut Context<'_>,
+        frame: &Frame<'_>,
+        request: &ProduceRequest<'_>,
+        data: &TopicProduceData<'_>,
+        may_transact: &mut Option<bool>,
+    ) -> bool {
+        let (who, topics) = (frame.requester, ctx.topics);
+        let may_transact = request.transactional_id.is_none_or(|id| {
+            *may_transact.get_or_insert_with(|| {
+                let mut batches = request.topic_data.iter().flat_map(|it| it.partition_data);
+                !batches.any(|batch| is_transactional(&batch))
+                    || ctx.may(who, AclOperation::Write, AclResource::TransactionalId, id)
+            })
+        });
+        let name = match frame.version {
+            ..TOPIC_IDS_FROM => Some(data.name),
+            _ => topics.by_id(data.topic_id).map(|entry| &*entry.topic.name),
+        };
+        if may_transact
+            && name.is_none_or(|it| ctx.may(who, AclOperation::Write, AclResource::Topic, it))
+        {
+            return false;
+        }
+        let topic = TopicRef::Unknown { name: data.name.to_owned(), id: data.topic_id };
+        self.topics.push(Target { topic, items_start: self.items.len() });
+        for batch in data.partition_data {
+            let lacks_id = request.transactional_id.is_none() && is_transactional(&batch);
+            let (code, message) = match may_transact {
+                true if lacks_id => invalid_batch_code(Invalid::Transactional),
+                true => (
+                    ErrorCode::TopicAuthorizationFailed,
+                    "the client may not write to the topic".into(),
+                ),
+                false => (
+                    ErrorCode::TransactionalIdAuthorizationFailed,
+                    "the client may not use the transactional id".into(),
+                ),
+            };
+            let outcome = Some(Err(Refusal::new(code, message)));
+            self.items.push(ProduceItem { partition: batch.index, outcome });
+        }
+        true
+    }
+
     fn topic(
         &mut self,
         ctx: &mut Context<'_>,

@@ -1,6 +1,7 @@
 //! StreamsGroupDescribe: describes streams groups with their topology, their members, and the
 //! members' current and target tasks.
 
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     DescribedStreamsGroup, DescribedStreamsMember, GroupError, InternalTopic, MemberTasks, Refused,
     Request, Response, SubtopologyTasks, Topology,
@@ -10,37 +11,36 @@ use crate::protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
 };
 use crate::protocol::{Array, Message as _};
-use crate::request::authorizer::{GROUP_OPERATIONS, NO_OPERATIONS};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
+use crate::types::Requester;
 
 type Described = (String, Result<DescribedStreamsGroup, Refused>);
 
 #[derive(Debug)]
 struct StreamsGroupDescribe {
     places: Vec<usize>,
-    operations: i32,
+    requester: Requester,
+    has_operations: bool,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupDescribe request that cannot be decoded");
     };
-    let asked = request.include_authorized_operations;
-    let operations = if asked { GROUP_OPERATIONS } else { NO_OPERATIONS };
+    let (requester, has_operations) =
+        (frame.requester.clone(), request.include_authorized_operations);
+    let api = |places| StreamsGroupDescribe { places, requester, has_operations };
     let groups = request.group_ids.iter().map(str::to_owned);
     if !ctx.serves_streams_groups() {
         let refused = || Err(GroupError::UnsupportedVersion.into());
         let groups: Vec<Described> = groups.map(|group| (group, refused())).collect();
-        let to = Caller::of(frame);
-        respond(ctx, &groups, operations, to);
+        respond(ctx, &groups, &api(Vec::new()), Caller::of(frame));
         return Handled::Responded;
     }
-    let (shares, places) = ctx.shares(groups, |group| group);
-    let questions = shares.into_iter();
-    let questions = questions.map(|(id, groups)| (id, Request::DescribeStreams { groups }));
-    ctx.ask_groups(frame, questions.collect(), StreamsGroupDescribe { places, operations })
+    let question = |groups| Request::DescribeStreams { groups };
+    ctx.ask_about_groups(frame, AclOperation::Describe, (groups, String::as_str), question, api)
 }
 
 impl Respond for StreamsGroupDescribe {
@@ -49,7 +49,19 @@ impl Respond for StreamsGroupDescribe {
             Response::DescribeStreams(groups) => groups,
             other => unreachable!("a description was answered by {other:?}"),
         });
-        respond(ctx, &in_order(&self.places, described), self.operations, to);
+        let mut groups = in_order(&self.places, described);
+        for (_, group) in &mut groups {
+            let checked = group.as_ref().map_or(Ok(()), |described| {
+                let topics =
+                    described.topology.iter().flat_map(Topology::topic_names).map(String::as_str);
+                ctx.check_group_topics(&self.requester, topics)
+            });
+            if let Err(error) = checked {
+                let message = "the client may not describe all topics of the group".to_owned();
+                *group = Err(Refused { error, message });
+            }
+        }
+        respond(ctx, &groups, self, to);
     }
 }
 
@@ -174,7 +186,7 @@ impl<'a> From<&'a MemberLists<'_>> for Member<'a> {
     }
 }
 
-fn respond(ctx: &mut Context<'_>, groups: &[Described], operations: i32, to: Caller) {
+fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &StreamsGroupDescribe, to: Caller) {
     let groups = groups.iter().map(|(id, group)| (id, group, group.as_ref().ok()));
     let groups: Vec<_> = groups.collect();
     let topologies = || groups.iter().map(|(.., group)| group.and_then(|it| it.topology.as_ref()));
@@ -204,7 +216,12 @@ fn respond(ctx: &mut Context<'_>, groups: &[Described], operations: i32, to: Cal
                     subtopologies: Some(subtopologies.into()),
                 }),
                 members: members.into(),
-                authorized_operations: operations,
+                authorized_operations: ctx.authorized_operations(
+                    &api.requester,
+                    api.has_operations,
+                    AclResource::Group,
+                    id,
+                ),
                 ..Default::default()
             },
             Err(Refused { error, message }) => DescribedGroup {

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, STREAMS_VERSION};
 use crate::coordinator::group::{
     CopartitionGroup, EndpointPartitions, GroupError, InternalTopic, Refused, Request, Response,
@@ -17,23 +18,24 @@ use crate::protocol::messages::streams_group_heartbeat::{
     self as wire, Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, TaskIds, TopicInfo, TopicPartition,
 };
-use crate::protocol::{Array, Message as _};
+use crate::protocol::{ApiKey, Array, Message as _};
 use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
 use crate::request::coordinator_call::{Caller, Respond, only};
 use crate::request::error::group_error_code;
 use crate::trace::Event;
-use crate::types::CollectTree as _;
+use crate::types::{CollectTree as _, Requester};
 
 /// Maximum number of topic creation errors listed in the status.
 const ERRORS_SHOWN: usize = 3;
 
 #[derive(Debug)]
-struct Call;
+struct Call(Requester);
 
 /// A heartbeat whose group needs topics that the controller is creating.
 #[derive(Debug)]
 struct StreamsGroupHeartbeat {
     caller: Caller,
+    requester: Requester,
     beat: Box<StreamsHeartbeat>,
 }
 
@@ -41,11 +43,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupHeartbeat request that cannot be decoded");
     };
-    let topology = match ctx.serves_streams_groups() {
-        true => request.topology.map(|topology| topology_of(&topology)).transpose(),
-        false => Err(GroupError::UnsupportedVersion.into()),
-    };
-    let topology = match topology {
+    let topology = match admit(ctx, frame, &request) {
         Ok(topology) => topology.map(Arc::new),
         Err(refused) => {
             let to = Caller::of(frame);
@@ -79,7 +77,26 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         shutdown: request.shutdown_application,
     };
     let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::StreamsHeartbeat(Box::new(beat)))], Call)
+    let call = Call(frame.requester.clone());
+    ctx.ask_groups(frame, vec![(id, Request::StreamsHeartbeat(Box::new(beat)))], call)
+}
+
+/// Authorizes the request, and returns its topology.
+fn admit(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    request: &StreamsGroupHeartbeatRequest<'_>,
+) -> Result<Option<Topology>, Refused> {
+    if !ctx.serves_streams_groups() {
+        return Err(GroupError::UnsupportedVersion.into());
+    }
+    if !ctx.may(frame.requester, AclOperation::Read, AclResource::Group, request.group_id) {
+        return Err(GroupError::GroupAuthorizationFailed.into());
+    }
+    let topology = request.topology.map(|topology| topology_of(&topology)).transpose()?;
+    let topics = topology.iter().flat_map(Topology::topic_names).map(String::as_str);
+    ctx.check_group_topics(frame.requester, topics)?;
+    Ok(topology)
 }
 
 impl Context<'_> {
@@ -163,11 +180,21 @@ impl Respond for Call {
             self.respond(ctx, answers, to);
             return None;
         }
+        let mut beat = beat_of(answers).expect("it was just looked at");
+        let names = beat.missing_topics.iter().map(|topic| topic.name.as_str());
+        let denied: Vec<&str> =
+            names.filter(|it| !ctx.may_create_implicitly(&self.0, it)).collect();
+        if !denied.is_empty() {
+            // Kafka Streams shows this text, which operators know from Kafka.
+            let problem = format!("Unauthorized to CREATE on topics {}", denied.join(", "));
+            explain_missing_topics(&mut beat, &problem);
+            respond(ctx, &beat, to);
+            return None;
+        }
         let topics = beat.missing_topics.iter().map(new_topic).collect();
         let allowance = Allowance::UNLIMITED;
         ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
-        let beat = beat_of(answers).expect("it was just looked at");
-        let waits = StreamsGroupHeartbeat { caller: to, beat };
+        let waits = StreamsGroupHeartbeat { caller: to, requester: self.0.clone(), beat };
         Some(Box::new(waits))
     }
 }
@@ -201,6 +228,13 @@ impl Pending for StreamsGroupHeartbeat {
             unreachable!("a creation was answered by {answer:?}")
         };
         let failed = results.iter().zip(&self.beat.missing_topics).filter_map(|(result, topic)| {
+            if result.is_ok() {
+                ctx.audit_implicit_creation(
+                    &self.requester,
+                    ApiKey::StreamsGroupHeartbeat,
+                    &topic.name,
+                );
+            }
             // `Exists` means that a concurrent heartbeat created the topic.
             let error = result.as_ref().err();
             let error = error.filter(|error| !matches!(error, CreateTopicError::Exists(_)))?;
@@ -211,21 +245,23 @@ impl Pending for StreamsGroupHeartbeat {
             Some(format!("{} ({error})", topic.name))
         });
         let failed: Vec<String> = failed.collect();
-        let missing = |status: &&mut (StreamsStatus, String)| {
-            status.0 == StreamsStatus::MissingInternalTopics
-        };
-        if !failed.is_empty()
-            && let Some((_, detail)) = self.beat.statuses.iter_mut().find(missing)
-        {
+        if !failed.is_empty() {
             let shown = failed[..failed.len().min(ERRORS_SHOWN)].join(", ");
             let more = match failed.len().saturating_sub(ERRORS_SHOWN) {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            detail.push_str(&format!("; Creation failed: {shown}{more}."));
+            explain_missing_topics(&mut self.beat, &format!("Creation failed: {shown}{more}"));
         }
         respond(ctx, &self.beat, self.caller);
         Step::Responded
+    }
+}
+
+fn explain_missing_topics(beat: &mut StreamsHeartbeat, problem: &str) {
+    let mut statuses = beat.statuses.iter_mut();
+    if let Some((_, detail)) = statuses.find(|it| it.0 == StreamsStatus::MissingInternalTopics) {
+        detail.push_str(&format!("; {problem}."));
     }
 }
 

@@ -27,8 +27,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         protocol: request.protocol_name.map(str::to_owned),
         assignments: assignments.collect(),
     };
-    let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::Sync(sync))], SyncGroup)
+    ctx.ask_as_member(frame, request.group_id, Request::Sync(sync), SyncGroup)
 }
 
 impl Respond for SyncGroup {

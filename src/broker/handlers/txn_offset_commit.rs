@@ -3,6 +3,7 @@
 //! group coordinator writes the offsets.
 
 use super::offset_commit::{CommitOutline, commit_codes};
+use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
@@ -39,7 +40,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = TxnOffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a TxnOffsetCommit request that cannot be decoded");
     };
-    let mut outline = CommitOutline::default();
+    let who = frame.requester;
+    let denial = ctx
+        .denial(who, AclOperation::Write, AclResource::TransactionalId, request.transactional_id)
+        .or_else(|| ctx.denial(who, AclOperation::Read, AclResource::Group, request.group_id));
+    let mut outline = CommitOutline::new(denial);
     let topics = request.topics.iter().filter_map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| CommitPartition {
             partition: PartitionIndex::new(partition.partition_index),
@@ -47,7 +52,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
             metadata: partition.committed_metadata.map(str::to_owned),
         });
-        outline.look_up(ctx, topic.name, None, partitions)
+        outline.look_up(ctx, who, (topic.name, None), partitions)
     });
     let commit = CommitRequest {
         group: request.group_id.to_owned(),
@@ -58,6 +63,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         retention: None,
         topics: topics.collect(),
     };
+    if commit.topics.is_empty() {
+        write(ctx, &outline, core::iter::empty(), Caller::of(frame));
+        return Handled::Responded;
+    }
     let producer = TransactionalProducer::new(request.producer_id, request.producer_epoch);
     let api = UnverifiedCommit { outline, commit, producer };
     if request.producer_id < 0 || request.producer_epoch < 0 {

@@ -2,6 +2,7 @@
 //! brokers' coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster,
 //! commit markers require the inter-broker listener.
 
+use crate::acl::AclOperation;
 use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -33,6 +34,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let problem = "a WriteTxnMarkers request of too many partitions";
         return Handled::Refuse(ClientFault::TooLarge, problem);
     }
+    let is_allowed = ctx.holds_on_cluster(frame.requester, AclOperation::Alter)
+        || ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction);
     let (mut questions, mut markers) = (Vec::new(), Vec::new());
     for written in request.markers {
         let marker = Marker {
@@ -42,7 +45,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             coordinator_epoch: written.coordinator_epoch,
             transaction_version: written.transaction_version,
         };
-        let is_forbidden = marker.committed && ctx.is_on_client_listener(frame);
+        let is_forbidden = !is_allowed || (marker.committed && ctx.is_on_client_listener(frame));
         let mut send = |name, index| match ctx.topics.partition(name, index) {
             _ if is_forbidden => Some(ErrorCode::ClusterAuthorizationFailed),
             None => Some(ErrorCode::UnknownTopicOrPartition),

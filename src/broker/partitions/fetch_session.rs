@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::prng::Prng;
-use crate::types::{Instant, LeaderEpoch, Map, Offset, Uuid};
+use crate::types::{Instant, LeaderEpoch, Map, Offset, Principal, Uuid};
 
 /// A session unused for this long may be evicted by any new session.
 const IDLE: Duration = Duration::from_secs(120);
@@ -69,6 +69,8 @@ fn remembered_bytes(topic: &TopicKey) -> usize {
 
 #[derive(Debug)]
 pub struct FetchSession {
+    /// The only principal that may use the session. `None` without an authorizer.
+    pub owner: Option<Principal>,
     epoch: i32,
     uses_ids: bool,
     /// Keyed by position in the response. Positions ascend and are never reused.
@@ -82,7 +84,16 @@ pub struct FetchSession {
 impl FetchSession {
     fn new(uses_ids: bool, now: Instant) -> Self {
         let (entries, places) = (BTreeMap::new(), Map::default());
-        Self { epoch: 1, uses_ids, entries, places, next_place: 0, bytes: 0, last_used: now }
+        Self {
+            owner: None,
+            epoch: 1,
+            uses_ids,
+            entries,
+            places,
+            next_place: 0,
+            bytes: 0,
+            last_used: now,
+        }
     }
 
     fn set(&mut self, wanted: Wanted) {
@@ -196,6 +207,12 @@ impl FetchSessions {
 
     pub fn get_mut(&mut self, id: i32) -> Option<&mut FetchSession> {
         self.sessions.get_mut(&id)
+    }
+
+    /// Whether a session belongs to a principal other than `principal`.
+    pub fn is_foreign(&self, id: i32, principal: &Principal) -> bool {
+        let owner = self.sessions.get(&id).and_then(|session| session.owner.as_ref());
+        owner.is_some_and(|owner| owner != principal)
     }
 
     /// Applies a fetch request: creates, updates or closes its session.

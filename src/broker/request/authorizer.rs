@@ -9,6 +9,8 @@ use super::context::{Context, Frame};
 use crate::acl::{AclOperation, AclResource, Acls, CLUSTER_NAME};
 use crate::audit::{AccessOutcome, AuditBuffer, AuditEvent, bounded};
 use crate::config::AuthorizerSettings;
+use crate::coordinator::group::TopicScreen;
+use crate::protocol::{ApiKey, ErrorCode};
 use crate::types::{Map, Requester};
 
 /// The authorized operations of a response if the client did not request them.
@@ -44,13 +46,15 @@ const ANY_RESOURCE: &str = match core::str::from_utf8(&[b'*'; CACHED_NAME_BYTES_
 };
 
 impl Authorizer {
-    /// Decides by the ACLs alone. Without a `name`, any resource of the type is enough.
+    /// Decides by the ACLs alone. Without a `name`, any resource of the type is enough. A listing
+    /// fills at most half of the cache, so that it does not evict the decisions for the data path.
     fn decide(
         &mut self,
         (settings, acls): (&AuthorizerSettings, &Arc<Acls>),
         who: &Requester,
         operation: AclOperation,
         (resource, name): (AclResource, Option<&str>),
+        is_listing: bool,
     ) -> bool {
         let policy = &settings.policy;
         if self.is_loading {
@@ -73,6 +77,9 @@ impl Authorizer {
         if let Some(decided) = found.filter(|it| it.known & bit != 0) {
             return decided.allowed & bit != 0;
         }
+        if is_listing && found.is_none() && self.cached >= CACHED_MAX / 2 {
+            return decide();
+        }
         self.cached += usize::from(found.is_none());
         let is_allowed = decide();
         let decided =
@@ -81,6 +88,13 @@ impl Authorizer {
         decided.allowed |= if is_allowed { bit } else { 0 };
         is_allowed
     }
+}
+
+/// The client of a waiting request, and the ACLs that authorized the request.
+#[derive(Debug)]
+pub(crate) struct Grant {
+    pub(crate) requester: Requester,
+    acls: Arc<Acls>,
 }
 
 /// What a denial means for the request.
@@ -111,6 +125,59 @@ impl Context<'_> {
     ) -> bool {
         !self.has_authorizer()
             || self.check(who, operation, (resource, Some(name)), OnDenial::Refuses)
+    }
+
+    /// [`Context::may`], with the error code for a denial.
+    #[inline]
+    pub(crate) fn denial(
+        &mut self,
+        who: &Requester,
+        operation: AclOperation,
+        resource: AclResource,
+        name: &str,
+    ) -> Option<ErrorCode> {
+        (!self.may(who, operation, resource, name)).then_some(match resource {
+            AclResource::Topic => ErrorCode::TopicAuthorizationFailed,
+            AclResource::Group => ErrorCode::GroupAuthorizationFailed,
+            AclResource::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            AclResource::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+            AclResource::DelegationToken | AclResource::User => {
+                ErrorCode::DelegationTokenAuthorizationFailed
+            }
+        })
+    }
+
+    /// Whether a request may create a topic as a side effect.
+    pub(crate) fn may_create_implicitly(&mut self, who: &Requester, topic: &str) -> bool {
+        self.holds_on_cluster(who, AclOperation::Create)
+            || self.may(who, AclOperation::Create, AclResource::Topic, topic)
+    }
+
+    /// Records a topic that a request has created as a side effect. In a cluster, the controller
+    /// records it.
+    pub(crate) fn audit_implicit_creation(&mut self, who: &Requester, api: ApiKey, topic: &str) {
+        if !self.cluster.is_member {
+            self.audit_change_by(who, api.name(), || format!("created topic {topic}"));
+        }
+    }
+
+    /// Notes the current ACLs for a request that may wait after it has been authorized.
+    pub(crate) fn grant(&self, who: &Requester) -> Box<Grant> {
+        Box::new(Grant { requester: who.clone(), acls: Arc::clone(self.image.carried.acls()) })
+    }
+
+    /// Whether the ACLs have changed since `grant`, so that its request must be authorized again.
+    pub(crate) fn is_outdated(&self, grant: &Grant) -> bool {
+        self.authorizer.is_loading || !Arc::ptr_eq(&grant.acls, self.image.carried.acls())
+    }
+
+    /// The filter for topics that a coordinator finds for `who`. `None` if nothing is hidden.
+    pub(crate) fn topic_screen(&self, who: &Requester) -> Option<TopicScreen> {
+        let settings = self.settings.security.authorizer.as_ref()?;
+        (settings.enforces && !settings.policy.is_super_user(who)).then(|| TopicScreen {
+            requester: who.clone(),
+            allows_without_acl: settings.policy.allows_without_acl,
+        })
     }
 
     /// [`Context::may`] for the cluster resource.
@@ -197,7 +264,9 @@ impl Context<'_> {
         let security = &self.settings.security;
         let Some(settings) = &security.authorizer else { return true };
         let rules = (settings, self.image.carried.acls());
-        let is_allowed = self.authorizer.decide(rules, who, operation, (resource, name));
+        let is_listing = on_denial == OnDenial::Hides;
+        let is_allowed =
+            self.authorizer.decide(rules, who, operation, (resource, name), is_listing);
         let outcome = match on_denial {
             OnDenial::Hides => return is_allowed || !settings.enforces,
             OnDenial::FallsBack if !is_allowed => return false,
@@ -215,8 +284,6 @@ impl Context<'_> {
 }
 
 // SEAM: remove once no handler uses these.
-pub(crate) const GROUP_OPERATIONS: i32 = AclResource::Group.operation_bits();
-pub(crate) const TOPIC_OPERATIONS: i32 = AclResource::Topic.operation_bits();
 pub(crate) fn cluster_operations(is_requested: bool) -> i32 {
     if is_requested { AclResource::Cluster.operation_bits() } else { NO_OPERATIONS }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use super::context::{Context, Frame, Handled, NextWait, Pending, Step};
 use super::coordinator_topics::CoordinatorKind;
-use crate::coordinator::group::{Request, Response};
+use crate::acl::{AclOperation, AclResource};
+use crate::coordinator::group::{GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::store::AppendAnswer;
@@ -59,10 +60,6 @@ struct CoordinatorCall {
     api: CallingApi,
 }
 
-/// The parts of a request that go to one coordinator, with that coordinator's partition. The
-/// partition is `None` if the internal topic does not exist.
-pub(crate) type Share<T> = (Option<TopicPartition>, Vec<T>);
-
 /// Maximum number of coordinator requests that one client request may cause.
 pub(crate) const QUESTIONS_MAX: usize = 100_000;
 
@@ -75,12 +72,23 @@ impl Context<'_> {
         questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
         api: CallingApi,
     ) -> NextWait {
-        let mut call = CoordinatorCall { caller, answers: Vec::new(), waiting: 0, api };
-        for (item, (id, request)) in questions.into_iter().enumerate() {
+        self.continue_call(
+            CoordinatorCall { caller, answers: Vec::new(), waiting: 0, api },
+            questions,
+        )
+    }
+
+    fn continue_call(
+        &mut self,
+        mut call: CoordinatorCall,
+        questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
+    ) -> NextWait {
+        for (id, request) in questions {
             let Some(id) = id else {
                 call.answers.push(Some(request.without_partition()));
                 continue;
             };
+            let item = call.answers.len();
             call.answers.push(None);
             call.waiting += 1;
             self.outbound.ask_host(id, request, self.reply(item));
@@ -101,6 +109,21 @@ impl Context<'_> {
             .into()
     }
 
+    /// Sends a member's request to the coordinator of `group`, if the client may read the group.
+    pub(crate) fn ask_as_member(
+        &mut self,
+        frame: &Frame<'_>,
+        group: &str,
+        request: Request,
+        api: impl Respond + 'static,
+    ) -> Handled {
+        if !self.may(frame.requester, AclOperation::Read, AclResource::Group, group) {
+            let denied = request.refused(GroupError::GroupAuthorizationFailed);
+            return api.go_on(self, vec![denied], Caller::of(frame)).into();
+        }
+        self.ask_groups(frame, vec![(self.partition_of_group(group), request)], api)
+    }
+
     /// Asks the coordinator of each request's transactional id.
     pub(crate) fn ask_transactions(
         &mut self,
@@ -117,28 +140,46 @@ impl Context<'_> {
         self.call_coordinators(caller, questions, CallingApi::Transactions(Box::new(api)))
     }
 
-    /// Splits the parts of a request by their group's coordinator partition. Also returns each
-    /// part's index in the request, for [`in_order`].
-    pub(crate) fn shares<T>(
-        &self,
-        parts: impl Iterator<Item = T>,
-        group: impl Fn(&T) -> &str,
-    ) -> (Vec<Share<T>>, Vec<usize>) {
+    /// Serves a request with one part per group. Parts without the permission `operation` are
+    /// refused, and the others are sent to their coordinators. `api` gets each answered part's
+    /// index in the request, for [`in_order`].
+    pub(crate) fn ask_about_groups<T, A: Respond + 'static>(
+        &mut self,
+        frame: &Frame<'_>,
+        operation: AclOperation,
+        (parts, group): (impl Iterator<Item = T>, impl Fn(&T) -> &str),
+        request: impl Fn(Vec<T>) -> Request,
+        api: impl FnOnce(Vec<usize>) -> A,
+    ) -> Handled {
+        let (mut places, mut denied) = (Vec::new(), Vec::new());
         let mut shares = BTreeMap::<Option<TopicPartition>, Vec<(usize, T)>>::new();
         for (place, part) in parts.enumerate() {
-            shares.entry(self.partition_of_group(group(&part))).or_default().push((place, part));
+            let group = group(&part);
+            if self.may(frame.requester, operation, AclResource::Group, group) {
+                shares.entry(self.partition_of_group(group)).or_default().push((place, part));
+            } else {
+                places.push(place);
+                denied.push(part);
+            }
         }
-        let mut places = Vec::new();
-        let shares = shares.into_iter().map(|(id, parts)| {
+        let questions = shares.into_iter().map(|(id, parts)| {
             let (of_share, parts): (Vec<usize>, Vec<T>) = parts.into_iter().unzip();
             places.extend(of_share);
-            (id, parts)
+            (id, CoordinatorRequest::Groups(Box::new(request(parts))))
         });
-        (shares.collect(), places)
+        let questions: Vec<_> = questions.collect();
+        let denied = request(denied).refused(GroupError::GroupAuthorizationFailed);
+        let call = CoordinatorCall {
+            caller: Caller::of(frame),
+            answers: vec![Some(Answer::Group(Box::new(denied)))],
+            waiting: 0,
+            api: CallingApi::Groups(Box::new(api(places))),
+        };
+        self.continue_call(call, questions).into()
     }
 }
 
-/// Restores request order for the answers to parts that [`Context::shares`] has split.
+/// Restores request order for the answers to parts that [`Context::ask_about_groups`] has split.
 pub(crate) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
     let mut placed: Vec<(usize, T)> = places.iter().copied().zip(answers).collect();
     placed.sort_by_key(|(place, _)| *place);

@@ -190,6 +190,8 @@ pub(crate) fn group_error_code(error: GroupError) -> ErrorCode {
         GroupError::InvalidRequest => ErrorCode::InvalidRequest,
         GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
         GroupError::InvalidTxnState => ErrorCode::InvalidTxnState,
+        GroupError::GroupAuthorizationFailed => ErrorCode::GroupAuthorizationFailed,
+        GroupError::TopicAuthorizationFailed => ErrorCode::TopicAuthorizationFailed,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
     }
 }

@@ -26,6 +26,17 @@ pub(crate) struct MetadataQuery {
     pub(crate) wanted: Option<Vec<Wanted>>,
     /// Topics that could not be created.
     pub(crate) refused: BTreeMap<String, ErrorCode>,
+    /// `None` without an authorizer. Clients share a response only if their views are equal.
+    pub(crate) view: Option<MetadataView>,
+}
+
+/// The ACL decisions that a Metadata response depends on.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct MetadataView {
+    pub(crate) cluster_operations: i32,
+    /// The authorized operations of each wanted topic, or else of each topic of the image. `None`
+    /// if the client may not describe the topic.
+    pub(crate) topics: Vec<Option<i32>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +52,8 @@ impl MetadataQuery {
             Wanted::Id(_) => size_of::<Wanted>(),
         };
         let refused = self.refused.keys().map(|name| size_of::<Wanted>() + name.len());
-        self.wanted.iter().flatten().map(bytes).chain(refused).sum()
+        let view = self.view.as_ref().map(|view| size_of_val(&*view.topics));
+        self.wanted.iter().flatten().map(bytes).chain(refused).chain(view).sum()
     }
 }
 

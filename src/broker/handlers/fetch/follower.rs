@@ -9,6 +9,7 @@
 use core::time::Duration;
 
 use super::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
+use crate::acl::AclOperation;
 use crate::log::{Part, Parts};
 use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{
@@ -16,6 +17,7 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::replication::FollowerId;
+use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{ask_error_code, session_error_code};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, PartitionIndex, TopicPartition};
@@ -33,6 +35,8 @@ pub struct FollowerFetch {
     is_urgent: bool,
     /// Set if the fetch was woken while reads were in flight.
     is_woken: bool,
+    /// `None` without an authorizer.
+    grant: Option<Box<Grant>>,
 }
 
 #[derive(Debug)]
@@ -91,10 +95,11 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
         until: ctx.now.instant.after(Duration::from_millis(positive(request.max_wait_ms))),
         is_urgent: false,
         is_woken: false,
+        grant: ctx.has_authorizer().then(|| ctx.grant(frame.requester)),
     })))
 }
 
-fn refuse<P>(
+pub(super) fn refuse<P>(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     request: &FetchRequest<'_>,
@@ -231,6 +236,14 @@ impl FollowerFetch {
     }
 
     pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+        if let Some(grant) = self.grant.as_ref().filter(|grant| ctx.is_outdated(grant))
+            && !ctx.may_on_cluster(&grant.requester, AclOperation::ClusterAction)
+        {
+            for item in &mut self.items {
+                item.result = Err(Unread::Refused(ErrorCode::TopicAuthorizationFailed));
+                item.parts.clear();
+            }
+        }
         let session = ctx.leading.sessions.of(self.connection);
         let mut sent_bytes = 0;
         self.items.retain_mut(|item| {

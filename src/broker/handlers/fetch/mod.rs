@@ -11,6 +11,7 @@
 //!
 //! Requests from followers are handled in `follower.rs`.
 
+mod access;
 mod follower;
 mod partition_data;
 
@@ -28,6 +29,7 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::record::{Codec, Compression};
+use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{ask_error_code, session_error_code};
 use crate::request::leader_hints::LeaderHints;
@@ -69,6 +71,8 @@ pub struct Fetch {
     /// Total duration of the earlier waits for data.
     waited_nanos: u64,
     place: Option<Box<ConsumerPlace>>,
+    /// `None` without an authorizer.
+    grant: Option<Box<Grant>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -135,18 +139,15 @@ pub(crate) fn handle<P>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P>
 where
     P: From<Box<Fetch>> + From<Box<FollowerFetch>>,
 {
-    let Ok(request) = FetchRequest::decode(frame.body, frame.version) else {
+    let Ok(mut request) = FetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Fetch request that cannot be decoded");
     };
+    if ctx.has_authorizer() && !access::admit(ctx, frame, &mut request) {
+        return follower::refuse(ctx, frame, &request, ErrorCode::TopicAuthorizationFailed);
+    }
     let mut place = None;
     if ctx.cluster.is_member {
-        // Old versions have `replica_id` and new ones `replica_state`. The absent field reads as
-        // -1.
-        let replica_id = if request.replica_id == -1 {
-            request.replica_state.replica_id
-        } else {
-            request.replica_id
-        };
+        let replica_id = replica_id(&request);
         if ctx.is_replica(replica_id) {
             return follower::handle(ctx, frame, &request, replica_id);
         }
@@ -192,12 +193,22 @@ where
         watches_since: now,
         waited_nanos: 0,
         place,
+        grant: None,
     };
+    if ctx.has_authorizer() {
+        fetch.authorize(ctx, frame.requester);
+    }
     if fetch.read(ctx) == Progress::Waiting {
         return Handled::Pending(Box::new(fetch).into());
     }
     fetch.respond(ctx, frame.correlation_id);
     Handled::Responded
+}
+
+/// Old versions have `replica_id` and new ones `replica_state`. The absent field reads as -1.
+#[inline]
+fn replica_id(request: &FetchRequest<'_>) -> i32 {
+    if request.replica_id == -1 { request.replica_state.replica_id } else { request.replica_id }
 }
 
 fn topic_key(uses_ids: bool, name: &str, id: Uuid, topics: &Topics) -> TopicKey {
@@ -401,6 +412,9 @@ impl Fetch {
     }
 
     pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
+        if self.grant.is_some() {
+            self.authorize_again(ctx);
+        }
         self.trim();
         let session_id = match self.mode {
             Mode::Full(id) | Mode::Incremental(id) => id,

@@ -10,8 +10,8 @@ use crate::metadata::Image;
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) image: Arc<Image>,
-    /// Log index of the latest metadata image in which a topic was created, or else of the first
-    /// image seen.
+    /// Log index of the latest metadata image in which a topic was created or an ACL changed, or
+    /// else of the first image seen.
     pub(super) topics_since: u64,
 }
 

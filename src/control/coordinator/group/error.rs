@@ -54,6 +54,10 @@ pub enum GroupError {
     InvalidTxnState,
     /// The request is inconsistent, or asks for something that the group does not support.
     InvalidRequest,
+    /// The client lacks a permission on the group.
+    GroupAuthorizationFailed,
+    /// The client may not describe one of the group's topics.
+    TopicAuthorizationFailed,
     /// The group's records do not fit into a batch. The client cannot fix this.
     UnknownServerError,
 }

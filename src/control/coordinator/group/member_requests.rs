@@ -13,7 +13,7 @@ use super::turn::Turn;
 use super::{
     AppendFailure, ConsumerHeartbeat, ConsumerHeartbeatRequest, Effect, GroupError, Groups,
     JoinRefused, JoinRequest, LeaveRequest, Left, Refused, ReplyId, Request, Response,
-    StreamsHeartbeat, StreamsHeartbeatRequest, SyncRequest,
+    StreamsHeartbeat, StreamsHeartbeatRequest, SyncRequest, TopicScreen,
 };
 use crate::types::Now;
 
@@ -30,7 +30,7 @@ impl Groups {
         let id: Arc<str> = request.member_of().into();
         let (groups, mut turn) = self.split(now, out);
         match &request {
-            Request::ConsumerHeartbeat(beat) => {
+            Request::ConsumerHeartbeat(beat) | Request::ScreenedHeartbeat(beat, _) => {
                 if let Err(refused) = beat.check(turn.settings) {
                     return turn.respond(reply, Response::ConsumerHeartbeat(Err(refused)));
                 }
@@ -47,8 +47,12 @@ impl Groups {
             }
             _ => {}
         }
-        let is_new_protocol =
-            matches!(request, Request::ConsumerHeartbeat(_) | Request::StreamsHeartbeat(_));
+        let is_new_protocol = matches!(
+            request,
+            Request::ConsumerHeartbeat(_)
+                | Request::ScreenedHeartbeat(..)
+                | Request::StreamsHeartbeat(_)
+        );
         match groups.get_mut(&id) {
             Some(group) if group.deleting => {
                 let response = request.refused(GroupError::CoordinatorLoadInProgress);
@@ -197,9 +201,16 @@ impl Group {
         draft: &mut Draft,
         request: &Request,
     ) -> Option<Response> {
-        if let Request::ConsumerHeartbeat(request) = request {
-            let beat = self
-                .attempt(turn, draft, |group, turn, draft| group.heartbeat(turn, draft, request));
+        let screen = match request {
+            Request::ScreenedHeartbeat(_, screen) => Some(&**screen),
+            _ => None,
+        };
+        if let Request::ConsumerHeartbeat(request) | Request::ScreenedHeartbeat(request, _) =
+            request
+        {
+            let beat = self.attempt(turn, draft, |group, turn, draft| {
+                group.heartbeat(turn, draft, request, screen)
+            });
             return Some(Response::ConsumerHeartbeat(beat));
         } else if let Request::StreamsHeartbeat(request) = request {
             let beat = self.attempt(turn, draft, |group, turn, draft| {
@@ -260,6 +271,7 @@ impl Group {
         turn: &mut Turn<'_>,
         draft: &mut Draft,
         request: &ConsumerHeartbeatRequest,
+        screen: Option<&TopicScreen>,
     ) -> Result<ConsumerHeartbeat, Refused> {
         // Validate before converting: a rejected request must not make a classic group rebalance.
         let consumer = match &self.kind {
@@ -283,7 +295,7 @@ impl Group {
             return Err(Refused::new(GroupError::GroupIdNotFound, message));
         };
         if request.epoch >= 0 {
-            return consumer.heartbeat(turn, draft, request);
+            return consumer.heartbeat(turn, draft, request, screen);
         }
         let id = consumer.identify(&request.member_id, request.instance_id.as_deref())?;
         match request.epoch {

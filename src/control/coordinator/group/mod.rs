@@ -28,6 +28,7 @@ mod report;
 mod request;
 mod response;
 mod roster;
+mod screen;
 mod serve;
 mod settings;
 mod streams;
@@ -49,6 +50,7 @@ pub use self::response::{
     FetchedTopic, GroupState, JoinRefused, Joined, JoinedMember, Left, ListedGroup, Response,
     Synced,
 };
+pub use self::screen::TopicScreen;
 pub use self::settings::{Settings, SettingsOfGroups};
 pub use self::streams::{
     CopartitionGroup, DescribedStreamsGroup, DescribedStreamsMember, EndpointPartitions,
@@ -247,8 +249,8 @@ impl Groups {
     /// Installs a new metadata image; `topics_created` says whether it has new topics. Each group
     /// reacts at the next heartbeat of one of its members.
     pub fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool) {
-        self.cluster.image = Arc::clone(image);
-        if topics_created {
+        let before = core::mem::replace(&mut self.cluster.image, Arc::clone(image));
+        if topics_created || !Arc::ptr_eq(before.carried.acls(), image.carried.acls()) {
             self.cluster.topics_since = image.at.index;
         }
     }

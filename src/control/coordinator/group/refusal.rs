@@ -11,7 +11,9 @@ impl Request {
             Self::Sync(request) => &request.group,
             Self::Heartbeat(request) => &request.group,
             Self::Leave(request) => &request.group,
-            Self::ConsumerHeartbeat(request) => &request.group,
+            Self::ConsumerHeartbeat(request) | Self::ScreenedHeartbeat(request, _) => {
+                &request.group
+            }
             Self::StreamsHeartbeat(request) => &request.group,
             other => unreachable!("{other:?} is not of a member"),
         }
@@ -26,7 +28,9 @@ impl Request {
             Self::Sync(_) => Response::Sync(Err(error)),
             Self::Heartbeat(_) => Response::Heartbeat(Err(error)),
             Self::Leave(_) => Response::Leave(Err(error)),
-            Self::ConsumerHeartbeat(_) => Response::ConsumerHeartbeat(Err(error.into())),
+            Self::ConsumerHeartbeat(_) | Self::ScreenedHeartbeat(..) => {
+                Response::ConsumerHeartbeat(Err(error.into()))
+            }
             Self::StreamsHeartbeat(_) => Response::StreamsHeartbeat(Err(error.into())),
             Self::Commit(request) | Self::CommitInTransaction(request, _) => {
                 Response::Commit(request.answered(Err(error)))

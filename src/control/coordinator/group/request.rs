@@ -2,7 +2,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::StreamsHeartbeatRequest;
-use super::TransactionalProducer;
+use super::{TopicScreen, TransactionalProducer};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// A request to the coordinator of one partition of `__consumer_offsets`.
@@ -13,6 +13,8 @@ pub enum Request {
     Heartbeat(HeartbeatRequest),
     Leave(LeaveRequest),
     ConsumerHeartbeat(ConsumerHeartbeatRequest),
+    /// `ConsumerGroupHeartbeat` from a client that may not be allowed to describe every topic.
+    ScreenedHeartbeat(ConsumerHeartbeatRequest, Box<TopicScreen>),
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
     /// OffsetCommit.
     Commit(CommitRequest),

@@ -65,6 +65,7 @@ impl Groups {
             | Request::Heartbeat(_)
             | Request::Leave(_)
             | Request::ConsumerHeartbeat(_)
+            | Request::ScreenedHeartbeat(..)
             | Request::StreamsHeartbeat(_) => {
                 return self.serve_member(now, request, reply, out);
             }

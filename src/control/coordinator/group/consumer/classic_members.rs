@@ -62,7 +62,7 @@ impl ConsumerGroup {
             assignor: before.assignor,
             classic: Some(ClassicMember::of(request)),
         };
-        let interest = self.subscribe(turn, draft, &id, after);
+        let interest = self.subscribe(draft, &id, after);
         self.follow_metadata(turn, draft, interest.changed);
         self.assign_if_due(turn, draft);
         let owned = said.owned(&turn.cluster.image);

@@ -3,6 +3,7 @@
 //! To resolve a group's expressions is to match them against all topics of one metadata image. This
 //! is done a few topics per event loop iteration, so that many topics or costly expressions do not
 //! stall other requests. The matches are stored in the group's records until the next resolution.
+//! As in Kafka, they include only topics that the member which started the resolution may describe.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use super::{Change, ConsumerGroup, Resolved};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
-use crate::coordinator::group::{GroupError, NEXT_TURN, Refused};
+use crate::coordinator::group::{GroupError, NEXT_TURN, Refused, TopicScreen};
 use crate::coordinator::re2::whole;
 use crate::metadata::Image;
 use crate::types::Timestamp;
@@ -31,6 +32,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct Resolution {
     image: Arc<Image>,
+    screen: Option<TopicScreen>,
     started: Timestamp,
     waiting: Vec<Arc<str>>,
     present: Option<Present>,
@@ -63,7 +65,7 @@ pub(super) fn check(expression: &str) -> Result<(), Refused> {
 
 impl ConsumerGroup {
     /// Starts resolving the group's expressions if their matches are missing or outdated.
-    pub(super) fn resolve_if_due(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn resolve_if_due(&mut self, turn: &mut Turn<'_>, screen: Option<&TopicScreen>) {
         if self.counts.expressions.is_empty() || self.resolution.is_some() {
             return;
         }
@@ -80,6 +82,7 @@ impl ConsumerGroup {
         }
         self.resolution = Some(Resolution {
             image: Arc::clone(&turn.cluster.image),
+            screen: screen.cloned(),
             started: turn.now.timestamp,
             waiting: self.counts.expressions.keys().cloned().collect(),
             present: None,
@@ -134,7 +137,9 @@ impl Resolution {
         let present = self.present.as_mut().expect("set above");
         let mut looked_at = 0;
         for topic in self.image.topics_after(&present.last.clone()).take(MATCHES_PER_TURN) {
-            if present.compiled.is_match(topic.name.as_bytes()) {
+            if present.compiled.is_match(topic.name.as_bytes())
+                && self.screen.as_ref().is_none_or(|it| it.shows(&self.image, &topic.name))
+            {
                 present.topics.insert(topic.name.to_string());
             }
             present.last = Arc::clone(&topic.name);

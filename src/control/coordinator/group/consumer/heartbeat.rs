@@ -14,7 +14,7 @@ use crate::coordinator::group::ownership::{MemberState, Step};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{
-    ConsumerHeartbeat, ConsumerHeartbeatRequest, GroupError, Refused, Settings,
+    ConsumerHeartbeat, ConsumerHeartbeatRequest, GroupError, Refused, Settings, TopicScreen,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{CollectTree as _, TopicPartition, Uuid};
@@ -115,6 +115,7 @@ impl ConsumerGroup {
         turn: &mut Turn<'_>,
         draft: &mut Draft,
         request: &ConsumerHeartbeatRequest,
+        screen: Option<&TopicScreen>,
     ) -> Result<ConsumerHeartbeat, Refused> {
         let id: Arc<str> = match request.member_id.as_str() {
             "" => Uuid::from_random(|| turn.prng.next_u64()).to_string().into(),
@@ -124,7 +125,12 @@ impl ConsumerGroup {
         self.admit(turn, draft, &id, request)?;
         let before = self.roster.ownership(&id);
         let subscription = self.subscription_after(&id, request);
-        let interest = self.subscribe(turn, draft, &id, subscription);
+        // The permissions of a member without an expression must not decide what others match.
+        let may_resolve = screen.is_none() || subscription.expression.is_some();
+        let interest = self.subscribe(draft, &id, subscription);
+        if may_resolve {
+            self.resolve_if_due(turn, screen);
+        }
         self.follow_metadata(turn, draft, interest.is_known);
         self.assign_if_due(turn, draft);
         let reported: Option<Partitions> =
@@ -268,7 +274,6 @@ impl ConsumerGroup {
     /// Stores a member's new subscription.
     pub(super) fn subscribe(
         &mut self,
-        turn: &mut Turn<'_>,
         draft: &mut Draft,
         id: &Arc<str>,
         after: Subscription,
@@ -286,7 +291,6 @@ impl ConsumerGroup {
         if by_expression {
             self.forget_expression(draft, old.as_ref());
         }
-        self.resolve_if_due(turn);
         let is_resolved = new.is_none_or(|it| self.expressions.contains_key(&it));
         Interest {
             changed: by_name || by_expression,

@@ -91,6 +91,13 @@ impl Subtopology {
 }
 
 impl Topology {
+    /// Every topic name in the topology, possibly more than once.
+    pub fn topic_names(&self) -> impl Iterator<Item = &String> {
+        self.subtopologies.values().flat_map(|it| {
+            it.sources.iter().chain(&it.repartition_sinks).chain(it.internal().map(|it| &it.name))
+        })
+    }
+
     pub(super) fn topics(&self) -> BTreeSet<&String> {
         let all = self.subtopologies.values().flat_map(|subtopology| {
             subtopology.read().chain(subtopology.changelogs.iter().map(|topic| &topic.name))
