@@ -1,0 +1,90 @@
+//! The TLS versions and cipher suites that the settings enable.
+
+use std::sync::Arc;
+
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::version::{TLS12, TLS13};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+
+use super::refuse;
+use crate::SecurityError;
+use crate::config::SecurityOptions;
+
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const SUITES: &str = "ssl.cipher.suites";
+
+pub(super) struct Suites {
+    pub(super) provider: Arc<CryptoProvider>,
+    pub(super) versions: Vec<&'static SupportedProtocolVersion>,
+}
+
+impl Suites {
+    pub(super) fn read(
+        options: &SecurityOptions,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, SecurityError> {
+        let mut versions = versions(options)?;
+        let mut provider = aws_lc_rs::default_provider();
+        let mut known = provider.cipher_suites;
+        // AES-128 takes the least CPU for each byte, and a server chooses by its own order.
+        known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
+        let (mut chosen, mut unknown) = (Vec::new(), Vec::new());
+        for name in options.list(SUITES) {
+            match known.iter().find(|suite| java_name(suite) == name) {
+                Some(suite) => chosen.push(*suite),
+                None => unknown.push(name),
+            }
+        }
+        if chosen.is_empty() && unknown.is_empty() {
+            chosen.clone_from(&known);
+        }
+        known.retain(|suite| versions.contains(&suite.version()));
+        chosen.retain(|suite| known.contains(suite));
+        if chosen.is_empty() {
+            let names: Vec<_> = known.iter().map(java_name).collect();
+            let problem = format!(
+                "no listed suite is supported with {}: expected some of {}",
+                options.written(PROTOCOLS),
+                names.join(", ")
+            );
+            return Err(refuse(options, SUITES, &problem));
+        }
+        if !unknown.is_empty() {
+            let problem = format!("unsupported suites are ignored: {}", unknown.join(", "));
+            warnings.push(refuse(options, SUITES, &problem).0);
+        }
+        versions.retain(|version| chosen.iter().any(|suite| suite.version() == *version));
+        provider.cipher_suites = chosen;
+        Ok(Self { provider: Arc::new(provider), versions })
+    }
+}
+
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+fn versions(
+    options: &SecurityOptions,
+) -> Result<Vec<&'static SupportedProtocolVersion>, SecurityError> {
+    if options.list(PROTOCOLS).next().is_none() {
+        return Ok(vec![&TLS13, &TLS12]);
+    }
+    let mut versions = Vec::new();
+    for name in options.list(PROTOCOLS) {
+        match name {
+            "TLSv1.3" => versions.push(&TLS13),
+            "TLSv1.2" => versions.push(&TLS12),
+            // Many files still list these. Java disables them too.
+            "TLSv1.1" | "TLSv1" | "SSLv3" | "SSLv2Hello" => {}
+            _ => {
+                let problem = format!("{name:?} is unknown: expected TLSv1.2 or TLSv1.3");
+                return Err(refuse(options, PROTOCOLS, &problem));
+            }
+        }
+    }
+    if versions.is_empty() {
+        let problem = "versions before TLS 1.2 are not supported: add TLSv1.2 or TLSv1.3";
+        return Err(refuse(options, PROTOCOLS, problem));
+    }
+    Ok(versions)
+}

@@ -1,0 +1,225 @@
+//! Checks of a peer's certificate. rustls verifies chains and signatures. This file adds two rules
+//! of Java: a certificate that is itself in the trust store needs no chain, and the common name
+//! stands in for missing DNS names.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+
+use super::certificate::CertificateFacts;
+use super::store::{self, StoredCertificate};
+use crate::SecurityError;
+use crate::config::SecurityOptions;
+use crate::types::Timestamp;
+
+/// A CertificateRequest has 64 KiB for the names of the accepted issuers, and Java reads handshake
+/// messages of at most 32 KiB. An empty list lets the client send any certificate.
+const ISSUER_NAMES_BYTES_MAX: usize = 24 << 10;
+
+#[derive(Debug)]
+pub(super) struct Trust {
+    /// Only authorities: the owner of another trusted certificate must not be able to issue more.
+    roots: Arc<RootCertStore>,
+    /// The whole trust store; empty for the system's bundle.
+    listed: Vec<StoredCertificate>,
+    algorithms: WebPkiSupportedAlgorithms,
+    pub(super) is_of_system: bool,
+}
+
+impl Trust {
+    pub(super) fn load(
+        options: &SecurityOptions,
+        provider: &CryptoProvider,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, SecurityError> {
+        let algorithms = provider.signature_verification_algorithms;
+        let mut roots = RootCertStore::empty();
+        let Some((origin, listed)) = store::trusted(options)? else {
+            roots.add_parsable_certificates(store::system_bundle()?);
+            let roots = Arc::new(roots);
+            return Ok(Self { roots, listed: Vec::new(), algorithms, is_of_system: true });
+        };
+        for StoredCertificate { der, facts } in listed.iter().filter(|it| it.facts.is_authority) {
+            if let Err(error) = roots.add(der.clone()) {
+                warnings.push(format!("{origin}: {:?} is ignored: {error}", facts.subject));
+            }
+        }
+        Ok(Self { roots: Arc::new(roots), listed, algorithms, is_of_system: false })
+    }
+
+    /// The verdict on a certificate that is itself in the trust store; `None` for any other.
+    fn check_listed(&self, leaf: &CertificateDer<'_>, time: UnixTime) -> Option<Result<(), Error>> {
+        let facts = &self.listed.iter().find(|it| it.der == *leaf)?.facts;
+        let unix = |time: Timestamp| {
+            UnixTime::since_unix_epoch(Duration::from_millis(time.get().try_into().unwrap_or(0)))
+        };
+        let (not_before, not_after) = (unix(facts.valid_from), unix(facts.expires));
+        Some(if time < not_before {
+            Err(CertificateError::NotValidYetContext { time, not_before }.into())
+        } else if time > not_after {
+            Err(CertificateError::ExpiredContext { time, not_after }.into())
+        } else {
+            Ok(())
+        })
+    }
+
+    /// Whether a common name may stand in for DNS names. Name constraints do not cover it, and
+    /// public authorities do not vouch for it.
+    fn allows_common_name(&self, intermediates: &[CertificateDer<'_>]) -> bool {
+        let is_free = |facts: &CertificateFacts| !facts.has_name_constraints;
+        !self.is_of_system
+            && self.listed.iter().all(|it| is_free(&it.facts))
+            && intermediates
+                .iter()
+                .all(|it| CertificateFacts::parse(it).is_ok_and(|it| is_free(&it)))
+    }
+}
+
+/// rustls looks at `CA:TRUE` before the issuer. The usual cause is a self-signed certificate from
+/// `openssl req -x509` that the trust store lacks, and the peer should get that alert.
+fn blame_issuer(error: Error, leaf: &CertificateDer<'_>) -> Error {
+    let is_self_signed = |it: CertificateFacts| it.version == 3 && it.subject == it.issuer;
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(_))
+            if CertificateFacts::parse(leaf).is_ok_and(is_self_signed) =>
+        {
+            CertificateError::UnknownIssuer.into()
+        }
+        other => other,
+    }
+}
+
+/// The methods that both verifier traits have.
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            leaf: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            crypto::verify_tls12_signature(message, leaf, signature, &self.trust.algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            leaf: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            crypto::verify_tls13_signature(message, leaf, signature, &self.trust.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.trust.algorithms.supported_schemes()
+        }
+    };
+}
+
+/// A client's check of the server.
+#[derive(Debug)]
+pub(super) struct ServerCheck {
+    pub(super) trust: Trust,
+    pub(super) checks_host: bool,
+}
+
+impl ServerCertVerifier for ServerCheck {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Trust { roots, algorithms, .. } = &self.trust;
+        let parsed = ParsedCertificate::try_from(leaf)?;
+        self.trust.check_listed(leaf, now).unwrap_or_else(|| {
+            let all = algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)
+                .map_err(|error| blame_issuer(error, leaf))
+        })?;
+        if self.checks_host && verify_server_name(&parsed, host).is_err() {
+            let facts = CertificateFacts::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+            let is_covered = facts.dns_names.is_empty()
+                && matches!(host, ServerName::DnsName(name) if facts.covers(name.as_ref()))
+                && self.trust.allows_common_name(intermediates);
+            if !is_covered {
+                let mut presented = facts.hosts();
+                if facts.dns_names.is_empty() {
+                    presented.push(facts.subject);
+                }
+                let expected = host.to_owned();
+                return Err(CertificateError::NotValidForNameContext { expected, presented }.into());
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    handshake_signatures!();
+}
+
+/// A server's check of the client.
+#[derive(Debug)]
+pub(super) struct ClientCheck {
+    trust: Trust,
+    /// `None` if the trust store has no authority.
+    chains: Option<Arc<dyn ClientCertVerifier>>,
+    /// Java clients send a certificate only if its issuer is among these.
+    issuers: Vec<DistinguishedName>,
+    is_required: bool,
+}
+
+impl ClientCheck {
+    pub(super) fn new(trust: Trust, provider: Arc<CryptoProvider>, is_required: bool) -> Self {
+        let chains = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider);
+        let facts = trust.listed.iter().map(|it| &it.facts);
+        let mut names: Vec<_> = facts
+            .map(|it| if it.is_authority { &it.raw_subject } else { &it.raw_issuer })
+            .collect();
+        names.sort_unstable();
+        names.dedup();
+        if names.iter().map(|name| name.len()).sum::<usize>() > ISSUER_NAMES_BYTES_MAX {
+            names.clear();
+        }
+        let issuers = names.into_iter().cloned().map(DistinguishedName::from).collect();
+        Self { trust, chains: chains.build().ok(), issuers, is_required }
+    }
+}
+
+impl ClientCertVerifier for ClientCheck {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.issuers
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match (self.trust.check_listed(leaf, now), &self.chains) {
+            (Some(verdict), _) => verdict.map(|()| ClientCertVerified::assertion()),
+            (None, Some(chains)) => chains
+                .verify_client_cert(leaf, intermediates, now)
+                .map_err(|error| blame_issuer(error, leaf)),
+            (None, None) => Err(CertificateError::UnknownIssuer.into()),
+        }
+    }
+
+    handshake_signatures!();
+}
