@@ -1,7 +1,102 @@
-//! AlterUserScramCredentials.
+//! AlterUserScramCredentials: stores and deletes the SCRAM credentials of users (KIP-554).
 
-use crate::request::context::{Context, Frame, Handled};
+use std::collections::BTreeSet;
 
-pub(crate) fn handle(_ctx: &mut Context<'_>, _frame: &Frame<'_>) -> Handled {
-    Handled::Close("SEAM")
+use super::acls::authorize;
+use crate::acl::AclOperation;
+use crate::controller::{
+    Answer, Command, CredentialChange, CredentialOutcome, NewCredential, SecretBytes,
+    SecurityAnswer, SecurityCommand, SecurityRefusal,
+};
+use crate::protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AlterUserScramCredentialsResult,
+};
+use crate::protocol::{ApiKey, Array, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::types::{CollectTree as _, Requester};
+
+/// A request that waits for the controller's result.
+#[derive(Debug)]
+struct AlterCredentials {
+    version: i16,
+    requester: Requester,
+    users: BTreeSet<String>,
+}
+
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = AlterUserScramCredentialsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AlterUserScramCredentials request that cannot be decoded");
+    };
+    let deletions = request.deletions.iter().map(|it| CredentialChange {
+        user: it.name.to_owned(),
+        mechanism: it.mechanism,
+        credential: None,
+    });
+    let upsertions = request.upsertions.iter().map(|it| CredentialChange {
+        user: it.name.to_owned(),
+        mechanism: it.mechanism,
+        credential: Some(NewCredential {
+            iterations: it.iterations,
+            salt: SecretBytes(it.salt.to_vec()),
+            salted_password: SecretBytes(it.salted_password.to_vec()),
+        }),
+    });
+    let changes = Vec::from_iter(deletions.chain(upsertions));
+    let pending = AlterCredentials {
+        version: frame.version,
+        requester: frame.requester.clone(),
+        users: changes.iter().map(|change| change.user.clone()).collect_tree(),
+    };
+    if let Err(refusal) = authorize(ctx, frame, AclOperation::Alter) {
+        pending.refuse(ctx, frame.correlation_id, refusal);
+        return Handled::Responded;
+    }
+    ctx.command(Command::Security(SecurityCommand::AlterCredentials(changes)));
+    Handled::wait_for(pending)
+}
+
+impl AlterCredentials {
+    fn refuse(&self, ctx: &mut Context<'_>, correlation_id: i32, refusal: SecurityRefusal) {
+        self.respond(ctx, correlation_id, self.users.iter().map(|user| (user, Some(refusal))));
+    }
+
+    fn respond<'a>(
+        &self,
+        ctx: &mut Context<'_>,
+        correlation_id: i32,
+        results: impl Iterator<Item = (&'a String, Option<SecurityRefusal>)>,
+    ) {
+        let results =
+            Vec::from_iter(results.map(|(user, refusal)| AlterUserScramCredentialsResult {
+                user,
+                error_code: refusal.map_or(0, |it| it.code.code()),
+                error_message: refusal.map(|it| it.message),
+            }));
+        let results = Array::new(&results);
+        let response = AlterUserScramCredentialsResponse { results, ..Default::default() };
+        ctx.responder.respond(correlation_id, self.version, &response, []);
+    }
+}
+
+impl Pending for AlterCredentials {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+        let results = match answer {
+            Answer::Security(Ok(SecurityAnswer::CredentialsAltered(results))) => results,
+            Answer::Security(Err(refusal)) => {
+                self.refuse(ctx, correlation_id, refusal);
+                return Step::Responded;
+            }
+            other => unreachable!("an alteration of credentials was answered by {other:?}"),
+        };
+        for (user, result) in &results {
+            let Ok(CredentialOutcome { mechanism, is_deleted }) = *result else { continue };
+            let action = if is_deleted { "deleted" } else { "set" };
+            ctx.audit_change_by(&self.requester, ApiKey::AlterUserScramCredentials.name(), || {
+                format!("{action} the {mechanism} credential of {user}")
+            });
+        }
+        self.respond(ctx, correlation_id, results.iter().map(|(user, it)| (user, it.err())));
+        Step::Responded
+    }
 }

@@ -1,38 +1,85 @@
-//! DescribeUserScramCredentials: SCRAM credentials are not supported, so no requested user is
-//! found.
+//! DescribeUserScramCredentials: the mechanisms and iterations of users (KIP-554).
 
 use std::collections::BTreeMap;
 
+use super::acls::authorize;
+use crate::acl::AclOperation;
+use crate::controller::SecurityRefusal;
+use crate::metadata::Image;
 use crate::protocol::messages::describe_user_scram_credentials::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 };
+use crate::protocol::messages::metadata_records::UserScramCredentialRecord;
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
+
+const NOT_FOUND: SecurityRefusal =
+    SecurityRefusal::new(ErrorCode::ResourceNotFound, "the user has no SCRAM credentials");
+const TWICE: SecurityRefusal =
+    SecurityRefusal::new(ErrorCode::DuplicateResource, "the request names the user twice");
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeUserScramCredentialsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeUserScramCredentials request that cannot be decoded");
     };
-    let mut users = BTreeMap::<&str, usize>::new();
-    for user in request.users.iter().flat_map(|users| users.iter()) {
-        *users.entry(user.name).or_default() += 1;
+    let names = Vec::from_iter(request.users.into_iter().flatten().map(|user| user.name));
+    if let Err(refusal) = authorize(ctx, frame, AclOperation::Describe) {
+        // Kafka has one result for each requested user here, without the user's name.
+        let results = vec![refused("", refusal); names.len()];
+        let response = DescribeUserScramCredentialsResponse {
+            error_code: refusal.code.code(),
+            error_message: Some(refusal.message),
+            results: Array::new(&results),
+            ..Default::default()
+        };
+        return ctx.respond(frame, &response);
     }
-    let results: Vec<DescribeUserScramCredentialsResult<'_>> = users
-        .into_iter()
-        .map(|(user, times)| {
-            let (code, reason) = match times {
-                1 => (ErrorCode::ResourceNotFound, "the user has no SCRAM credentials"),
-                _ => (ErrorCode::DuplicateResource, "the request names the user twice"),
-            };
-            DescribeUserScramCredentialsResult {
-                user,
-                error_code: code.code(),
-                error_message: Some(reason),
-                ..Default::default()
-            }
-        })
-        .collect();
-    let results = Array::new(&results);
-    ctx.respond(frame, &DescribeUserScramCredentialsResponse { results, ..Default::default() })
+    let users = credentials(ctx.image, &names);
+    let results = Vec::from_iter(users.iter().map(|(user, found)| match found {
+        Err(refusal) => refused(user, *refusal),
+        Ok(infos) if infos.is_empty() => refused(user, NOT_FOUND),
+        Ok(infos) => DescribeUserScramCredentialsResult {
+            user,
+            error_code: 0,
+            error_message: Some(""),
+            credential_infos: Array::new(infos),
+        },
+    }));
+    let response = DescribeUserScramCredentialsResponse {
+        error_message: Some(""),
+        results: Array::new(&results),
+        ..Default::default()
+    };
+    ctx.respond(frame, &response)
+}
+
+fn refused(user: &str, refusal: SecurityRefusal) -> DescribeUserScramCredentialsResult<'_> {
+    DescribeUserScramCredentialsResult {
+        user,
+        error_code: refusal.code.code(),
+        error_message: Some(refusal.message),
+        credential_infos: Array::default(),
+    }
+}
+
+/// The credentials of the named users, or of all users if `names` is empty.
+fn credentials<'a>(
+    image: &'a Image,
+    names: &[&'a str],
+) -> BTreeMap<&'a str, Result<Vec<CredentialInfo>, SecurityRefusal>> {
+    let mut users = BTreeMap::new();
+    for name in names {
+        users.entry(*name).and_modify(|it| *it = Err(TWICE)).or_insert(Ok(Vec::new()));
+    }
+    for UserScramCredentialRecord { name, mechanism, iterations, .. } in image.carried.all() {
+        if names.is_empty() {
+            users.entry(name).or_insert(Ok(Vec::new()));
+        }
+        if let Some(Ok(infos)) = users.get_mut(name) {
+            infos.push(CredentialInfo { mechanism, iterations });
+            infos.sort_unstable_by_key(|info| info.mechanism);
+        }
+    }
+    users
 }

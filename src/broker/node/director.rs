@@ -3,12 +3,13 @@
 //! instead (`member.rs`).
 
 use super::{Boot, Journal, LocalState, policy};
-use crate::controller::{self, Answer, Command, Decision};
+use crate::config::BrokerSettings;
+use crate::controller::{self, Answer, Command, Decision, TokenSweep};
 use crate::metadata::Broker;
 use crate::prng::Prng;
 use crate::request::Identity;
 use crate::store::Reply;
-use crate::types::{BrokerEpoch, Uuid};
+use crate::types::{BrokerEpoch, Instant, Now, Uuid};
 
 /// The outcome of [`Director::propose`].
 #[derive(Debug)]
@@ -31,11 +32,13 @@ pub struct Director {
     /// Commands that found no room in the write-ahead log.
     waiting: Vec<(Option<Reply>, Command)>,
     has_applied_entry: bool,
+    token_sweep: TokenSweep,
 }
 
 impl Director {
     pub fn new(boot: Boot, journal: Journal, prng: Prng) -> Self {
-        Self { boot, journal, prng, waiting: Vec::new(), has_applied_entry: false }
+        let (waiting, token_sweep) = (Vec::new(), TokenSweep::default());
+        Self { boot, journal, prng, waiting, has_applied_entry: false, token_sweep }
     }
 
     /// Decides a command, and writes the resulting change to the journal.
@@ -51,7 +54,11 @@ impl Director {
         let policy = policy(local.identity.node, local.settings, local.store);
         let Decision { records, answer } =
             controller::decide(self.journal.head(), &policy, &mut self.prng, command);
-        if records.is_empty() {
+        // A change of access must hold once it is answered, even if an equal request has just made
+        // it. An empty entry orders the answer after that request's entry.
+        let must_wait = matches!(answer, Answer::Security(Ok(_)))
+            && self.journal.applied_index() < self.journal.head().at.index;
+        if records.is_empty() && !must_wait {
             return Proposal::Answered(answer);
         }
         if !self.journal.write(local.store, records, reply.map(|reply| (reply, answer))) {
@@ -65,6 +72,20 @@ impl Director {
     #[inline]
     pub fn take_waiting(&mut self) -> Option<Vec<(Option<Reply>, Command)>> {
         (!self.waiting.is_empty()).then(|| std::mem::take(&mut self.waiting))
+    }
+
+    /// When [`Director::due_command`] has a command. Always `None` in a cluster, where the active
+    /// controller removes expired tokens.
+    #[inline]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.token_sweep.deadline(self.journal.head()).filter(|_| self.has_applied_entry)
+    }
+
+    /// Returns the command that removes expired delegation tokens, if it is due.
+    #[inline]
+    pub fn due_command(&mut self, now: Now, settings: &BrokerSettings) -> Option<Command> {
+        self.deadline()?;
+        self.token_sweep.take_due(now, self.journal.head(), &settings.security.tokens)
     }
 
     /// Records that all shards have applied an entry of the journal. Returns whether it is the

@@ -11,8 +11,8 @@ use crate::config::{BrokerSettings, Durability};
 use crate::consensus::{Quorum, has_recovery_between};
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::membership::{
-    Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, forgotten_replicas,
-    removed_topics,
+    EnforcementGap, Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history,
+    forgotten_replicas, journal_entries, removed_topics,
 };
 use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, Loader, MetadataRecord, RESTORED_EPOCH,
@@ -82,10 +82,13 @@ pub struct Membership {
     /// node has stored. The node does not call the controller before then.
     may_register: bool,
     was_registered: bool,
-    has_met_acls: bool,
+    /// The problem with the cluster's ACLs that was last reported.
+    acl_gap: Option<EnforcementGap>,
     /// The latest cluster image whose changes were copied into the journal (the local metadata
     /// log).
     projected: Option<Arc<Image>>,
+    /// Set if the journal had room for only some entries of the last update.
+    is_partly_projected: bool,
     /// The index of the local metadata entry that the shards have yet to apply, and the
     /// corresponding offset in the cluster's metadata log.
     publishing: Option<(u64, Offset)>,
@@ -132,7 +135,8 @@ impl Membership {
             has_controller: false,
             may_register: false,
             was_registered: false,
-            has_met_acls: false,
+            acl_gap: None,
+            is_partly_projected: false,
             projected: None,
             publishing: Some((stored, Offset::new(0))),
             applied: Offset::new(0),
@@ -177,21 +181,29 @@ impl Membership {
         }
     }
 
-    /// Checks whether the cluster has ACLs, which Millstream does not enforce. A broker must not
-    /// serve protected topics to everyone. If there are ACLs, a starting broker therefore fails,
-    /// and a running broker hands over its leaderships and stops.
+    /// Reports ACLs that this node does not enforce. A broker must not serve what an ACL of a later
+    /// Kafka may deny: a starting broker then fails, and a running broker hands over its
+    /// leaderships and stops. A controller stays, because the quorum is needed to delete the ACL.
     fn check_acls(&mut self, now: Now, node: &mut NodeParts<'_>) {
         // Check only after catching up with the metadata log: later records may delete the ACLs.
         let is_current = self.may_register || node.quorum.is_caught_up();
-        if !is_current || !node.loader.image().has_acls() || self.has_met_acls {
+        if !is_current || self.must_halt(node) {
             return;
         }
-        self.has_met_acls = true;
-        if node.is_broker() {
-            self.leave(now, node);
-        } else {
-            self.warn("the cluster has ACLs, which this controller does not enforce".to_owned());
+        let authorizer = node.settings.security.authorizer.as_ref();
+        let gap = EnforcementGap::of(node.loader.image(), authorizer);
+        if std::mem::replace(&mut self.acl_gap, gap) == gap {
+            return;
         }
+        if self.must_halt(node) {
+            self.leave(now, node);
+        } else if let Some(gap) = gap {
+            self.warn(gap.text().to_owned());
+        }
+    }
+
+    fn must_halt(&self, node: &NodeParts<'_>) -> bool {
+        self.acl_gap == Some(EnforcementGap::UnknownRestrictions) && node.is_broker()
     }
 
     /// Halts the node if the cluster has lost metadata that this broker has stored. Otherwise the
@@ -248,7 +260,7 @@ impl Membership {
             return;
         }
         let cluster = Arc::clone(cluster);
-        if !node.project(&cluster, self.projected.as_deref()) {
+        if !node.project(&cluster, self.projected.as_deref(), &mut self.is_partly_projected) {
             self.retry_at = Some(now.instant.after(ROOM_RETRY));
             return;
         }
@@ -370,10 +382,8 @@ impl Membership {
 
     fn leave_quorum(&mut self, now: Now, node: &mut NodeParts<'_>) {
         self.stage = MemberStage::Leaving;
-        if node.is_broker() && self.has_met_acls {
-            let reason = "the cluster has ACLs, which this broker cannot enforce: every client could read \
-                          and write its topics. Keep them on Kafka brokers, or remove all ACLs with \
-                          kafka-acls.sh";
+        if self.must_halt(node) {
+            let reason = EnforcementGap::UnknownRestrictions.text();
             return self.outputs.push_back(MemberOutput::Halted(reason.to_owned()));
         }
         node.quorum.stop(now);
@@ -440,8 +450,14 @@ impl NodeParts<'_> {
     }
 
     /// Brings the local metadata up to date with `cluster` by writing the difference to the journal
-    /// (the node's own metadata). Returns `false` if the call must be retried.
-    fn project(&mut self, cluster: &Image, previous: Option<&Image>) -> bool {
+    /// (the node's own metadata). Returns `false` if the call must be retried. `is_partial` stays
+    /// set while only some entries of an update are written.
+    fn project(
+        &mut self,
+        cluster: &Image,
+        previous: Option<&Image>,
+        is_partial: &mut bool,
+    ) -> bool {
         let node = self.identity.node;
         let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);
         if !self.journal.mark_strays(self.store, &forgotten, self.boot.is_drained()) {
@@ -464,11 +480,19 @@ impl NodeParts<'_> {
             local: &local,
             cluster,
             previous,
+            is_resumed: *is_partial,
             directories: &self.boot.directory_states(),
             abandoned: &self.boot.abandoned(),
             choose: &mut choose,
         }
         .records();
-        records.is_empty() || self.journal.write(self.store, records, None)
+        for entry in journal_entries(&local, records) {
+            if !self.journal.write(self.store, entry, None) {
+                return false;
+            }
+            *is_partial = true;
+        }
+        *is_partial = false;
+        true
     }
 }

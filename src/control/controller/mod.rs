@@ -14,6 +14,7 @@ mod features;
 mod move_partitions;
 mod placement;
 mod reachability;
+mod security;
 mod start;
 mod striping;
 #[cfg(test)]
@@ -39,6 +40,11 @@ pub use self::features::{FeatureUpdate, FeatureUpdateError};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
 pub use self::reachability::Reachability;
+pub use self::security::{
+    AclFilter, AclPatternFilter, AclSelector, CredentialChange, CredentialOutcome, DelegationToken,
+    NewCredential, NewToken, SecretBytes, SecurityAnswer, SecurityCommand, SecurityRefusal,
+    TokenChange, TokenSweep, check_new_acl, token_hmac,
+};
 pub use crate::metadata::{FEATURES, Feature, GROUP_VERSION, STREAMS_VERSION, supported_features};
 
 /// Number of producer ids that a shard is given at a time. Kafka gives its brokers blocks of the
@@ -115,6 +121,8 @@ pub enum Command {
         /// Validate the request without applying it.
         validate_only: bool,
     },
+    /// Changes ACLs, SCRAM credentials or delegation tokens.
+    Security(SecurityCommand),
     /// Moves partitions to other log directories of the broker.
     MovePartitions {
         moves: Vec<PartitionMoves>,
@@ -157,6 +165,8 @@ pub enum Answer {
     QuotasAltered(Vec<Result<(), String>>),
     /// Response to [`Command::UpdateFeatures`]. If any result is an error, no update was applied.
     FeaturesUpdated(Vec<Result<(), FeatureUpdateError>>),
+    /// Response to [`Command::Security`]. After an error, nothing was changed.
+    Security(Result<SecurityAnswer, SecurityRefusal>),
     /// Response to [`Command::MovePartitions`], with one result per partition.
     Moving(Vec<Result<(), MovePartitionError>>),
     /// Response to [`Command::EndMove`].
@@ -237,6 +247,9 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
         }
         Command::UpdateFeatures { updates, validate_only } => {
             features::decide(image, &[], updates, *validate_only)
+        }
+        Command::Security(command) => {
+            security::decide(image, &policy.settings.security.tokens, prng, command)
         }
         Command::MovePartitions { moves } => move_partitions::decide(image, policy, moves),
         Command::EndMove { id, log_directory, move_epoch } => {

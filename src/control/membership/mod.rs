@@ -1,6 +1,8 @@
 //! A node's side of cluster membership: it registers, maintains its session, and derives its
 //! broker's image from the cluster image. Performs no I/O.
 
+mod enforcement;
+mod entries;
 mod forgotten;
 mod history;
 mod lifecycle;
@@ -10,6 +12,8 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
+pub use self::enforcement::EnforcementGap;
+pub use self::entries::journal_entries;
 pub use self::forgotten::{forgotten_replicas, stray_marks};
 pub use self::history::forgotten_history;
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};

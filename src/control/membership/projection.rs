@@ -32,6 +32,8 @@ pub struct Projection<'a> {
     pub cluster: &'a Image,
     /// The cluster image that `local` was last updated from; `None` the first time after startup.
     pub previous: Option<&'a Image>,
+    /// Set if `local` has only some entries of an update since `previous`.
+    pub is_resumed: bool,
     pub directories: &'a [DirectoryState],
     /// Offline directories that the operator has removed from `log.dirs`.
     pub abandoned: &'a [Uuid],
@@ -86,7 +88,8 @@ impl Projection<'_> {
         }
         // `local` has the same carried records as `previous`, but only `previous` shares memory
         // with `cluster`, which makes the comparison fast.
-        let carried = cluster.carried.changes_from(&previous.unwrap_or(local).carried);
+        let before = previous.filter(|_| !self.is_resumed).unwrap_or(local);
+        let carried = cluster.carried.changes_from(&before.carried);
         out.extend(carried.into_iter().map(MetadataRecord::Carried));
         for topic in cluster.topics_changed_from(previous) {
             self.topic(topic, &mut out);

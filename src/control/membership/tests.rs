@@ -52,6 +52,7 @@ fn records(
 ) -> Vec<MetadataRecord> {
     let directories = &DISKS.map(DirectoryState::online);
     Projection {
+        is_resumed: false,
         node: OWN,
         local,
         cluster,
@@ -150,6 +151,7 @@ fn only_the_difference_of_carried_records_is_projected() {
                 loader.load_snapshot(end, 1, &loader.image().kafka_records()).unwrap();
             }
             let projection = Projection {
+                is_resumed: false,
                 node: OWN,
                 local: &local,
                 cluster: loader.image(),

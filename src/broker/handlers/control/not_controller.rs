@@ -4,8 +4,8 @@
 // For some result types `refused!` sets every field, so its `..Default::default()` is redundant.
 #![allow(clippy::needless_update)]
 
-use crate::controller::{ControlError, NOT_CONTROLLER};
-use crate::handlers::elect_leaders;
+use crate::controller::{Answer, ControlError, NOT_CONTROLLER, SecurityRefusal};
+use crate::handlers::{acls, alter_user_scram_credentials, delegation_tokens, elect_leaders};
 use crate::protocol::messages::alter_partition_reassignments::AlterPartitionReassignmentsResponse;
 use crate::protocol::messages::list_partition_reassignments::ListPartitionReassignmentsResponse;
 use crate::protocol::messages::update_features::UpdateFeaturesResponse;
@@ -14,7 +14,7 @@ use crate::protocol::messages::{
     delete_topics, incremental_alter_configs as incremental,
 };
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled};
+use crate::request::context::{BoxedHandler, Context, Frame, Handled};
 use crate::types::Uuid;
 
 /// Builds a response or result with NOT_CONTROLLER and the given fields.
@@ -73,8 +73,29 @@ pub(super) fn respond(
             ctx.respond(frame, &refused!(ListPartitionReassignmentsResponse))
         }
         ApiKey::UpdateFeatures => ctx.respond(frame, &refused!(UpdateFeaturesResponse)),
+        ApiKey::CreateAcls => refuse_command(ctx, frame, acls::create),
+        ApiKey::DeleteAcls => refuse_command(ctx, frame, acls::delete),
+        ApiKey::AlterUserScramCredentials => {
+            refuse_command(ctx, frame, alter_user_scram_credentials::handle)
+        }
+        ApiKey::CreateDelegationToken => refuse_command(ctx, frame, delegation_tokens::create),
+        ApiKey::RenewDelegationToken => refuse_command(ctx, frame, delegation_tokens::renew),
+        ApiKey::ExpireDelegationToken => refuse_command(ctx, frame, delegation_tokens::expire),
         _ => respond_to_alteration(ctx, frame, api)?,
     })
+}
+
+/// Runs a handler that issues a security command, so that its permission checks come first as in
+/// Kafka, and answers the command with NOT_CONTROLLER.
+fn refuse_command(ctx: &mut Context<'_>, frame: &Frame<'_>, handler: BoxedHandler) -> Handled {
+    let mut pending = match handler(ctx, frame) {
+        Handled::Pending(pending) => pending,
+        other => return other,
+    };
+    ctx.outbound.commands.pop().expect("the handler waits for its command");
+    let refusal = SecurityRefusal::new(ErrorCode::NotController, NOT_CONTROLLER);
+    pending.commanded(ctx, Answer::Security(Err(refusal)), frame.correlation_id);
+    Handled::Responded
 }
 
 fn respond_to_alteration(

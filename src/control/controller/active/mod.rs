@@ -25,7 +25,9 @@ pub use self::partitions::{ElectionKind, InSyncProposal};
 pub use self::reassignment::check_reassignment;
 use self::sessions::BrokerSession;
 pub use self::sessions::{BrokerBeat, BrokerStanding, ProbeResult};
-use super::{Answer, Command, PRODUCER_IDS_PER_BLOCK, Policy, features, supported_features};
+use super::{
+    Answer, Command, PRODUCER_IDS_PER_BLOCK, Policy, TokenSweep, features, supported_features,
+};
 use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
@@ -71,6 +73,7 @@ pub struct ActiveController {
     idle_since: (Offset, Instant),
     changed_at: Instant,
     rebalance_at: Option<Instant>,
+    token_sweep: TokenSweep,
 }
 
 /// Leaves out the queued batches, whose records may be credentials.
@@ -116,6 +119,7 @@ impl ActiveController {
             changed_at: now.instant,
             last_tick: now.instant,
             idle_since: (log_end, now.instant),
+            token_sweep: TokenSweep::default(),
         };
         if loader.is_in_transaction() {
             controller.write(vec![RecordEncoder::abort_transaction()]);
@@ -160,7 +164,11 @@ impl ActiveController {
         core::mem::take(&mut self.events)
     }
 
-    pub fn tick(&mut self, now: Now, _settings: &BrokerSettings) {
+    pub fn tick(&mut self, now: Now, settings: &BrokerSettings) {
+        let tokens = &settings.security.tokens;
+        if let Some(sweep) = self.token_sweep.take_due(now, self.head.image(), tokens) {
+            self.command(settings, &sweep);
+        }
         let now = now.instant;
         self.tick_sessions(now);
         if self.rebalance_at.is_some_and(|due| due <= now) {
@@ -178,7 +186,9 @@ impl ActiveController {
 
     /// When [`Self::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
-        [self.sessions_deadline(), self.rebalance_at, self.no_op_at()].into_iter().flatten().min()
+        let sweep_at = self.token_sweep.deadline(self.head());
+        let all = [self.sessions_deadline(), self.rebalance_at, self.no_op_at(), sweep_at];
+        all.into_iter().flatten().min()
     }
 
     /// When the next `NoOp` record is due. These records keep an idle log growing, so that a stuck
@@ -195,7 +205,7 @@ impl ActiveController {
         (!interval.is_zero() && !is_alone && is_wanted).then(|| self.idle_since.1.after(interval))
     }
 
-    /// Decides a client's command about topics, settings, quotas or features.
+    /// Decides a client's command about topics, settings, quotas, features or security.
     pub fn command(&mut self, settings: &BrokerSettings, command: &Command) -> Answer {
         let image = self.head.image();
         let decision = if let Command::UpdateFeatures { updates, validate_only } = command {

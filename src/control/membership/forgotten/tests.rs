@@ -50,6 +50,7 @@ fn projected(local: &Image, loader: &Loader) -> Image {
     let local = &with(local, removed_topics(local, cluster, None));
     let (directories, choose) = (&[DirectoryState::online(DISK)], &mut || DISK);
     let projection = Projection {
+        is_resumed: false,
         node: OWN,
         local,
         cluster,

@@ -79,8 +79,10 @@ mod record_type {
 /// The levels of `metadata.version` that introduce a capability (Kafka's `MetadataVersion`).
 pub mod metadata_level {
     pub const ZK_MIGRATION: i16 = 8;
+    pub const SCRAM: i16 = 11;
     /// From this level on, shrinking the in-sync replicas does not bump the leader epoch.
     pub const SHRINK_KEEPS_EPOCH: i16 = 12;
+    pub const DELEGATION_TOKENS: i16 = 14;
     pub const CONTROLLERS: i16 = 15;
     pub const DIRECTORIES: i16 = 17;
     pub const ELIGIBLE_LEADERS: i16 = 23;

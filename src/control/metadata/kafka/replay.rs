@@ -134,7 +134,6 @@ fn merge(state: &mut PartitionState, change: &wire::PartitionChangeRecord<'_>) {
 }
 
 impl Image {
-    /// Whether the image has ACLs, which only Kafka's nodes enforce.
     pub fn has_acls(&self) -> bool {
         self.carried.count::<wire::AccessControlEntryRecord<'_>>() > 0
     }

@@ -81,6 +81,7 @@ carried_kinds! {
 }
 
 /// The index in [`KINDS`] of the kind that a record type stores or removes.
+#[inline]
 fn kind_of(record_type: u32) -> Option<usize> {
     KINDS.iter().position(|kind| record_type == kind.stored_by || record_type == kind.removed_by)
 }
@@ -260,6 +261,8 @@ pub struct CarriedRecords {
     tables: [Arc<KindTable>; KINDS.len()],
     /// An index of the ACL records.
     acls: Arc<Acls>,
+    /// The ACL records that the index lacks because they have an unknown code.
+    unknown_acls: Arc<CarriedBucket>,
 }
 
 impl CarriedRecords {
@@ -267,7 +270,8 @@ impl CarriedRecords {
         let empty = Arc::default();
         let buckets = core::array::from_fn(|_| Arc::clone(&empty));
         let table = Arc::new(KindTable { len: 0, buckets });
-        Self { tables: core::array::from_fn(|_| Arc::clone(&table)), acls: Arc::default() }
+        let tables = core::array::from_fn(|_| Arc::clone(&table));
+        Self { tables, acls: Arc::default(), unknown_acls: empty }
     }
 
     /// Stores a record, or removes the record that it names. Removing an absent record is not an
@@ -284,9 +288,19 @@ impl CarriedRecords {
         if let Some((id, acl)) = replaced.and_then(|it| it.acl()) {
             Arc::make_mut(&mut self.acls).remove(id, &acl);
         }
+        if self.unknown_acls.contains_key(&record.key) {
+            Arc::make_mut(&mut self.unknown_acls).remove(&record.key);
+        }
         if let Some((id, acl)) = record.acl() {
             Arc::make_mut(&mut self.acls).insert(id, acl);
+        } else if record.decode::<wire::AccessControlEntryRecord<'_>>().is_some() {
+            Arc::make_mut(&mut self.unknown_acls).insert(Arc::clone(&record.key), record.clone());
         }
+    }
+
+    /// The ACLs that have a code which this release does not know. They are not in [`Self::acls`].
+    pub fn unknown_acls(&self) -> impl Iterator<Item = wire::AccessControlEntryRecord<'_>> {
+        self.unknown_acls.values().filter_map(CarriedRecord::decode)
     }
 
     #[inline]
@@ -295,15 +309,25 @@ impl CarriedRecords {
     }
 
     /// The number of stored records of the kind that `M` belongs to.
+    #[inline]
     pub fn count<'a, M: CarriedMessage<'a>>(&self) -> usize {
         kind_of(M::TYPE).map_or(0, |kind| self.tables[kind].len)
     }
 
     /// The stored record that has the same key as `message`, which is usually a removal record.
     pub fn get<'a, M: CarriedMessage<'a>>(&self, message: &M) -> Option<&CarriedRecord> {
-        let CarriedRecord { kind, key, .. } =
-            CarriedRecord::new(*M::VERSIONS.end(), message).ok()?;
-        self.tables[kind].buckets[bucket_of(&key)].get(&key)
+        self.replaced_by(&CarriedRecord::new(*M::VERSIONS.end(), message).ok()?)
+    }
+
+    /// The stored record that `record` would replace or remove.
+    pub fn replaced_by(&self, record: &CarriedRecord) -> Option<&CarriedRecord> {
+        self.tables[record.kind].buckets[bucket_of(&record.key)].get(&record.key)
+    }
+
+    /// The fields of all stored records of type `M`.
+    pub fn all<'a, M: CarriedMessage<'a>>(&'a self) -> impl Iterator<Item = M> {
+        let buckets = kind_of(M::TYPE).into_iter().flat_map(|kind| &self.tables[kind].buckets);
+        buckets.flat_map(|bucket| bucket.values()).filter_map(CarriedRecord::decode)
     }
 
     /// All stored records, kind by kind. The order within a kind depends only on the keys.

@@ -1,0 +1,109 @@
+//! DeleteAcls.
+
+use std::collections::BTreeSet;
+
+use super::{AclCodes, UNKNOWN, UNKNOWN_CODE, admit, audit_text};
+use crate::acl::{Acl, AclOperation};
+use crate::controller::{Answer, Command, SecurityAnswer, SecurityCommand, SecurityRefusal};
+use crate::protocol::messages::delete_acls::{
+    DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest,
+    DeleteAclsResponse,
+};
+use crate::protocol::{ApiKey, Array, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::types::{CollectTree as _, Requester};
+
+/// A request that waits for the controller's result.
+#[derive(Debug)]
+struct DeleteAcls {
+    version: i16,
+    requester: Requester,
+    /// For each filter, whether it went to the controller.
+    are_valid: Vec<bool>,
+}
+
+fn codes_of(filter: &DeleteAclsFilter<'_>) -> AclCodes {
+    AclCodes {
+        resource: filter.resource_type_filter,
+        pattern: filter.pattern_type_filter,
+        operation: filter.operation,
+        effect: filter.permission_type,
+    }
+}
+
+pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(DeleteAclsRequest { filters }) = DeleteAclsRequest::decode(frame.body, frame.version)
+    else {
+        return Handled::Close("a DeleteAcls request that cannot be decoded");
+    };
+    if filters.iter().any(|filter| codes_of(&filter).has(UNKNOWN)) {
+        return Handled::Close("a DeleteAcls request with the code UNKNOWN");
+    }
+    if let Err(refusal) = admit(ctx, frame, AclOperation::Alter) {
+        let results = vec![refused(refusal); filters.len()];
+        let filter_results = Array::new(&results);
+        return ctx.respond(frame, &DeleteAclsResponse { filter_results, ..Default::default() });
+    }
+    let filters = Vec::from_iter(filters.iter().map(|it| {
+        codes_of(&it).filter([it.resource_name_filter, it.principal_filter, it.host_filter])
+    }));
+    let are_valid = filters.iter().map(Option::is_some).collect();
+    let valid = filters.into_iter().flatten().collect();
+    ctx.command(Command::Security(SecurityCommand::DeleteAcls(valid)));
+    let requester = frame.requester.clone();
+    Handled::wait_for(DeleteAcls { version: frame.version, requester, are_valid })
+}
+
+fn refused<'a>(refusal: SecurityRefusal) -> DeleteAclsFilterResult<'a> {
+    DeleteAclsFilterResult {
+        error_code: refusal.code.code(),
+        error_message: Some(refusal.message),
+        matching_acls: Array::default(),
+    }
+}
+
+fn matching(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
+    DeleteAclsMatchingAcl {
+        error_code: 0,
+        error_message: None,
+        resource_type: acl.resource.code(),
+        resource_name: &acl.name,
+        pattern_type: acl.pattern.code(),
+        principal: &acl.principal,
+        host: &acl.host,
+        operation: acl.operation.code(),
+        permission_type: acl.effect.code(),
+    }
+}
+
+impl Pending for DeleteAcls {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+        let (deleted, refusal) = match answer {
+            Answer::Security(Ok(SecurityAnswer::AclsDeleted(deleted))) => (deleted, None),
+            Answer::Security(Err(refusal)) => (Vec::new(), Some(refusal)),
+            other => unreachable!("a deletion of ACLs was answered by {other:?}"),
+        };
+        let distinct: BTreeSet<&Acl> = deleted.iter().flatten().collect_tree();
+        for acl in distinct {
+            let api = ApiKey::DeleteAcls.name();
+            ctx.audit_change_by(&self.requester, api, || audit_text("deleted", acl));
+        }
+        let lists = deleted.iter().map(|acls| Vec::from_iter(acls.iter().map(matching)));
+        let lists = Vec::from_iter(lists);
+        let mut lists = lists.iter();
+        let results = Vec::from_iter(self.are_valid.iter().map(|is_valid| {
+            match refusal.or((!is_valid).then_some(UNKNOWN_CODE)) {
+                Some(refusal) => refused(refusal),
+                None => DeleteAclsFilterResult {
+                    error_code: 0,
+                    error_message: None,
+                    matching_acls: Array::new(lists.next().expect("one list for each filter")),
+                },
+            }
+        }));
+        let filter_results = Array::new(&results);
+        let response = DeleteAclsResponse { filter_results, ..Default::default() };
+        ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
+    }
+}

@@ -1,0 +1,80 @@
+//! RenewDelegationToken and ExpireDelegationToken.
+
+use super::{NO_TIMESTAMP, ask_controller, audit, changed_token, may_use_tokens};
+use crate::controller::{Answer, SecretBytes, TokenChange};
+use crate::protocol::messages::expire_delegation_token::{
+    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
+};
+use crate::protocol::messages::renew_delegation_token::{
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+};
+use crate::protocol::{ApiKey, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::types::Requester;
+
+/// A request of either API that waits for the controller's result.
+#[derive(Debug)]
+struct ChangeLifetime {
+    api: ApiKey,
+    version: i16,
+    requester: Requester,
+}
+
+pub(crate) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = RenewDelegationTokenRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a RenewDelegationToken request that cannot be decoded");
+    };
+    let principal = frame.requester.principal.to_string();
+    let (hmac, period_ms) = (SecretBytes(request.hmac.to_vec()), request.renew_period_ms);
+    begin(ctx, frame, TokenChange::Renew { principal, hmac, period_ms })
+}
+
+pub(crate) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = ExpireDelegationTokenRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an ExpireDelegationToken request that cannot be decoded");
+    };
+    let principal = frame.requester.principal.to_string();
+    let (hmac, period_ms) = (SecretBytes(request.hmac.to_vec()), request.expiry_time_period_ms);
+    begin(ctx, frame, TokenChange::Expire { principal, hmac, period_ms })
+}
+
+fn begin(ctx: &mut Context<'_>, frame: &Frame<'_>, change: TokenChange) -> Handled {
+    let requester = frame.requester.clone();
+    let pending = ChangeLifetime { api: frame.api, version: frame.version, requester };
+    if !may_use_tokens(&frame.requester.principal) {
+        let result = (ErrorCode::DelegationTokenRequestNotAllowed, NO_TIMESTAMP);
+        pending.respond(ctx, frame.correlation_id, result);
+        return Handled::Responded;
+    }
+    ask_controller(ctx, change);
+    Handled::wait_for(pending)
+}
+
+impl ChangeLifetime {
+    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, result: (ErrorCode, i64)) {
+        let (error_code, expiry_timestamp_ms, throttle_time_ms) = (result.0.code(), result.1, 0);
+        if self.api == ApiKey::RenewDelegationToken {
+            let response =
+                RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
+            ctx.responder.respond(correlation_id, self.version, &response, []);
+        } else {
+            let response =
+                ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
+            ctx.responder.respond(correlation_id, self.version, &response, []);
+        }
+    }
+}
+
+impl Pending for ChangeLifetime {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+        let result = match changed_token(answer) {
+            Ok(token) => {
+                audit(ctx, &self.requester, self.api, &token);
+                (ErrorCode::None, token.expires.get())
+            }
+            Err(code) => (code, 0),
+        };
+        self.respond(ctx, correlation_id, result);
+        Step::Responded
+    }
+}

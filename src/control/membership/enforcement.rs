@@ -1,0 +1,54 @@
+//! Checks whether a node can enforce the ACLs of its cluster.
+
+use crate::acl::{AclEffect, AclResource};
+use crate::config::AuthorizerSettings;
+use crate::metadata::Image;
+use crate::protocol::messages::metadata_records::AccessControlEntryRecord;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EnforcementGap {
+    /// The node serves everyone, as Kafka does. It has to, because a rolling restart adds or
+    /// removes the authorizer on one node at a time.
+    NoAuthorizer,
+    /// Some ACLs have codes of a later Kafka, but without them this node only denies more.
+    UnknownGrants,
+    /// Without the ACLs that have unknown codes, this node might allow what they deny.
+    UnknownRestrictions,
+}
+
+impl EnforcementGap {
+    pub fn of(image: &Image, authorizer: Option<&AuthorizerSettings>) -> Option<Self> {
+        let Some(authorizer) = authorizer else {
+            return image.has_acls().then_some(Self::NoAuthorizer);
+        };
+        let restricts = |acl: AccessControlEntryRecord<'_>| {
+            // Any ACL of a resource turns `allow.everyone.if.no.acl.found` off for that resource.
+            AclResource::from_code(acl.resource_type).is_some()
+                && (acl.permission_type != AclEffect::Allow.code()
+                    || authorizer.policy.allows_without_acl)
+        };
+        let mut unknown = image.carried.unknown_acls().peekable();
+        unknown.peek()?;
+        let is_unsafe = authorizer.enforces && unknown.any(restricts);
+        Some(if is_unsafe { Self::UnknownRestrictions } else { Self::UnknownGrants })
+    }
+
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::NoAuthorizer => {
+                "the cluster has ACLs, but this node has no authorizer.class.name: EVERY CLIENT MAY \
+                 DO EVERYTHING here. Unless you are turning ACLs off, restart it with \
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+            }
+            Self::UnknownGrants => {
+                "the cluster has ACLs with codes that this release does not know; they have no \
+                 effect on this node and are not listed by it: upgrade this node"
+            }
+            Self::UnknownRestrictions => {
+                "the cluster has ACLs with codes that this release does not know, and they may deny \
+                 requests that this node would serve: upgrade this node, or delete those ACLs \
+                 through the node that created them"
+            }
+        }
+    }
+}
