@@ -13,6 +13,6 @@ pub mod request;
 pub mod shard;
 
 use millstream_base::{acl, audit, config, formats, io, metrics, planted, quota, record, trace};
-use millstream_control::{consensus, controller, coordinator, membership, metadata};
+use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
 use millstream_storage::{log, partition, store, wal};
 use millstream_wire::{prng, protocol, types};

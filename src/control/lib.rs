@@ -6,6 +6,7 @@ pub mod controller;
 pub mod coordinator;
 pub mod membership;
 pub mod metadata;
+pub mod secrets;
 
 use millstream_base::{acl, config, formats, io, planted, record, trace};
 use millstream_wire::{prng, protocol, types};

@@ -20,6 +20,7 @@ use super::observer::Observer;
 use super::pump::{self, Core, SendLimits};
 use super::read_pacer::PublishedLoad;
 use super::refusal::Refusal;
+use super::security::Security;
 use super::slots::Slots;
 use super::wake::Waker;
 use super::workers::Workers;
@@ -39,6 +40,8 @@ pub enum StartError {
     Core(io::Error),
     /// A shard failed, for example because of the contents of the data directory.
     Data(String),
+    /// The settings or files for TLS, SASL or the audit log cannot be used.
+    Security(String),
     /// The broker was stopped during startup.
     Stopped,
 }
@@ -72,7 +75,7 @@ impl fmt::Display for StartError {
                 f.write_str("--listen HOST:PORT")
             }
             Self::Core(error) => write!(f, "{}", Refusal::of(error)),
-            Self::Data(reason) => f.write_str(reason),
+            Self::Data(reason) | Self::Security(reason) => f.write_str(reason),
             Self::Stopped => f.write_str("stopped before it had started"),
         }
     }
@@ -96,7 +99,7 @@ impl Broker {
     ///
     /// # Errors
     ///
-    /// Fails if a thread or an eventfd cannot be created.
+    /// Fails if a key store cannot be used, or if a thread or an eventfd cannot be created.
     ///
     /// # Panics
     ///
@@ -104,6 +107,8 @@ impl Broker {
     pub fn start(configs: Vec<ShardConfig>, claim: Claim) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
+        let security =
+            Security::start(&configs[0].settings).map_err(|it| StartError::Security(it.0))?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
         let (closer, closing) = Closer::new();
@@ -111,7 +116,7 @@ impl Broker {
             .name("closer".to_owned())
             .spawn(move || run_closer(&closing))
             .map_err(StartError::Core)?;
-        let workers = Workers::start(&closer);
+        let workers = Workers::start(&closer, security.has_logins());
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
         let (rings, processors) = (configs.len(), processors());
@@ -124,14 +129,14 @@ impl Broker {
         let mut cores = Vec::new();
         let meshes = Mesh::new(&wakers);
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
-        let (observer, questions) = Observer::new(&wakers, client_metrics);
+        let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
         for (index, (((config, mesh), listeners), questions)) in
             configs.into_iter().zip(meshes).zip(sockets).zip(questions).enumerate()
         {
             let waker = wakers[index].clone();
             let door = workers.door(waker.clone());
             let (stop, serving) = (Arc::clone(&stop), serving_sender.clone());
-            let client_metrics = pushed.clone();
+            let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads) = (Arc::clone(&slots), Arc::clone(&loads));
             let processor = is_pinned.then(|| processors[index]);
             let run = move || {
@@ -152,6 +157,7 @@ impl Broker {
                         serving,
                         questions,
                         client_metrics,
+                        security,
                     },
                     limits,
                 )
@@ -223,6 +229,7 @@ impl Broker {
                 Err(_) => return Err(StartError::Data("a core panicked".to_owned())),
             }
         }
+        self.observer.security.audit.finish();
         drop(self.lock);
         Ok(())
     }

@@ -1,16 +1,70 @@
 //! Resolves host names and opens connections to other nodes. These calls block, so they run outside
 //! the cores' threads.
 
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
-use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::protocol::CallFailure;
+use millstream_security::connector::{ConnectError, Connector};
+use millstream_security::rustls::crypto::aws_lc_rs;
+use millstream_security::rustls::{ClientConfig, ClientConnection, RootCertStore};
+
+use super::security::Security;
+use super::slots::OutgoingSlot;
+use super::socket::{Socket, Transport};
+use super::tls_stream::TlsStream;
+use crate::peers::DialTarget;
+use crate::protocol::messages::api_versions::ApiVersionsRequest;
+use crate::protocol::{CallFailure, Writer, write_request};
 
 /// Connect timeout, long enough to retransmit one lost SYN. After that, a new attempt is faster
 /// than waiting for the kernel's next retransmission.
 const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Timeout of the TLS handshake and the SASL login together.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delay of a failed login. The quorum would otherwise try again fifty times a second.
+const REJECTED_PAUSE: Duration = Duration::from_millis(250);
+
+/// The steps that follow the TCP handshake.
+#[derive(Debug)]
+pub(super) enum Securing {
+    Nothing,
+    Login { connector: Arc<Connector>, host: String },
+    Probe { has_tls: bool },
+}
+
+impl Securing {
+    pub(super) fn of(target: DialTarget, security: &Security) -> Self {
+        let (connector, host) = match target {
+            DialTarget::Plaintext => return Self::Nothing,
+            DialTarget::Probe { has_tls } => return Self::Probe { has_tls },
+            DialTarget::Broker { host } => (security.connector(false), host),
+            DialTarget::Controller { host } => (security.connector(true), host),
+        };
+        connector.map_or(Self::Nothing, |connector| Self::Login { connector, host })
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct OpenedSocket {
+    pub(super) socket: Socket,
+    pub(super) session_lifetime: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(super) struct ConnectFailure {
+    pub(super) failure: CallFailure,
+    /// A line for the log, if the operator has to act.
+    pub(super) problem: Option<String>,
+}
+
+impl From<CallFailure> for ConnectFailure {
+    fn from(failure: CallFailure) -> Self {
+        Self { failure, problem: None }
+    }
+}
 
 /// The distinct addresses of a host in the resolver's order, each with port 0.
 pub(super) fn look_up(host: &str) -> Result<Vec<SocketAddr>, String> {
@@ -23,18 +77,74 @@ pub(super) fn look_up(host: &str) -> Result<Vec<SocketAddr>, String> {
     if all.is_empty() { Err("the name has no address".to_owned()) } else { Ok(all) }
 }
 
-pub(super) fn connect(address: SocketAddr) -> Result<OwnedFd, CallFailure> {
-    open(address).map_err(|error| match error.kind() {
+pub(super) fn connect(
+    address: SocketAddr,
+    securing: &Securing,
+    slot: OutgoingSlot,
+) -> Result<OpenedSocket, ConnectFailure> {
+    let stream = open(address).map_err(|error| failure_of(&error))?;
+    let (transport, session_lifetime) = match securing {
+        Securing::Nothing => (Transport::Plain, None),
+        Securing::Probe { has_tls } => {
+            let probed = probe(&stream, address, *has_tls);
+            return Err(probed
+                .map_or_else(|it| failure_of(&it), |()| CallFailure::NotAdmitted)
+                .into());
+        }
+        Securing::Login { connector, host } => match connector.secure(&stream, host, LOGIN_TIMEOUT)
+        {
+            Ok(secured) => {
+                let tls = secured.tls.map(|it| Transport::Tls(TlsStream::new(*it)));
+                (tls.unwrap_or(Transport::Plain), secured.session_lifetime)
+            }
+            Err(ConnectError::Io(error)) => return Err(failure_of(&error).into()),
+            Err(ConnectError::Refused(error)) => {
+                std::thread::sleep(REJECTED_PAUSE);
+                let problem = Some(format!(
+                    "cannot connect to the node at {host}:{}: {error}",
+                    address.port()
+                ));
+                return Err(ConnectFailure { failure: CallFailure::NotAdmitted, problem });
+            }
+        },
+    };
+    stream.set_nonblocking(true).map_err(|error| failure_of(&error))?;
+    Ok(OpenedSocket { socket: Socket::opened(stream.into(), transport, slot), session_lifetime })
+}
+
+/// Sends the first message that a secured listener answers without credentials, and waits for the
+/// first byte of its reply.
+fn probe(mut stream: &TcpStream, address: SocketAddr, has_tls: bool) -> io::Result<()> {
+    stream.set_read_timeout(Some(LOGIN_TIMEOUT))?;
+    if has_tls {
+        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(RootCertStore::empty());
+        let hello =
+            ClientConnection::new(Arc::new(config.with_no_client_auth()), address.ip().into());
+        hello.map_err(io::Error::other)?.write_tls(&mut stream)?;
+    } else {
+        let mut frame = Writer::new();
+        write_request(&mut frame, 0, None, 0, &ApiVersionsRequest::default())
+            .expect("it has no fields");
+        stream.write_all(frame.bytes())?;
+    }
+    stream.read_exact(&mut [0])
+}
+
+fn failure_of(error: &io::Error) -> CallFailure {
+    match error.kind() {
         io::ErrorKind::ConnectionRefused => CallFailure::Refused,
-        io::ErrorKind::TimedOut => CallFailure::TimedOut,
+        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => CallFailure::TimedOut,
         _ if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
             CallFailure::Exhausted
         }
         _ => CallFailure::Unreachable,
-    })
+    }
 }
 
-fn open(address: SocketAddr) -> io::Result<OwnedFd> {
+fn open(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     // If nothing listens on a local port, the kernel may pick that same port as the source and
     // connect the socket to itself. Treat that as a refused connection.
@@ -42,6 +152,5 @@ fn open(address: SocketAddr) -> io::Result<OwnedFd> {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     stream.set_nodelay(true)?;
-    stream.set_nonblocking(true)?;
-    Ok(stream.into())
+    Ok(stream)
 }

@@ -6,6 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use super::client_metrics::ClientMetrics;
+use super::security::Security;
 use super::wake::Waker;
 use crate::balance::home;
 use crate::metrics::Histogram;
@@ -32,6 +33,7 @@ pub struct CoreReport {
     pub wakeups: u64,
     /// How often a partition's log could not be read.
     pub read_failures: u64,
+    pub security: Arc<Security>,
 }
 
 /// Cumulative counts of one core's sends.
@@ -63,6 +65,7 @@ pub struct Observer {
     cores: Vec<(Sender<Question>, Waker)>,
     /// Metrics pushed by clients.
     pub(super) client_metrics: ClientMetrics,
+    pub(super) security: Arc<Security>,
 }
 
 impl Observer {
@@ -70,6 +73,7 @@ impl Observer {
     pub(super) fn new(
         wakers: &[Waker],
         client_metrics: ClientMetrics,
+        security: Arc<Security>,
     ) -> (Self, Vec<Receiver<Question>>) {
         let (cores, questions) = wakers
             .iter()
@@ -78,7 +82,7 @@ impl Observer {
                 ((sender, waker.clone()), receiver)
             })
             .unzip();
-        (Self { cores, client_metrics }, questions)
+        (Self { cores, client_metrics, security }, questions)
     }
 
     /// The least advanced stage of all cores. `None` if a core does not reply within `patience`,

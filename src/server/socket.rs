@@ -1,17 +1,20 @@
 //! One connection's socket: direct, non-blocking calls.
 
 use std::io::{self, IoSlice};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::io::Errno;
+use millstream_security::sasl::ServerExchange;
+use rustix::io::{Errno, pread};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg, sockopt};
 use smallvec::SmallVec;
 
 use super::cached_pages::PIECE_BYTES;
 use super::file::RuntimeFile;
+use super::pump::Handshake;
 use super::slots::OutgoingSlot;
+use super::tls_stream::{Decrypted, RECORD_BYTES, TlsStream};
 use crate::connection::{Outbox, Piece};
 use crate::io::FileHandle;
 
@@ -27,13 +30,17 @@ const KEEPALIVE_ACCEPTED: (Duration, Duration) =
     (Duration::from_secs(120), Duration::from_secs(30));
 const KEEPALIVE_OPENED: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
 const KEEPALIVE_PROBES: u32 = 4;
+/// The most bytes that are encrypted or decrypted in one step.
+const TLS_STEP_BYTES: usize = 256 << 10;
+/// While a core has more encrypted bytes that sockets have refused, it encrypts one record at a time.
+const TLS_UNSENT_BYTES_MAX: usize = 16 << 20;
 
 /// The result of a send or receive.
 #[derive(Debug)]
 pub(super) enum Moved {
     /// Bytes transferred from or to memory.
     Bytes(usize),
-    /// Bytes sent from a file by `sendfile`.
+    /// Bytes sent from a file.
     FileBytes(usize),
     /// The call would block; wait for the socket to become ready.
     Blocked,
@@ -46,8 +53,22 @@ pub(super) enum Moved {
 }
 
 #[derive(Debug)]
+pub(super) enum Transport {
+    Plain,
+    Handshaking(Box<Handshake>),
+    /// A login thread has the handshake. `has_news` is set if the socket had an event meanwhile.
+    Away {
+        has_news: bool,
+    },
+    Tls(Box<TlsStream>),
+}
+
+#[derive(Debug)]
 pub(super) struct Socket {
     descriptor: Arc<OwnedFd>,
+    pub(super) transport: Transport,
+    /// The state of a SASL mechanism between two tokens.
+    pub(super) exchange: Option<Box<dyn ServerExchange>>,
     /// Set while the socket is queued for reading.
     pub(super) ready: bool,
     /// No further event will arrive, so read until end of stream.
@@ -70,17 +91,18 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn accepted(descriptor: OwnedFd) -> Self {
-        Self::new(descriptor, KEEPALIVE_ACCEPTED, None)
+    pub(super) fn accepted(descriptor: OwnedFd, transport: Transport) -> Self {
+        Self::new(descriptor, transport, KEEPALIVE_ACCEPTED, None)
     }
 
     /// A connection to another node.
-    pub(super) fn opened(descriptor: OwnedFd, slot: OutgoingSlot) -> Self {
-        Self::new(descriptor, KEEPALIVE_OPENED, Some(slot))
+    pub(super) fn opened(descriptor: OwnedFd, transport: Transport, slot: OutgoingSlot) -> Self {
+        Self::new(descriptor, transport, KEEPALIVE_OPENED, Some(slot))
     }
 
     fn new(
         descriptor: OwnedFd,
+        transport: Transport,
         (idle, interval): (Duration, Duration),
         outgoing: Option<OutgoingSlot>,
     ) -> Self {
@@ -96,7 +118,13 @@ impl Socket {
             ended: false,
             gone: false,
             blocked: false,
-            zero_copy_tries: ZERO_COPY_TRIES,
+            zero_copy_tries: if matches!(transport, Transport::Plain) {
+                ZERO_COPY_TRIES
+            } else {
+                0
+            },
+            transport,
+            exchange: None,
             cold_sends: 0,
             has_slot,
             _outgoing: outgoing,
@@ -111,17 +139,58 @@ impl Socket {
         Arc::clone(&self.descriptor)
     }
 
-    /// Reads the available bytes into `space`.
-    pub(super) fn receive(&self, space: &mut [u8]) -> Moved {
+    #[inline]
+    pub(super) fn is_handshaking(&self) -> bool {
+        matches!(self.transport, Transport::Handshaking(_) | Transport::Away { .. })
+    }
+
+    pub(super) fn is_ending_in_tls(&self) -> bool {
+        self.ended && matches!(self.transport, Transport::Tls(_))
+    }
+
+    /// Reads the available bytes into `space`. Also returns whether more may be waiting.
+    #[inline]
+    pub(super) fn receive(&mut self, space: &mut [u8], scratch: &mut TlsScratch) -> (Moved, bool) {
+        if let Transport::Tls(stream) = &mut self.transport {
+            return match stream.receive(self.descriptor.as_fd(), space, scratch.buffer()) {
+                Some(Decrypted { bytes: 0, has_more }) => (Moved::Blocked, has_more),
+                Some(Decrypted { bytes, has_more }) => (Moved::Bytes(bytes), has_more),
+                None => (Moved::Gone, false),
+            };
+        }
+        let wanted = space.len();
         match recv(self.descriptor.as_fd(), space, RecvFlags::DONTWAIT) {
-            Ok((0, _)) => Moved::Gone,
-            Ok((bytes, _)) => Moved::Bytes(bytes),
-            Err(error) => moved_by(error.into()),
+            Ok((0, _)) => (Moved::Gone, false),
+            Ok((bytes, _)) => (Moved::Bytes(bytes), bytes == wanted),
+            Err(error) => (moved_by(error.into()), false),
         }
     }
 
-    /// Sends bytes from the front of the outbox with one system call.
-    pub(super) fn send(&self, outbox: &Outbox) -> Moved {
+    /// Drops the unread bytes. Closing with them would reset the connection, and the client might
+    /// miss the alert that names the cause.
+    pub(super) fn discard_received(&self) {
+        let _ = recv(self.descriptor.as_fd(), &mut [0; 16 << 10], RecvFlags::DONTWAIT);
+    }
+
+    /// Ends the TLS stream, if there is one, before the socket is closed.
+    pub(super) fn finish(&mut self, scratch: &mut TlsScratch) {
+        if let Transport::Tls(stream) = &mut self.transport {
+            scratch.unsent_bytes -= stream.unsent_bytes;
+            stream.close(self.descriptor.as_fd());
+        }
+    }
+
+    /// Sends bytes from the front of the outbox.
+    #[inline]
+    pub(super) fn send(&mut self, outbox: &Outbox, scratch: &mut TlsScratch) -> Moved {
+        let Transport::Tls(stream) = &mut self.transport else { return self.send_plain(outbox) };
+        scratch.unsent_bytes -= stream.unsent_bytes;
+        let moved = send_encrypted(self.descriptor.as_fd(), stream, outbox, scratch);
+        scratch.unsent_bytes += stream.unsent_bytes;
+        moved
+    }
+
+    fn send_plain(&self, outbox: &Outbox) -> Moved {
         let mut slices: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
         let mut flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         for piece in outbox.pieces() {
@@ -164,6 +233,72 @@ impl Socket {
                 Moved::Unreadable { file: file.clone(), position, errno: error.raw_os_error() }
             }
         }
+    }
+}
+
+/// The state that the TLS connections of a core share.
+#[derive(Debug, Default)]
+pub(super) struct TlsScratch {
+    /// Holds received bytes before their decryption, and a file's bytes before their encryption.
+    buffer: Vec<u8>,
+    /// Encrypted bytes that wait for room in their sockets.
+    unsent_bytes: usize,
+}
+
+impl TlsScratch {
+    fn buffer(&mut self) -> &mut [u8] {
+        self.buffer.resize(TLS_STEP_BYTES, 0);
+        &mut self.buffer
+    }
+}
+
+/// Encrypts and sends the front of the outbox. Its bytes count as sent only once the socket has
+/// taken all of their records, so that the shard sees a client that does not read.
+#[inline(never)]
+fn send_encrypted(
+    socket: BorrowedFd<'_>,
+    stream: &mut TlsStream,
+    outbox: &Outbox,
+    scratch: &mut TlsScratch,
+) -> Moved {
+    let mut room =
+        if scratch.unsent_bytes < TLS_UNSENT_BYTES_MAX { TLS_STEP_BYTES } else { RECORD_BYTES };
+    let front = outbox.pieces().next();
+    let encrypted = match front {
+        _ if stream.unsent_bytes > 0 => Ok(()),
+        Some(Piece::File { file, position, len }) => {
+            let source = RuntimeFile::of(file);
+            let piece = len.min(PIECE_BYTES - position % PIECE_BYTES).min(room as u64);
+            if !RuntimeFile::cached(file).have(source, position, piece) {
+                return Moved::Cold { file: file.clone(), position, len };
+            }
+            let plain = &mut scratch.buffer()[..piece as usize];
+            match pread(source, &mut *plain, position) {
+                Ok(bytes @ 1..) => stream.encrypt(&[IoSlice::new(&plain[..bytes])]),
+                failed => {
+                    let errno = failed.err().map_or(libc::EIO, Errno::raw_os_error);
+                    return Moved::Unreadable { file: file.clone(), position, errno };
+                }
+            }
+        }
+        _ => {
+            let slices = outbox.pieces().map_while(|piece| match piece {
+                Piece::Bytes(bytes) if room > 0 => {
+                    let taken = bytes.len().min(room);
+                    room -= taken;
+                    Some(IoSlice::new(&bytes[..taken]))
+                }
+                _ => None,
+            });
+            stream.encrypt(&slices.collect::<SmallVec<[IoSlice<'_>; 8]>>())
+        }
+    };
+    match encrypted.and_then(|()| stream.send(socket)) {
+        // rustls takes no bytes once it has closed the stream.
+        Ok(0) => Moved::Gone,
+        Ok(bytes) if matches!(front, Some(Piece::File { .. })) => Moved::FileBytes(bytes),
+        Ok(bytes) => Moved::Bytes(bytes),
+        Err(error) => moved_by(error),
     }
 }
 

@@ -9,10 +9,10 @@ use std::thread;
 
 use super::blocking::perform;
 use super::cached_pages::counting_device_reads;
-use super::connect::{connect, look_up};
+use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
 use super::file::{Closer, RuntimeFile};
+use super::pump::{LoginDone, LoginWork};
 use super::slots::Slots;
-use super::socket::Socket;
 use super::wake::Waker;
 use crate::io::{DiskOp, DiskResult, FileHandle};
 use crate::partitions::{Job, JobResult};
@@ -32,6 +32,8 @@ pub(super) enum Work {
     Job(Box<Job>),
     /// Load a file range into the page cache before it is sent on `connection`.
     Warm { connection: u64, file: FileHandle, position: u64, len: u64 },
+    /// A step of a TLS handshake or a SASL login.
+    Login(Box<LoginWork>),
 }
 
 /// The result of work done on another thread.
@@ -40,7 +42,8 @@ pub(super) enum Done {
     Disk { owner: u32, token: u32, result: DiskResult },
     Job { id: TopicPartition, reply: Reply, result: JobResult },
     Warm { connection: u64, device_bytes: u64 },
-    Connected { connection: u64, result: Result<Socket, CallFailure> },
+    Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
+    Login { connection: u64, done: LoginDone },
     Resolved(Arc<NameLookup>),
 }
 
@@ -66,22 +69,25 @@ fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
     }
 }
 
-/// The thread pools for disk work and for CPU-bound jobs. The pools are separate because clients
-/// can cause unlimited computation, which must not delay disk work.
+/// The thread pools. They are separate because clients can cause unlimited computation, which must
+/// not delay disk work, and strangers can cause logins, which must not delay the clients' jobs.
 #[derive(Clone, Debug)]
 pub(super) struct Workers {
     disk: Sender<Order>,
     jobs: Sender<Order>,
+    /// For logins that only compute, and for those that may wait for another server. `None` if no
+    /// listener has logins.
+    logins: Option<[Sender<Order>; 2]>,
     lookups: Arc<Mutex<Lookups>>,
 }
 
 impl Workers {
     /// Starts the threads; they end when every handle is gone.
-    pub(super) fn start(closer: &Closer) -> Self {
-        let start = |kind: &str| {
+    pub(super) fn start(closer: &Closer, has_logins: bool) -> Self {
+        let start = |kind: &str, threads: usize| {
             let (sender, receiver) = channel::<Order>();
             let receiver = Arc::new(Mutex::new(receiver));
-            for index in 0..THREADS {
+            for index in 0..threads {
                 let (receiver, closer) = (Arc::clone(&receiver), closer.clone());
                 thread::Builder::new()
                     .name(format!("{kind}-{index}"))
@@ -90,7 +96,15 @@ impl Workers {
             }
             sender
         };
-        Self { disk: start("disk"), jobs: start("job"), lookups: Arc::default() }
+        // Logins may take half of the processors, so that the cores keep running during a flood.
+        let half = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
+        let logins = has_logins.then(|| [start("login", half), start("identity", THREADS)]);
+        Self {
+            disk: start("disk", THREADS),
+            jobs: start("job", THREADS),
+            logins,
+            lookups: Arc::default(),
+        }
     }
 
     /// Creates one core's handle to the worker threads.
@@ -114,6 +128,10 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 let (id, reply) = (job.id, job.reply);
                 Done::Job { id, reply, result: job.run() }
             }
+            Work::Login(work) => match work.run() {
+                Some((connection, done)) => Done::Login { connection, done },
+                None => continue,
+            },
             Work::Warm { connection, file, position, len } => {
                 let bring =
                     || RuntimeFile::cached(&file).bring(RuntimeFile::of(&file), position, len);
@@ -142,6 +160,10 @@ impl Door {
     pub(super) fn order(&self, work: Work) {
         let orders = match &work {
             Work::Job(_) => &self.workers.jobs,
+            Work::Login(work) => {
+                let pools = self.workers.logins.as_ref().expect("a listener has logins");
+                &pools[usize::from(work.may_block())]
+            }
             Work::Disk { .. } | Work::Warm { .. } => &self.workers.disk,
         };
         let order = (work, self.results.clone(), self.waker.clone());
@@ -149,11 +171,17 @@ impl Door {
     }
 
     /// Connects on a new thread, so that an unresponsive host does not delay other connections.
-    pub(super) fn connect(&self, connection: u64, address: SocketAddr, slots: &Arc<Slots>) {
+    pub(super) fn connect(
+        &self,
+        connection: u64,
+        address: SocketAddr,
+        securing: Securing,
+        slots: &Arc<Slots>,
+    ) {
         let (results, waker) = (self.results.clone(), self.waker.clone());
         let spawned = slots.take_outgoing().and_then(|slot| {
             let attempt = move || {
-                let result = connect(address).map(|descriptor| Socket::opened(descriptor, slot));
+                let result = connect(address, &securing, slot);
                 if results.send(Done::Connected { connection, result }).is_ok() {
                     waker.wake();
                 }
@@ -161,7 +189,7 @@ impl Door {
             thread::Builder::new().name("connect".to_owned()).spawn(attempt).ok()
         });
         if spawned.is_none() {
-            let result = Err(CallFailure::Exhausted);
+            let result = Err(CallFailure::Exhausted.into());
             let _ = self.results.send(Done::Connected { connection, result });
         }
     }

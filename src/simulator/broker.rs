@@ -133,6 +133,7 @@ pub(super) fn shard_configs(
             log_directories: log_directories.clone(),
             last_run: None,
             seed: prng.next_u64(),
+            secrets: Default::default(),
             request_memory_bytes,
             balance: None,
             store: StoreConfig {

@@ -6,7 +6,7 @@ use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
     &["types", "limits", "prng", "planted"],
-    &["acl"],
+    &["acl", "secrets"],
     &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["protocol", "log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],

@@ -39,6 +39,12 @@ impl SecurityProtocol {
         self as i16
     }
 
+    pub fn from_code(code: i16) -> Option<Self> {
+        [Self::Plaintext, Self::Tls, Self::SaslPlaintext, Self::SaslTls]
+            .into_iter()
+            .find(|it| it.code() == code)
+    }
+
     pub fn has_tls(self) -> bool {
         matches!(self, Self::Tls | Self::SaslTls)
     }

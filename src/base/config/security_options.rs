@@ -35,6 +35,13 @@ impl SecurityOptions {
         self.values.insert(name.to_owned(), (value.trim().to_owned(), written.to_owned()));
     }
 
+    /// Removes the settings whose names begin with `prefix`.
+    #[must_use]
+    pub fn without(mut self, prefix: &str) -> Self {
+        self.values.retain(|name, _| !name.starts_with(prefix));
+        self
+    }
+
     /// The configured value, which may be empty.
     pub fn given(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|(value, _)| value.as_str())

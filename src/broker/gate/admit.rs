@@ -4,14 +4,16 @@
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use super::login::Login;
 use super::table::{self, ListenerKind, Route};
+use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::{is_from_broker, refuses_brokers};
 use crate::config::BrokerSettings;
 use crate::metadata::Image;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
 use crate::request::context::{Frame, Software};
-use crate::types::{ClientFault, ConnectionId, Principal, Requester};
+use crate::types::{ClientFault, ConnectionId, Instant, Principal, Requester};
 
 /// The reason to disconnect a client, and its text for the log.
 pub type Refusal = (ClientFault, &'static str);
@@ -69,6 +71,8 @@ pub struct Session {
     /// Name of the listener that accepted the connection.
     pub listener: Arc<str>,
     pub party: Party,
+    /// `None` on a listener without SASL.
+    pub login: Option<Box<Login>>,
     /// The client id.
     pub client: Arc<str>,
     /// The client's software, once reported.
@@ -87,11 +91,34 @@ impl Session {
             requester: Requester { principal: Principal::anonymous(), host: peer.ip() },
             listener,
             party,
+            login: None,
             client,
             software: None,
             has_carried_data: false,
             has_fetched: false,
         }
+    }
+
+    pub fn is_on_controller_listener(&self) -> bool {
+        self.party == Party::ControllerClient
+    }
+
+    /// Whether the client still owes its first SASL login.
+    #[inline]
+    pub fn is_stranger(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| !login.is_known())
+    }
+
+    /// Checks that the SASL login, if the listener has one, allows a request now.
+    ///
+    /// # Errors
+    /// The client has not logged in, or its session has expired.
+    #[inline]
+    pub fn check_login(&mut self, now: Instant, asked: &Asked<'_>) -> Result<(), Refusal> {
+        let Some(login) = &mut self.login else { return Ok(()) };
+        let is_supported =
+            || table::supported_versions(asked.api).is_some_and(|it| it.contains(&asked.version));
+        login.admit(now, asked.api, asked.api == ApiKey::ApiVersions && is_supported())
     }
 
     /// Records the client id.
@@ -189,6 +216,7 @@ impl Gate<'_> {
             && !self.recognize_broker(session, asked, body)
             && asked.api == ApiKey::AddPartitionsToTxn
             && is_from_broker(asked.api, asked.version, body)
+            && refuses_brokers(self.settings, self.image, &session.listener)
         {
             return Err((
                 ClientFault::Unsupported,
@@ -204,10 +232,22 @@ impl Gate<'_> {
             && session.party == Party::Client
             && is_from_broker(asked.api, asked.version, body)
             && !refuses_brokers(self.settings, self.image, &session.listener)
+            && self.may_act_as_broker(session)
         {
             session.party = Party::Broker;
         }
         session.party == Party::Broker
+    }
+
+    /// A broker is exempt from quotas and limits, so a client must not become one by its requests.
+    fn may_act_as_broker(self, session: &Session) -> bool {
+        let authorizer = self.settings.security.authorizer.as_ref().filter(|it| it.enforces);
+        let (who, cluster) = (&session.requester, (AclResource::Cluster, CLUSTER_NAME));
+        !session.is_stranger()
+            && authorizer.is_none_or(|it| {
+                let acls = self.image.carried.acls();
+                acls.decide(&it.policy, who, AclOperation::ClusterAction, cluster).is_allowed()
+            })
     }
 }
 

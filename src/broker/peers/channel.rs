@@ -65,6 +65,8 @@ pub(super) struct Channel {
     /// When a standby connection to replace this one was last opened. Set while that standby may
     /// exist.
     pub(super) spare_tried_at: Option<Instant>,
+    /// From this time on, the connection takes no call while it is idle.
+    pub(super) renew_at: Option<Instant>,
     link: Link,
     stage: ChannelStage,
     /// Calls that wait for the handshake.
@@ -88,6 +90,7 @@ impl Channel {
             is_retired: false,
             is_spare: false,
             spare_tried_at: None,
+            renew_at: None,
             link: Link::new(-1),
             stage: ChannelStage::Connecting,
             unsent: VecDeque::new(),
@@ -105,6 +108,7 @@ impl Channel {
     pub(super) fn reset(&mut self, connection: ConnectionId) {
         assert!(self.sent.is_empty(), "a call is sent at most once");
         (self.connection, self.stage) = (connection, ChannelStage::Connecting);
+        self.renew_at = None;
         (self.link, self.outbox, self.held_bytes) = (Link::new(-1), Outbox::default(), 0);
     }
 

@@ -16,6 +16,7 @@ use self::channel::Channel;
 pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;
 pub use self::names::NameLookup;
+use crate::config::SecurityProtocol;
 use crate::connection::Outbox;
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
 use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
@@ -68,6 +69,25 @@ pub struct Peer {
     pub address: Address,
     /// The node expected at the address, if the caller knows it.
     pub identity: Option<PeerIdentity>,
+    /// The protocol that a broker has registered for the address.
+    pub protocol: Option<SecurityProtocol>,
+}
+
+/// How the driver secures a new connection. `host` is the name that the certificate must have.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DialTarget {
+    Plaintext,
+    Broker {
+        host: String,
+    },
+    Controller {
+        host: String,
+    },
+    /// A check that a secured listener runs. A controller may have no credentials for it, so any
+    /// reply ends the attempt with [`CallFailure::NotAdmitted`].
+    Probe {
+        has_tls: bool,
+    },
 }
 
 /// An action that the shard must perform for [`Peers`].
@@ -138,8 +158,12 @@ impl Peers {
         let mut found = self.find(lane, &to.address);
         // Several nodes can share one address. If the open connection was made for a different
         // node, close it and connect again.
-        let is_other = |it: &mut ConnectionId| self.channels[it].peer.identity != to.identity;
-        if let Some(other) = found.take_if(|it| !lane.names_addressee() && is_other(it)) {
+        let is_other = |it: &Channel| !lane.names_addressee() && it.peer.identity != to.identity;
+        // A new connection takes the place of a re-authentication.
+        let is_aged = |it: &Channel| it.renew_at.is_some_and(|at| at <= now) && it.pending() == 0;
+        if let Some(other) =
+            found.take_if(|it| is_other(&self.channels[it]) || is_aged(&self.channels[it]))
+        {
             self.close(other, CallFailure::Closed);
         }
         let connection = found.unwrap_or_else(|| self.dial(now, Channel::new(now, lane, to)));
@@ -162,6 +186,25 @@ impl Peers {
     fn flush(&mut self, connection: ConnectionId) {
         if self.outbox(connection).is_some_and(|outbox| !outbox.is_empty()) {
             self.flushes.push(connection);
+        }
+    }
+
+    /// How to secure a connection. The result means nothing for one that is already closed.
+    pub fn target(&self, connection: ConnectionId) -> DialTarget {
+        let Some(channel) = self.channels.get(&connection) else { return DialTarget::Plaintext };
+        let host = channel.dialing.via.host.clone();
+        match (channel.lane, channel.peer.protocol) {
+            (Lane::Probe(_), None | Some(SecurityProtocol::Plaintext)) => DialTarget::Plaintext,
+            (Lane::Probe(_), Some(protocol)) => DialTarget::Probe { has_tls: protocol.has_tls() },
+            (lane, _) if lane.needs_inter_broker_listener() => DialTarget::Broker { host },
+            _ => DialTarget::Controller { host },
+        }
+    }
+
+    /// Replaces the connection between two calls, once half of its SASL session has passed.
+    pub fn limit_session(&mut self, now: Instant, connection: ConnectionId, lifetime: Duration) {
+        if let Some(channel) = self.channels.get_mut(&connection) {
+            channel.renew_at = Some(now.after(lifetime / 2));
         }
     }
 

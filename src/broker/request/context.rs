@@ -20,6 +20,7 @@ use crate::partitions::{
 };
 use crate::prng::Prng;
 use crate::protocol::{ApiKey, Response};
+use crate::secrets::SecretSource;
 use crate::store::{Acks, Destination, Reply, Store};
 use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, Requester, ShardId,
@@ -99,6 +100,7 @@ pub struct Context<'a> {
     pub authorizer: &'a mut Authorizer,
     /// Generates random ids. They are predictable, so they must not be used as secrets.
     pub prng: &'a mut Prng,
+    pub secrets: &'a mut SecretSource,
     /// Fetch size limit that follows from the client's quota.
     pub fetch_bytes_max: u64,
     /// Number of partitions that the client's quota lets it create or delete.

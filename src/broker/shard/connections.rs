@@ -58,6 +58,8 @@ pub(super) struct Paused {
     pub(super) backlog: bool,
     /// The connection moves to another shard once all responses are sent.
     pub(super) transfer: bool,
+    /// A SASL token is being checked, or the login has failed.
+    pub(super) login: bool,
 }
 
 #[derive(Debug)]
@@ -267,10 +269,6 @@ impl Connections {
 
     pub(super) fn get(&self, id: ConnectionId) -> Option<&Connection> {
         Some(&self.connections[self.slot(id)?].1)
-    }
-
-    pub(super) fn of_client(&self, id: ConnectionId) -> Option<&Connection> {
-        self.get(id).filter(|open| open.session.party == Party::Client)
     }
 
     pub(super) fn get_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {

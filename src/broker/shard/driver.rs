@@ -6,8 +6,10 @@ use std::sync::Arc;
 use super::report::Reporter;
 use super::{Effect, Report, Shard, Stage};
 use crate::balance::Placement;
+use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::consensus::Quorum;
+use crate::gate::Party;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::node::ClusterNode;
@@ -91,6 +93,17 @@ impl Shard {
         &self.parts.image
     }
 
+    /// The settings, with their dynamic alterations.
+    pub fn settings(&self) -> &Arc<BrokerSettings> {
+        &self.parts.settings
+    }
+
+    /// The image by which this node authorizes requests; `None` until its ACLs are loaded.
+    pub fn image_with_acls(&self) -> Option<&Arc<Image>> {
+        let image = self.cluster_image().or(self.parts.serving.then_some(&self.parts.image));
+        image.filter(|_| !self.parts.authorizer.is_loading)
+    }
+
     /// Replaces the quota limits.
     pub fn set_quotas(&mut self, limits: Limits) {
         self.throttle.quotas.set_limits(limits);
@@ -107,7 +120,9 @@ impl Shard {
 
     /// Whether another node is at the other end of a connection.
     pub fn is_of_node(&self, connection: ConnectionId) -> bool {
-        self.connections.of_client(connection).is_none()
+        self.connections
+            .get(connection)
+            .is_none_or(|open| open.session.party != Party::Client && !open.session.is_stranger())
     }
 
     /// Reports how long the last [`Input::Received`](super::Input::Received) took. Each request

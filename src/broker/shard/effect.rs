@@ -3,22 +3,28 @@
 use core::fmt::Display;
 use core::net::SocketAddr;
 
+use crate::audit::AuditBatch;
 use crate::io::DiskRequest;
 use crate::partitions::Job;
-use crate::peers::{PeerEffect, Peers};
+use crate::peers::{DialTarget, PeerEffect, Peers};
 use crate::request::PushedMetrics;
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 
 use super::balancing::{BalanceMessage, TransferredConnection};
+use super::logins::LoginCheck;
 use super::message::Message;
 
 /// An action for the driver, the event loop that performs the shard's I/O. The driver executes
 /// effects in order, but may execute sends earlier.
 #[derive(Debug)]
 pub enum Effect {
-    /// Open a connection. [`Effect::Close`] may follow before the attempt has completed.
-    Connect { connection: ConnectionId, address: SocketAddr },
+    /// Open a connection, and secure it as `target` requires. [`Effect::Close`] may follow before the attempt has completed.
+    Connect { connection: ConnectionId, address: SocketAddr, target: Box<DialTarget> },
+    /// Check a client's SASL token off the core.
+    CheckLogin(Box<LoginCheck>),
+    /// Write events to the audit log.
+    Audit(Box<AuditBatch>),
     /// Resolve a host name. Every shard gets the result, as
     /// [`Input::Resolved`](super::Input::Resolved).
     Resolve(String),
@@ -128,9 +134,15 @@ impl Effects {
     /// Queues the outputs of the connections to other nodes.
     pub(super) fn take_from_peers(&mut self, peers: &mut Peers) {
         self.flushes.append(&mut peers.flushes);
-        self.queue.extend(peers.effects.drain(..).map(|effect| match effect {
+        if peers.effects.is_empty() {
+            return;
+        }
+        let effects = std::mem::take(&mut peers.effects);
+        self.queue.extend(effects.into_iter().map(|effect| match effect {
             PeerEffect::Resolve(host) => Effect::Resolve(host),
-            PeerEffect::Connect(connection, address) => Effect::Connect { connection, address },
+            PeerEffect::Connect(connection, address) => {
+                Effect::Connect { connection, address, target: Box::new(peers.target(connection)) }
+            }
             PeerEffect::Close(connection) => Effect::Close(connection),
             PeerEffect::Problem(text) => Effect::Log(Event::ClusterProblem(text)),
         }));

@@ -1,6 +1,7 @@
 //! The inputs of a shard.
 
 use core::net::SocketAddr;
+use core::time::Duration;
 use std::sync::Arc;
 
 use crate::balance::ThreadTimes;
@@ -9,7 +10,9 @@ use crate::partitions::JobResult;
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
 use crate::store::Reply;
-use crate::types::{ConnectionId, Offset, ShardId, TopicPartition};
+use crate::types::{
+    ClientFault, ConnectionId, LoginStep, Offset, Principal, ShardId, TopicPartition,
+};
 
 use super::balancing::TransferredConnection;
 use super::message::Message;
@@ -27,6 +30,27 @@ pub enum Input {
         peer: SocketAddr,
         /// The name of the listener that accepted the connection.
         listener: Arc<str>,
+    },
+    /// A client's TLS handshake is complete. No byte of a TLS connection arrives before this input.
+    Secured {
+        connection: ConnectionId,
+        principal: Principal,
+    },
+    /// A client's TLS handshake has failed, and the shard must close the connection.
+    NotSecured {
+        connection: ConnectionId,
+        fault: ClientFault,
+        problem: String,
+    },
+    /// The result of [`Effect::CheckLogin`](super::Effect::CheckLogin).
+    LoginChecked {
+        connection: ConnectionId,
+        step: Box<LoginStep>,
+    },
+    /// The SASL session of a connection to another node expires after `lifetime`.
+    SessionLimited {
+        connection: ConnectionId,
+        lifetime: Duration,
     },
     /// Another shard has handed over a connection, which has a new id here.
     Adopted {

@@ -17,6 +17,7 @@ mod effect;
 mod first_shard;
 mod images;
 mod input;
+mod logins;
 mod message;
 mod moves;
 mod parts;
@@ -43,6 +44,7 @@ use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::effect::Effects;
 use self::images::PendingImages;
+use self::logins::Logins;
 use self::parts::Parts;
 use self::recovery::Startup;
 use self::replica_host::{Following, ShardHealth};
@@ -66,6 +68,7 @@ use crate::quota::Windows;
 use crate::request::{
     Authorizer, ClusterView, Identity, Mutations, Responder, SharedResponses, Subscriptions,
 };
+use crate::secrets::SecretSource;
 use crate::store::{Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, Timestamp, TrustedClock, Uuid};
@@ -73,6 +76,7 @@ use crate::types::{Instant, Now, ShardId, Timestamp, TrustedClock, Uuid};
 pub use self::balancing::TransferredConnection;
 pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
+pub use self::logins::LoginCheck;
 pub use self::message::Message;
 pub use self::replica_host::ReplicationInput;
 pub use self::report::{
@@ -99,6 +103,8 @@ pub struct ShardConfig {
     pub last_run: Option<Timestamp>,
     /// Seed of the shard's random generator.
     pub seed: u64,
+    /// The source of token ids. Its seed must come from the system.
+    pub secrets: SecretSource,
     /// Memory for incomplete requests, unsent responses and batches in flight to other cores.
     pub request_memory_bytes: usize,
     /// `None` disables balancing: partitions and connections stay on their initial shards.
@@ -121,6 +127,7 @@ pub struct Shard {
     backlog: Backlog,
     throttle: Throttle,
     admission: AdmissionControl,
+    logins: Logins,
 
     startup: Startup,
     images: PendingImages,
@@ -165,7 +172,7 @@ impl Shard {
         let mut prng = Prng::new(config.seed);
         let wal_id = prng.next_u64();
         let director = (config.shard == ShardId::FIRST).then(|| director_of(&config, prng.fork()));
-        let ShardConfig { shard, shards, settings, identity, store, .. } = config;
+        let ShardConfig { shard, shards, settings, identity, store, secrets, .. } = config;
         let store = StoreConfig { wal_id, shard, ..store };
         let sessions = settings.network.fetch_sessions_max.div_ceil(usize::from(shards));
         let idle_max = settings.network.idle_max;
@@ -195,6 +202,7 @@ impl Shard {
                 mutations: Mutations::default(),
                 authorizer: Authorizer::default(),
                 prng,
+                secrets,
                 serving: false,
                 stopping: false,
             },
@@ -206,6 +214,7 @@ impl Shard {
             backlog: Backlog::default(),
             throttle: Throttle::new(windows, mutation_windows),
             admission,
+            logins: Logins::new(config.request_memory_bytes - lent_bytes_max),
             startup: Startup::default(),
             images: PendingImages::default(),
             coordinators: Coordinators::default(),
@@ -234,6 +243,16 @@ impl Shard {
             Input::CpuTime(times) => {
                 let Self { parts, connections, metrics, effects, .. } = self;
                 self.balancing.cpu_measured(now, times, parts, connections, metrics, effects);
+            }
+            Input::Secured { connection, principal } => {
+                self.login_host(now).secured(connection, principal)
+            }
+            Input::NotSecured { connection, fault, problem } => {
+                self.not_secured(now, connection, fault, problem)
+            }
+            Input::LoginChecked { connection, step } => self.login_checked(now, connection, *step),
+            Input::SessionLimited { connection, lifetime } => {
+                self.peers.limit_session(now.instant, connection, lifetime)
             }
             Input::Connected(connection) => self.peer_connected(now, connection),
             Input::NotConnected { connection, failure } => {
@@ -289,6 +308,9 @@ impl Shard {
             self.sweep(now);
         }
         self.tick_quotas(now);
+        if self.security_deadline().is_some() {
+            self.tick_security(now);
+        }
         self.admission.decide(now, &mut self.effects);
         self.parts.store.tick(now);
         if self.coordinators.deadline().is_some_and(|due| due <= now.instant) {
@@ -318,6 +340,14 @@ impl Shard {
         self.backlog.end_turn();
     }
 
+    #[inline]
+    fn security_deadline(&self) -> Option<Instant> {
+        match (self.logins.deadline(), self.parts.authorizer.audit.deadline()) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            (one, other) => one.or(other),
+        }
+    }
+
     /// When [`Input::TurnEnded`] is due even without other input.
     pub fn deadline(&self) -> Option<Instant> {
         if self.has_backlog() {
@@ -333,7 +363,10 @@ impl Shard {
             self.admission.deadline(),
             self.balancing.deadline(&self.connections, &self.parts),
         ];
-        let deadline = deadlines.into_iter().flatten().min();
+        let mut deadline = deadlines.into_iter().flatten().min();
+        if let Some(due) = self.security_deadline() {
+            deadline = Some(deadline.map_or(due, |other| other.min(due)));
+        }
         if !self.parts.cluster.is_member {
             return deadline;
         }

@@ -18,6 +18,7 @@ use crate::request::{
     Authorizer, ClusterView, Context, Identity, Mutations, PushedMetrics, Responder,
     SharedResponses, Subscriptions,
 };
+use crate::secrets::SecretSource;
 use crate::store::Store;
 use crate::types::{Address, NodeId, Now, ShardId};
 
@@ -45,6 +46,7 @@ pub(super) struct Parts {
     pub(super) mutations: Mutations,
     pub(super) authorizer: Authorizer,
     pub(super) prng: Prng,
+    pub(super) secrets: SecretSource,
     /// Set once the shard accepts connections. It stays set during the shutdown.
     pub(super) serving: bool,
     pub(super) stopping: bool,
@@ -107,6 +109,7 @@ impl Parts {
             shared_responses: &mut self.shared_responses,
             authorizer: &mut self.authorizer,
             prng: &mut self.prng,
+            secrets: &mut self.secrets,
             fetch_bytes_max: u64::MAX,
             allowance: Allowance::UNLIMITED,
             mutations: &mut self.mutations,

@@ -7,8 +7,8 @@ use crate::protocol::{ApiKey, ErrorCode, RequestHeader};
 use crate::trace::{DisconnectedClient, Event};
 use crate::types::ClientFault;
 
-const TLS: &str = "it speaks TLS, which this listener does not: set security.protocol=PLAINTEXT in \
-                   the client";
+const TLS: &str = "it speaks TLS, which this listener does not: set security.protocol=PLAINTEXT \
+                   or SASL_PLAINTEXT in the client";
 const HTTP: &str = "it speaks HTTP at the port for Kafka clients: metrics and health checks are at \
                     the admin port, see admin.listen";
 const PROXY: &str = "a load balancer sends a PROXY protocol header, which is not supported: switch \
@@ -27,10 +27,14 @@ pub(super) struct Disconnect<'a> {
 }
 
 impl<'a> Disconnect<'a> {
-    /// An invalid frame. `rest` is the bytes after the length prefix, and `max` is
-    /// `socket.request.max.bytes`.
+    /// An invalid frame. `rest` is the bytes after the length prefix, and `limit` is the name and
+    /// value of the setting that limits its size.
     #[cold]
-    pub(super) fn for_frame(error: FrameError, rest: &'a [u8], max: usize) -> Self {
+    pub(super) fn for_frame(
+        error: FrameError,
+        rest: &'a [u8],
+        (limit, max): (&str, usize),
+    ) -> Self {
         match error {
             FrameError::Foreign(fault) => {
                 let problem = match fault {
@@ -45,8 +49,7 @@ impl<'a> Disconnect<'a> {
                 Self { fault: ClientFault::Malformed, problem, header: None }
             }
             FrameError::TooLong { bytes } => {
-                let problem =
-                    format!("its request of {bytes} bytes exceeds socket.request.max.bytes={max}");
+                let problem = format!("its request of {bytes} bytes exceeds {limit}={max}");
                 let header = RequestHeader::split_frame(rest).ok().map(|(header, _)| header);
                 Self { fault: ClientFault::TooLarge, problem, header }
             }
@@ -80,6 +83,10 @@ impl<'a> Disconnect<'a> {
         };
         let problem = unacknowledged(error.name());
         Self { fault: ClientFault::Unacknowledged, problem, header: Some(header) }
+    }
+
+    pub(super) fn because(fault: ClientFault, problem: String) -> Self {
+        Self { fault, problem, header: None }
     }
 
     /// The client's unread responses hold memory that other clients wait for.

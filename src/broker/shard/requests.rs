@@ -5,11 +5,13 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 use super::backlog::Work;
-use super::connections::Connection;
+use super::logins::LoginHost;
 use super::refusals::Disconnect;
 use super::{Effect, Message, Shard};
 use crate::balance::Affinity;
-use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
+use crate::connection::{
+    FrameError, LENGTH_BYTES, Received, Response, Turn, next_frame, write_out,
+};
 use crate::gate::{self, Asked, Kind, Operation, Party, Refusal, Route, Settled};
 use crate::metrics::{Mark, Stamps};
 use crate::node::Deferred;
@@ -18,7 +20,7 @@ use crate::protocol::{ApiKey, CallFailure};
 use crate::quota::Verdict;
 use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Subject};
 use crate::trace::Event;
-use crate::types::{ClientFault, ConnectionId, Now, ShardId};
+use crate::types::{ClientFault, ConnectionId, LoginStep, Now, ShardId};
 
 /// The outcome of handling a frame.
 enum Flow {
@@ -52,7 +54,11 @@ impl Shard {
         let is_limited = party == Party::Client && !self.parts.is_kept_for_brokers(&listener);
         self.metrics.connections_opened += 1;
         let affinity = Affinity::new(self.parts.shard, now.instant);
-        let session = self.connections.new_session(peer, listener, party);
+        let mut session = self.connections.new_session(peer, listener, party);
+        if let Some(security) = settings.security.listeners.get(&*session.listener) {
+            session.login = security.protocol.has_sasl().then(Box::default);
+            self.logins.opened(now.instant, connection);
+        }
         self.connections.open(connection, session, affinity, now.instant);
         if is_limited {
             self.connections.report_for_admission(
@@ -110,7 +116,11 @@ impl Shard {
         }
         if let Some(open) = self.connections.get(connection) {
             let incomplete = open.inbox.held_bytes() > 0 && open.inbox.missing_bytes() > 0;
+            let of_stranger = open.session.is_stranger().then(|| open.inbox.capacity_bytes());
             self.connections.permits.holds(connection, incomplete, now.instant);
+            if let Some(bytes) = of_stranger {
+                self.limit_strangers(now, connection, bytes);
+            }
         }
     }
 
@@ -144,13 +154,21 @@ impl Shard {
     fn requests(&mut self, now: Now, connection: ConnectionId, bytes: &[u8]) -> usize {
         let bytes_max = self.parts.settings.network.request_bytes_max;
         let mut handled = 0;
-        while self.connections.get(connection).is_some_and(Connection::is_open) {
+        while let Some(open) = self.connections.get(connection).filter(|open| open.is_open()) {
+            if open.session.is_stranger() {
+                match self.frame_of_stranger(now, connection, &bytes[handled..]) {
+                    Some(consumed) => handled += consumed,
+                    None => break,
+                }
+                continue;
+            }
             let frame = match next_frame(&bytes[handled..], bytes_max) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
                 Err(error) => {
                     let rest = bytes.get(handled + LENGTH_BYTES..).unwrap_or_default();
-                    self.refuse(now, connection, Disconnect::for_frame(error, rest, bytes_max));
+                    let limit = ("socket.request.max.bytes", bytes_max);
+                    self.refuse(now, connection, Disconnect::for_frame(error, rest, limit));
                     break;
                 }
             };
@@ -163,6 +181,100 @@ impl Shard {
         handled
     }
 
+    /// Handles the first frame of `bytes` from a client that has not logged in. Returns the number
+    /// of bytes consumed, if any.
+    #[cold]
+    fn frame_of_stranger(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        bytes: &[u8],
+    ) -> Option<usize> {
+        let settings = &self.parts.settings;
+        let bytes_max = settings.security.login_bytes_max.min(settings.network.request_bytes_max);
+        let is_bare =
+            self.connections.get(connection)?.session.login.as_ref()?.expects_bare_token();
+        let frame = match next_frame(bytes, bytes_max) {
+            Ok(frame) => frame?,
+            // A GSSAPI exchange has an empty token.
+            Err(FrameError::Length(0)) if is_bare => LENGTH_BYTES..LENGTH_BYTES,
+            Err(error) => {
+                // The bytes of a bare token may be a password, so they must not be read as a header.
+                let limit = ("sasl.server.max.receive.size", bytes_max);
+                self.refuse(now, connection, Disconnect::for_frame(error, &[], limit));
+                return None;
+            }
+        };
+        let end = frame.end;
+        if is_bare {
+            self.login_host(now).token(connection, None, &bytes[frame]);
+            return Some(end);
+        }
+        matches!(self.request(now, connection, &bytes[frame]), Flow::Next).then_some(end)
+    }
+
+    pub(super) fn login_host(&mut self, now: Now) -> LoginHost<'_> {
+        let Self { logins, connections, parts, effects, node, .. } = self;
+        let of_quorum = node.as_ref().map(|node| &node.image().carried);
+        LoginHost { now, logins, connections, parts, effects, of_quorum }
+    }
+
+    #[cold]
+    fn limit_strangers(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
+        if let Some(largest) = self.logins.holds(connection, bytes) {
+            self.drop_stranger(
+                now,
+                largest,
+                "the clients that have not logged in use too much memory",
+            );
+        }
+    }
+
+    fn drop_stranger(&mut self, now: Now, connection: ConnectionId, problem: &str) {
+        self.refuse(now, connection, Disconnect::because(ClientFault::Login, problem.to_owned()));
+        self.close(now, connection);
+    }
+
+    pub(super) fn not_secured(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        fault: ClientFault,
+        problem: String,
+    ) {
+        if fault == ClientFault::Handshake {
+            self.login_host(now).audit(connection, None, Some(&problem));
+        }
+        self.refuse(now, connection, Disconnect::because(fault, problem));
+    }
+
+    pub(super) fn login_checked(&mut self, now: Now, connection: ConnectionId, step: LoginStep) {
+        self.login_host(now).checked(connection, step);
+        self.flush(connection);
+        self.resume(now, connection);
+    }
+
+    /// Ends the logins that have failed or taken too long, and passes on the audit events.
+    #[cold]
+    pub(super) fn tick_security(&mut self, now: Now) {
+        while let Some((connection, reason)) = self.login_host(now).next_failure() {
+            self.flush(connection);
+            self.refuse(now, connection, reason);
+        }
+        while let Some(connection) = self.logins.next_overdue(now.instant) {
+            self.drop_stranger(
+                now,
+                connection,
+                "it did not complete its TLS handshake and SASL login in time",
+            );
+        }
+        let audit = &mut self.parts.authorizer.audit;
+        if audit.deadline().is_some_and(|due| due <= now.instant || self.parts.stopping) {
+            self.effects.push(Effect::Audit(Box::new(audit.take())));
+        }
+    }
+
+    #[inline(always)]
     fn request(&mut self, now: Now, connection: ConnectionId, frame: &[u8]) -> Flow {
         let (asked, body) = match Asked::split(frame) {
             Ok(split) => split,
@@ -182,14 +294,15 @@ impl Shard {
         if open.must_wait(gate::access(asked.api)) {
             return Flow::Again;
         }
-        let admitted =
-            self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false);
+        let admitted = open.session.check_login(now.instant, &asked).and_then(|()| {
+            self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false)
+        });
         let Ok(Route::Local(handler)) = admitted else {
             return self.divert(now, connection, &asked, (frame, body), admitted);
         };
         let mut context = self.parts.context(now, self.operations.next_id());
-        context.fetch_bytes_max = self.throttle.fetch_bytes_max(open.session.party, &asked);
-        context.allowance = self.throttle.allowance(now, &asked);
+        context.fetch_bytes_max = self.throttle.fetch_bytes_max(&open.session, &asked);
+        context.allowance = self.throttle.allowance_for(now, &open.session.requester, &asked);
         let handled = handler.handle(&mut context, &open.session.frame(connection, &asked, body));
         if let Some(software) = context.introduced {
             open.session.software = Some(software);
@@ -271,6 +384,11 @@ impl Shard {
         let taken = admitted.and_then(|route| match route {
             Route::Forwarded(_) => {
                 self.forward(now, connection, asked, frame);
+                Ok(())
+            }
+            Route::Login => {
+                self.login_host(now).request(connection, asked, body)?;
+                self.flush(connection);
                 Ok(())
             }
             route => self.serve_node(now, connection, (asked, body), route),
@@ -514,6 +632,7 @@ impl Shard {
             return self.peer_failed(now, connection, CallFailure::Closed);
         };
         self.throttle.forget_muted(connection, closed.muted_until);
+        self.logins.forget(connection);
         if closed.session.party == Party::ControllerClient {
             self.with_node(now, |node, _| node.connection_closed(now, connection));
         }

@@ -12,10 +12,8 @@ use crate::gate::{self, Asked, Party, Session};
 use crate::metrics::Metrics;
 use crate::protocol::ApiKey;
 use crate::quota::{self, Kind, Quotas, Usage, Windows};
-use crate::types::{ConnectionId, Instant, Now, ShardId};
+use crate::types::{ConnectionId, Instant, Now, Principal, Requester, ShardId};
 
-/// Kafka's principal name for an unauthenticated client.
-const USER: &str = "ANONYMOUS";
 /// When handling time is divided among requests for the request time quota, each request has a
 /// weight of 1, plus 1 for every this many bytes.
 const BYTES_PER_WEIGHT: usize = 16 << 10;
@@ -26,32 +24,61 @@ pub(super) struct Throttle {
     pub(super) quotas: Quotas,
     /// Throttled connections, by the end of their throttle.
     muted: BTreeSet<(Instant, ConnectionId)>,
-    /// Client id and weight of each request handled in the current event loop iteration.
-    work: Vec<(Arc<str>, u64)>,
+    /// Principal, client id and weight of each request handled in the current event loop iteration.
+    work: Vec<(Principal, Arc<str>, u64)>,
+}
+
+/// Quotas name a user without the principal's type.
+fn user_of(who: &Requester) -> &str {
+    who.principal.name()
 }
 
 impl Throttle {
+    // SEAM
+    pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
+        self.allowance_for(
+            now,
+            &Requester { principal: Principal::anonymous(), host: [0; 4].into() },
+            asked,
+        )
+    }
+
+    // SEAM
+    pub(super) fn charge_mutations(&mut self, now: Now, asked: &Asked<'_>, parts: &mut Parts) {
+        self.charge_mutations_of(
+            now,
+            &Requester { principal: Principal::anonymous(), host: [0; 4].into() },
+            asked,
+            parts,
+        );
+    }
+
     pub(super) fn new(windows: Windows, mutation_windows: Windows) -> Self {
         let quotas = Quotas::new(windows, mutation_windows);
         Self { quotas, muted: BTreeSet::new(), work: Vec::new() }
     }
 
     /// The most bytes that the client's quota allows in a fetch response.
-    pub(super) fn fetch_bytes_max(&self, party: Party, asked: &Asked<'_>) -> u64 {
-        if asked.api != ApiKey::Fetch || self.quotas.is_empty() || party != Party::Client {
+    pub(super) fn fetch_bytes_max(&self, session: &Session, asked: &Asked<'_>) -> u64 {
+        if asked.api != ApiKey::Fetch || self.quotas.is_empty() || session.party != Party::Client {
             return u64::MAX;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
-        self.quotas.fetch_bytes_max(USER, client)
+        self.quotas.fetch_bytes_max(user_of(&session.requester), client)
     }
 
     /// The number of partitions that a request may create or delete.
-    pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
+    pub(super) fn allowance_for(
+        &mut self,
+        now: Now,
+        who: &Requester,
+        asked: &Asked<'_>,
+    ) -> Allowance {
         if !gate::traits(asked.api).mutates_partitions || self.quotas.is_empty() {
             return Allowance::UNLIMITED;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
-        Allowance::new(self.quotas.mutations_left(USER, client, now.instant))
+        Allowance::new(self.quotas.mutations_left(user_of(who), client, now.instant))
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -64,11 +91,11 @@ impl Throttle {
     /// expensive.
     pub(super) fn turn_took(&mut self, now: Now, nanos: u64) {
         let Self { quotas, work, .. } = self;
-        let all: u64 = work.iter().map(|(_, weight)| weight).sum();
-        for (client, weight) in work.drain(..) {
+        let all: u64 = work.iter().map(|(_, _, weight)| weight).sum();
+        for (principal, client, weight) in work.drain(..) {
             // The quota is a percentage of time, so charge in hundredths of a second.
             let percent = nanos as f64 / 1e7 * weight as f64 / all as f64;
-            quotas.charge(Kind::RequestTime, USER, &client, percent, now.instant);
+            quotas.charge(Kind::RequestTime, principal.name(), &client, percent, now.instant);
         }
     }
 
@@ -98,25 +125,41 @@ impl Throttle {
         }
         let Self { quotas, work, .. } = self;
         if asked.api == ApiKey::Produce {
-            quotas.charge(Kind::Produce, USER, &session.client, bytes as f64, now.instant);
+            quotas.charge(
+                Kind::Produce,
+                user_of(&session.requester),
+                &session.client,
+                bytes as f64,
+                now.instant,
+            );
         }
         if quotas.has(Kind::RequestTime) {
             let weight = 1 + bytes / BYTES_PER_WEIGHT;
-            work.push((Arc::clone(&session.client), weight as u64));
+            work.push((
+                session.requester.principal.clone(),
+                Arc::clone(&session.client),
+                weight as u64,
+            ));
         }
     }
 
     /// On the active controller: charges the partitions that a request created or deleted to the
     /// client's quota, and sets the response's throttle time.
-    pub(super) fn charge_mutations(&mut self, now: Now, asked: &Asked<'_>, parts: &mut Parts) {
+    pub(super) fn charge_mutations_of(
+        &mut self,
+        now: Now,
+        who: &Requester,
+        asked: &Asked<'_>,
+        parts: &mut Parts,
+    ) {
         let mutations = std::mem::take(&mut parts.mutations);
         if !gate::traits(asked.api).mutates_partitions || self.quotas.is_empty() {
             return;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
-        self.quotas.mutated(USER, client, mutations.partitions, now.instant);
+        self.quotas.mutated(user_of(who), client, mutations.partitions, now.instant);
         if mutations.waits {
-            let wait = self.quotas.mutation_wait(USER, client, now.instant);
+            let wait = self.quotas.mutation_wait(user_of(who), client, now.instant);
             parts.responder.set_throttle_time(wait);
         }
     }
@@ -176,21 +219,22 @@ impl Throttle {
             return Duration::ZERO;
         }
         let (quotas, client, now) = (&mut self.quotas, &session.client, now.instant);
+        let user = user_of(&session.requester);
         let bandwidth = match api {
-            ApiKey::Produce => quotas.throttle(Kind::Produce, USER, client, now),
+            ApiKey::Produce => quotas.throttle(Kind::Produce, user, client, now),
             ApiKey::Fetch => {
-                quotas.charge(Kind::Fetch, USER, client, bytes as f64, now);
-                quotas.throttle(Kind::Fetch, USER, client, now)
+                quotas.charge(Kind::Fetch, user, client, bytes as f64, now);
+                quotas.throttle(Kind::Fetch, user, client, now)
             }
             _ if gate::traits(api).mutates_partitions => {
                 let mutations = std::mem::take(&mut parts.mutations);
-                quotas.mutated(USER, client, mutations.partitions, now);
-                let wait = mutations.waits.then(|| quotas.mutation_wait(USER, client, now));
+                quotas.mutated(user, client, mutations.partitions, now);
+                let wait = mutations.waits.then(|| quotas.mutation_wait(user, client, now));
                 wait.unwrap_or_default()
             }
             _ => Duration::ZERO,
         };
-        let wait = bandwidth.max(quotas.throttle(Kind::RequestTime, USER, client, now));
+        let wait = bandwidth.max(quotas.throttle(Kind::RequestTime, user, client, now));
         // Round up, so that a client that waits the reported time has waited long enough.
         Duration::from_millis(u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(0))
     }

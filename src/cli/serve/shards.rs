@@ -10,6 +10,7 @@ use crate::config::StorageSettings;
 use crate::io::FileName;
 use crate::prng::Prng;
 use crate::request::Identity;
+use crate::secrets::SecretSource;
 use crate::shard::ShardConfig;
 use crate::store::{CompactionLimits, StoreConfig};
 use crate::types::ShardId;
@@ -51,6 +52,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             log_directories: others.clone(),
             last_run: start.last_run,
             seed: dice.next_u64(),
+            secrets: SecretSource::new(system_seed()),
             request_memory_bytes: requests / cores,
             balance: settings.balances_cores.then(BalanceConfig::default),
             store: StoreConfig {
@@ -70,6 +72,13 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             },
         })
         .collect()
+}
+
+fn system_seed() -> [u8; 32] {
+    let mut seed = [0; 32];
+    let random = crate::security::rustls::crypto::aws_lc_rs::default_provider().secure_random;
+    random.fill(&mut seed).expect("the system has randomness");
+    seed
 }
 
 /// Makes a path absolute, because clients see it and do not know the broker's working directory.

@@ -21,11 +21,11 @@ const ASSIGNMENTS_MAX: usize = 2250;
 /// Converts a node's listeners and features into the message types of the module `$api`.
 macro_rules! described {
     ($api:ident, $node:expr) => {{
-        let listeners = $node.endpoints.iter().map(|it| $api::Listener {
+        let listeners = $node.endpoints.iter().enumerate().map(|(index, it)| $api::Listener {
             name: &it.name,
             host: &it.host,
             port: it.port,
-            security_protocol: 0,
+            security_protocol: $node.security_protocols.get(index).copied().unwrap_or(0),
         });
         let features = $node.features.iter().map(|(name, levels)| $api::Feature {
             name,

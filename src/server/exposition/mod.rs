@@ -5,6 +5,7 @@ mod cluster;
 mod groups;
 mod kafka;
 mod process;
+mod security;
 mod topics;
 mod transactions;
 
@@ -47,6 +48,7 @@ pub(super) fn text(
     page.groups(reports);
     page.transactions(reports, &sum);
     page.lags(lags, timestamps, now);
+    reports.first().iter().for_each(|report| page.security(&report.security));
     page.process();
     page.build();
     page.0

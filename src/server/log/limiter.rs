@@ -13,7 +13,7 @@ const SUBJECTS_MAX: usize = 256;
 
 /// Decides which lines are written, and counts the suppressed ones.
 #[derive(Debug)]
-pub(super) struct Limiter<K> {
+pub(crate) struct Limiter<K> {
     subjects: BTreeMap<K, Subject>,
     others: Subject,
 }
@@ -27,21 +27,21 @@ struct Subject {
 
 /// Numbers of lines suppressed before the one being written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct LeftOut {
+pub(crate) struct LeftOut {
     /// Lines about the same subject.
-    pub(super) same: u64,
+    pub(crate) same: u64,
     /// Lines about subjects beyond `SUBJECTS_MAX`, which share one rate limit.
-    pub(super) others: u64,
+    pub(crate) others: u64,
 }
 
 impl<K: Ord> Limiter<K> {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self { subjects: BTreeMap::new(), others: Subject { written: None, left_out: 0 } }
     }
 
     /// Returns `Some` if a line about `subject` may be written, and otherwise counts it as
     /// suppressed.
-    pub(super) fn admit(&mut self, now: Instant, subject: K) -> Option<LeftOut> {
+    pub(crate) fn admit(&mut self, now: Instant, subject: K) -> Option<LeftOut> {
         if let Some(known) = self.subjects.get_mut(&subject) {
             return known.admit(now).map(|same| LeftOut { same, others: 0 });
         }

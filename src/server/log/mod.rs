@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use self::limiter::{LeftOut, Limiter};
+pub(super) use self::limiter::{LeftOut, Limiter};
 use crate::protocol::ApiKey;
 use crate::trace::{DisconnectedClient, Event, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};

@@ -1,6 +1,7 @@
 //! The event loop of one core. The loop passes events to the core's shard and executes the shard's
 //! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
+mod securing;
 mod sending;
 
 use std::collections::VecDeque;
@@ -14,16 +15,20 @@ use std::time::Duration;
 
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
+use self::securing::Published;
+pub(super) use self::securing::{Handshake, LoginDone, LoginWork};
 pub(super) use self::sending::SendLimits;
 use self::sending::Sending;
 use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
+use super::connect::{ConnectFailure, OpenedSocket, Securing};
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
 use super::observer::{CoreReport, Question};
 use super::read_pacer::PublishedLoad;
 use super::ring::{Completion, Ring};
+use super::security::Security;
 use super::slots::Slots;
 use super::socket::{Moved, Socket};
 use super::wake::Waker;
@@ -77,6 +82,7 @@ pub(super) struct Core {
     pub(super) questions: Receiver<Question>,
     /// Queue to the client metrics thread. Pushes are dropped when it is full.
     pub(super) client_metrics: SyncSender<PushedMetrics>,
+    pub(super) security: Arc<Security>,
 }
 
 /// Identifies a disk request by the `owner` and `token` that the shard gave it.
@@ -114,6 +120,7 @@ struct Pump {
     /// Set if the last event loop turn took longer than [`PHASE_MAX`].
     was_long: bool,
     log: Log,
+    published: Published,
     /// Reply channels of the pending timestamp lookups, in order.
     lookups: VecDeque<Sender<(ShardId, Vec<Option<Timestamp>>)>>,
 }
@@ -150,6 +157,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         turns: Histogram::default(),
         was_long: false,
         log,
+        published: None,
         lookups: VecDeque::new(),
     };
     pump.ring.watch_readable(TOKEN_WAKER, pump.core.waker.descriptor());
@@ -208,6 +216,7 @@ impl Pump {
         self.carry_out(now);
         self.core.mesh.flush();
         self.answer_questions(now);
+        self.publish_security();
         let nanos = clock::instant().since(begun.instant).as_nanos() as u64;
         self.turns.record(nanos);
         self.was_long = Duration::from_nanos(nanos) > PHASE_MAX;
@@ -317,6 +326,7 @@ impl Pump {
                             messages: self.core.mesh.messages,
                             wakeups: self.core.mesh.wakeups,
                             read_failures: self.read_failures,
+                            security: Arc::clone(&self.core.security),
                         })
                     });
                     drop(answer.send(Arc::clone(report)));
@@ -397,13 +407,24 @@ impl Pump {
                 match result {
                     // The shard has closed the connection meanwhile.
                     _ if self.core.shard.outbox(connection).is_none() => return,
-                    Ok(socket) => {
+                    Ok(OpenedSocket { socket, session_lifetime }) => {
                         self.watch(token, socket);
+                        if let Some(lifetime) = session_lifetime {
+                            self.core
+                                .shard
+                                .handle(now, Input::SessionLimited { connection, lifetime });
+                        }
                         Input::Connected(connection)
                     }
-                    Err(failure) => Input::NotConnected { connection, failure },
+                    Err(ConnectFailure { failure, problem }) => {
+                        if let Some(problem) = problem {
+                            self.log.write(now.instant, Event::ClusterProblem(problem));
+                        }
+                        Input::NotConnected { connection, failure }
+                    }
                 }
             }
+            Done::Login { connection, done } => return self.login_done(now, connection, done),
             Done::Resolved(lookup) => Input::Resolved(lookup),
         };
         self.core.shard.handle(now, input);
@@ -421,6 +442,8 @@ impl Pump {
         self.next_connection += 1;
         socket.ready = false;
         self.watch(token, socket);
+        // No poll reports the bytes that wait inside a TLS stream.
+        self.make_ready(token);
         let connection = ConnectionId::new(token);
         self.core.shard.handle(now, Input::Adopted { connection, state });
     }
@@ -507,10 +530,10 @@ impl Pump {
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
-            self.watch(token, Socket::accepted(descriptor));
             let connection = ConnectionId::new(token);
             let (peer, listener) =
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
+            self.watch(token, Socket::accepted(descriptor, self.transport_of(&listener)));
             self.core.shard.handle(now, Input::Opened { connection, peer, listener });
         }
         // `ACCEPTS_MAX` was reached, so continue in the next turn. The poll would not fire again
@@ -542,8 +565,12 @@ impl Pump {
             }
             return now;
         };
-        let wanted = space.len();
-        match socket.receive(space) {
+        if socket.is_handshaking() {
+            self.continue_handshake(token);
+            return now;
+        }
+        let (moved, has_more) = socket.receive(space, &mut self.sending.tls);
+        match moved {
             Moved::Bytes(bytes) => {
                 now.instant = clock::instant();
                 self.core.shard.handle(now, Input::Received { connection, bytes });
@@ -554,7 +581,7 @@ impl Pump {
                 }
                 self.flush_all(now);
                 let ended = self.sockets.get(&token).is_some_and(|socket| socket.ended);
-                if bytes == wanted || ended {
+                if has_more || ended {
                     self.make_ready(token);
                 }
             }
@@ -562,6 +589,8 @@ impl Pump {
                 self.core.shard.handle(now, Input::Closed(connection));
                 self.close(token);
             }
+            // A part of a TLS record has arrived, and more bytes or the end of the stream follow.
+            Moved::Blocked if has_more || socket.is_ending_in_tls() => self.make_ready(token),
             Moved::Blocked
             | Moved::FileBytes(_)
             | Moved::Unreadable { .. }
@@ -571,7 +600,8 @@ impl Pump {
     }
 
     fn close(&mut self, token: u64) {
-        if let Some(socket) = self.sockets.remove(&token) {
+        if let Some(mut socket) = self.sockets.remove(&token) {
+            socket.finish(&mut self.sending.tls);
             self.ring.unwatch(token);
             if socket.has_slot {
                 self.core.slots.give_back();
@@ -622,9 +652,12 @@ impl Pump {
                 self.log.write(now.instant, event);
             }
             Effect::Compute(job) => self.core.door.order(Work::Job(job)),
-            Effect::Connect { connection, address } => {
-                self.core.door.connect(connection.get(), address, &self.core.slots)
+            Effect::Connect { connection, address, target } => {
+                let securing = Securing::of(*target, &self.core.security);
+                self.core.door.connect(connection.get(), address, securing, &self.core.slots)
             }
+            Effect::CheckLogin(check) => self.check_login(check),
+            Effect::Audit(batch) => self.core.security.audit.write(now.timestamp, *batch),
             Effect::Resolve(host) => self.core.door.resolve(host),
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {

@@ -15,7 +15,7 @@ use crate::observer::SendCounts;
 use crate::read_pacer::{PublishedLoad, ReadPacer};
 use crate::ring::error_from;
 use crate::shard::{Input, ShardConfig};
-use crate::socket::{Moved, SLICES_MAX, Socket, ZERO_COPY_TRIES};
+use crate::socket::{Moved, SLICES_MAX, Socket, TlsScratch, ZERO_COPY_TRIES};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Now};
 use crate::workers::Work;
@@ -103,6 +103,7 @@ pub(super) struct Sending {
     paced: VecDeque<u64>,
     paced_until: Instant,
     pub(super) counts: SendCounts,
+    pub(super) tls: TlsScratch,
 }
 
 impl Sending {
@@ -116,6 +117,7 @@ impl Sending {
             paced: VecDeque::new(),
             paced_until: Instant::new(0),
             counts: SendCounts::default(),
+            tls: TlsScratch::default(),
         }
     }
 
@@ -158,9 +160,9 @@ impl Sending {
     /// read-ahead that `sendfile` triggers.
     fn send_file(&mut self, socket: &mut Socket, outbox: &Outbox) -> Moved {
         if socket.cold_sends == 0 {
-            return socket.send(outbox);
+            return socket.send(outbox, &mut self.tls);
         }
-        let (moved, device_bytes) = counting_device_reads(|| socket.send(outbox));
+        let (moved, device_bytes) = counting_device_reads(|| socket.send(outbox, &mut self.tls));
         self.pacer.charge(device_bytes);
         socket.cold_sends = if device_bytes > 0 { COLD_SENDS } else { socket.cold_sends - 1 };
         moved
@@ -195,6 +197,9 @@ impl Pump {
 
     pub(super) fn unblock(&mut self, now: Now, token: u64) {
         if let Some(socket) = self.sockets.get_mut(&token) {
+            if socket.is_handshaking() {
+                return self.make_ready(token);
+            }
             socket.blocked = false;
             self.flush(now, token, true);
         }
@@ -277,7 +282,7 @@ impl Pump {
                 return self.ring.send(token, socket.descriptor(), ranges);
             }
             let moved = if !matches!(outbox.pieces().next(), Some(Piece::File { .. })) {
-                socket.send(outbox)
+                socket.send(outbox, &mut self.sending.tls)
             } else if self.sending.admit(
                 token,
                 socket.cold_sends > 0,

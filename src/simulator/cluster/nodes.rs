@@ -360,7 +360,7 @@ impl ClusterWorld<'_> {
                 self.accept(place.node);
             }
             Wish::Other(Effect::StopListening) => core.is_listening = false,
-            Wish::Other(Effect::Connect { connection, address }) => {
+            Wish::Other(Effect::Connect { connection, address, .. }) => {
                 self.connect_shard(place, connection, address);
             }
             Wish::Other(Effect::Log(crate::trace::Event::StraySegments { from, .. }))

@@ -80,12 +80,15 @@ pub enum CallFailure {
     WrongListener,
     /// This node has no file descriptor or thread left for another connection.
     Exhausted,
+    /// The peer runs, but the TLS handshake or the SASL login with it did not succeed.
+    NotAdmitted,
 }
 
 impl fmt::Display for CallFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Refused => "connection refused",
+            Self::NotAdmitted => "the TLS handshake or the SASL login failed",
             Self::Unreachable => "the host is unknown or unreachable",
             Self::Closed => "the connection was closed",
             Self::TimedOut => "no response in time",

@@ -19,11 +19,19 @@ pub enum ClientFault {
     Unacknowledged,
     /// The client did not read its responses while other requests were waiting for that memory.
     NotReading,
+    /// The client did not begin a TLS handshake at a TLS listener.
+    Plaintext,
+    /// The TLS handshake failed.
+    Handshake,
+    /// The SASL login failed, was left out, or took too long.
+    Login,
+    /// The client did not authenticate again before its session expired.
+    SessionExpired,
 }
 
 impl ClientFault {
     /// All variants, in declaration order.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 12] = [
         Self::Tls,
         Self::Http,
         Self::ProxyProtocol,
@@ -32,6 +40,10 @@ impl ClientFault {
         Self::Unsupported,
         Self::Unacknowledged,
         Self::NotReading,
+        Self::Plaintext,
+        Self::Handshake,
+        Self::Login,
+        Self::SessionExpired,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -44,6 +56,10 @@ impl ClientFault {
             Self::Unsupported => "unsupported_version",
             Self::Unacknowledged => "produce_failed",
             Self::NotReading => "not_reading",
+            Self::Plaintext => "plaintext",
+            Self::Handshake => "tls_handshake",
+            Self::Login => "login",
+            Self::SessionExpired => "session_expired",
         }
     }
 }
@@ -55,6 +71,6 @@ mod tests {
     #[test]
     fn faults_are_in_the_order_of_their_numbers() {
         let numbers = ClientFault::ALL.map(|fault| fault as usize);
-        assert_eq!(numbers, [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(numbers, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
     }
 }

@@ -14,6 +14,22 @@ number! {
 impl Timestamp {
     /// Marks a record or batch without a timestamp.
     pub const NONE: Self = Self::new(-1);
+
+    /// Formats the time in UTC, such as `2026-01-31T12:00:00.000Z`.
+    pub fn to_rfc3339(self) -> String {
+        let (days, millis) = (self.get().div_euclid(86_400_000), self.get().rem_euclid(86_400_000));
+        // Count from 1 March of the year 0, so that a leap day is the last day of its year.
+        let (era, day) =
+            ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
+        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+        let day = day - (365 * year + year / 4 - year / 100);
+        let month = (5 * day + 2) / 153;
+        let (day, month) = (day - (153 * month + 2) / 5 + 1, (month + 2) % 12 + 1);
+        let year = era * 400 + year + i64::from(month <= 2);
+        let (hour, minute) = (millis / 3_600_000, millis / 60_000 % 60);
+        let (second, millis) = (millis / 1000 % 60, millis % 1000);
+        format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+    }
 }
 
 impl Instant {

@@ -455,6 +455,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         log_directories: Vec::new(),
         last_run: None,
         seed: 1,
+        secrets: Default::default(),
         request_memory_bytes: 64 << 20,
         balance: None,
         store: StoreConfig {

@@ -9,11 +9,13 @@ use crate::config::definition::Definition;
 use crate::config::definitions::{self, SASL_MECHANISMS};
 use crate::config::error::{Notice, SettingError};
 use crate::config::layers::Layers;
-use crate::config::listener::{Listener, Listeners, SecurityProtocol};
+use crate::config::listener::{Endpoint, Listener, Listeners, SecurityProtocol};
 use crate::config::reader::{Found, Reader};
 use crate::config::security_options::{Secret, SecurityOptions};
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const NO_AUTHORIZER: &str = "authorizer.class.name is not set, so every client may do everything: \
+    set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const CLEAR_PASSWORDS: &str = "without TLS, PLAIN and OAUTHBEARER send their secrets over the \
     network as clear text: use SASL_SSL or SCRAM";
 
@@ -77,6 +79,15 @@ pub struct Outgoing {
     pub mechanism: Option<String>,
 }
 
+impl SecuritySettings {
+    /// The protocol codes for a registration. Empty if all endpoints are plaintext.
+    pub fn protocol_codes(&self, endpoints: &[Endpoint]) -> Vec<i16> {
+        let code = |it: &Endpoint| self.listeners.get(&it.name).map_or(0, |it| it.protocol.code());
+        let codes: Vec<i16> = endpoints.iter().map(code).collect();
+        if codes.iter().all(|code| *code == 0) { Vec::new() } else { codes }
+    }
+}
+
 /// The prefixes of a listener's settings, in ascending precedence.
 fn prefixes(listener: &str, mechanism: Option<&str>) -> Vec<String> {
     let of_listener = format!("listener.name.{}.", listener.to_lowercase());
@@ -105,10 +116,14 @@ impl BrokerSettings {
     pub fn security_options(&self, listener: &str, mechanism: Option<&str>) -> SecurityOptions {
         let mut options = SecurityOptions::default();
         options.listener = Some(listener.to_owned());
+        let has_sasl =
+            self.security.listeners.get(listener).is_some_and(|it| it.protocol.has_sasl());
         for prefix in prefixes(listener, mechanism) {
             for (written, given) in self.layers.effective() {
                 let name = written.strip_prefix(&prefix).unwrap_or_default();
-                if name.starts_with("ssl.") || name.starts_with("sasl.") {
+                // A SASL listener asks for certificates only by a setting of its own (KIP-684).
+                let is_meant = written != "ssl.client.auth" || !has_sasl;
+                if is_meant && (name.starts_with("ssl.") || name.starts_with("sasl.")) {
                     options.set_as(name, &given.text, written);
                 }
             }
@@ -140,7 +155,7 @@ pub(super) fn read(
             secured.insert(listener.endpoint.name.clone(), security);
         }
     }
-    let authorizer = authorizer(reader)?;
+    let authorizer = authorizer(reader, notices)?;
     let outgoing = |listener: &str, protocol: SecurityProtocol, setting| {
         let mechanism = Some(reader.text(setting)?).filter(|_| protocol.has_sasl());
         Ok::<_, SettingError>(Outgoing { listener: listener.to_owned(), protocol, mechanism })
@@ -206,11 +221,19 @@ fn listener_security(
     })
 }
 
-fn authorizer(reader: &Reader<'_>) -> Result<Option<AuthorizerSettings>, SettingError> {
+fn authorizer(
+    reader: &Reader<'_>,
+    notices: &mut Vec<Notice>,
+) -> Result<Option<AuthorizerSettings>, SettingError> {
     let super_users = AclPolicy::parse_super_users(&reader.text("super.users")?);
     let allows_without_acl = reader.boolean("allow.everyone.if.no.acl.found")?;
     let enforces = reader.text("authorizer.mode")? == "enforce";
     if reader.text("authorizer.class.name")?.is_empty() {
+        let names = ["super.users", "allow.everyone.if.no.acl.found", "authorizer.mode"];
+        let name = names.into_iter().find(|name| !reader.is_default(name));
+        let name = name.filter(|_| !allows_without_acl || !super_users.is_empty());
+        notices
+            .extend(name.map(|it| Notice::Doubtful(reader.refuse(it, NO_AUTHORIZER.to_owned()))));
         return Ok(None);
     }
     if let Some(user) = super_users.iter().find(|user| !user.contains(':')) {

@@ -19,7 +19,7 @@ fn calling(ranges: &[core::ops::RangeInclusive<i16>]) -> Peers {
     let mut peers = Peers::default();
     for (token, versions) in (0..).zip(ranges) {
         let call = Call::new(versions.clone(), &HeartbeatRequest::default());
-        let to = Peer { address: address("10.0.0.1"), identity: None };
+        let to = Peer { address: address("10.0.0.1"), identity: None, protocol: None };
         peers.call(NOW, Lane::InSync, to, call, SECOND, token);
     }
     assert_eq!(

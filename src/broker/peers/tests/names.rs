@@ -82,7 +82,7 @@ impl Network {
     fn begin(&mut self, lane: Lane) {
         let identity =
             PeerIdentity { cluster: ClusterId::parse(CLUSTER).unwrap(), node: NodeId::new(3) };
-        let to = Peer { address: address("three"), identity: Some(identity) };
+        let to = Peer { address: address("three"), identity: Some(identity), protocol: None };
         let call = Call::new(0..=0, &HeartbeatRequest::default());
         self.peers.call(self.now, lane, to, call, SECOND, 0);
         self.run();

@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::Caller;
-use crate::config::Endpoint;
+use crate::config::{Endpoint, SecurityProtocol};
 use crate::node::ClusterNode;
 use crate::peers::{Lane, Peer, PeerIdentity};
 use crate::types::{Address, NodeId, Now};
@@ -23,7 +23,15 @@ impl Caller<'_> {
             None => Some(self.parts.image.cluster_id),
         };
         let identity = cluster.zip(node).map(|(cluster, node)| PeerIdentity { cluster, node });
-        Peer { address, identity }
+        let head = self.node.and_then(ClusterNode::controller_image);
+        let image = head.or(self.node.map(ClusterNode::image)).unwrap_or(&self.parts.image);
+        let protocol = node.and_then(|node| {
+            let broker = image.brokers.get(&node)?;
+            let is_there = |at: &Endpoint| at.port == address.port && at.host == address.host;
+            let index = broker.endpoints.iter().position(is_there)?;
+            SecurityProtocol::from_code(*broker.security_protocols.get(index)?)
+        });
+        Peer { address, identity, protocol }
     }
 
     /// Returns the node that a call on `lane` expects to find at address `to`, or `None` if that is

@@ -1,0 +1,198 @@
+//! Gives TLS handshakes and SASL tokens to the login threads, and their results to the shard.
+
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::sync::{Arc, Weak};
+
+use millstream_security::rustls::ServerConnection;
+use millstream_security::sasl::ServerExchange;
+use millstream_security::tls::{self, TlsServer};
+
+use super::Pump;
+use crate::config::BrokerSettings;
+use crate::metadata::Image;
+use crate::security::StoredCredentials;
+use crate::shard::{Input, LoginCheck};
+use crate::socket::{Socket, Transport};
+use crate::tls_stream::{HandshakeState, TlsStream};
+use crate::types::{ClientFault, ConnectionId, LoginStep, Now, Principal, ShardId};
+use crate::workers::Work;
+
+const NOT_TLS: &str = "it does not speak TLS, which this listener does: set security.protocol to SSL \
+    or SASL_SSL in the client";
+
+/// The server's side of a TLS handshake in progress.
+#[derive(Debug)]
+pub(crate) struct Handshake {
+    stream: Box<TlsStream>,
+    server: Arc<TlsServer>,
+    /// False on a SASL listener, where a certificate names no principal.
+    maps_principal: bool,
+}
+
+/// Work for a login thread. It is skipped if the core has closed the socket meanwhile.
+#[derive(Debug)]
+pub(crate) struct LoginWork {
+    token: u64,
+    socket: Weak<OwnedFd>,
+    task: LoginTask,
+}
+
+#[derive(Debug)]
+enum LoginTask {
+    Tls(Handshake),
+    Sasl(Box<dyn ServerExchange>, Box<LoginCheck>),
+}
+
+#[derive(Debug)]
+pub(crate) enum LoginDone {
+    Handshaking(Handshake, HandshakeState),
+    Secured(Box<TlsStream>, Principal),
+    NotSecured(ClientFault, String),
+    Checked(Box<dyn ServerExchange>, LoginStep),
+}
+
+impl LoginWork {
+    /// Whether the work may wait for an identity provider or for Kerberos.
+    pub(crate) fn may_block(&self) -> bool {
+        matches!(&self.task, LoginTask::Sasl(_, it) if matches!(it.mechanism, "OAUTHBEARER" | "GSSAPI"))
+    }
+
+    pub(crate) fn run(self) -> Option<(u64, LoginDone)> {
+        let socket = self.socket.upgrade()?;
+        let done = match self.task {
+            LoginTask::Sasl(mut exchange, check) => {
+                drop(socket);
+                let step = exchange.step(&check.token.0, &StoredCredentials(&check.credentials));
+                LoginDone::Checked(exchange, step)
+            }
+            LoginTask::Tls(mut handshake) => match handshake.stream.shake_hands(socket.as_fd()) {
+                HandshakeState::Complete => handshake.complete(),
+                HandshakeState::NotTls => {
+                    LoginDone::NotSecured(ClientFault::Plaintext, NOT_TLS.to_owned())
+                }
+                HandshakeState::Failed(error) => {
+                    LoginDone::NotSecured(ClientFault::Handshake, tls::explain(&error, true))
+                }
+                state => LoginDone::Handshaking(handshake, state),
+            },
+        };
+        Some((self.token, done))
+    }
+}
+
+impl Handshake {
+    fn complete(self) -> LoginDone {
+        let chain = self.stream.connection.peer_certificates().filter(|_| self.maps_principal);
+        match self.server.principal(chain) {
+            Ok(principal) => LoginDone::Secured(self.stream, principal),
+            Err(error) => LoginDone::NotSecured(ClientFault::Handshake, error.0),
+        }
+    }
+}
+
+/// The metadata that the first core has last given to [`Security`](crate::security::Security).
+pub(super) type Published = Option<(Weak<BrokerSettings>, Option<Weak<Image>>)>;
+
+impl Pump {
+    /// The transport of a connection that `listener` has accepted.
+    pub(super) fn transport_of(&self, listener: &str) -> Transport {
+        let Some(server) = self.core.security.tls(listener) else { return Transport::Plain };
+        let connection = ServerConnection::new(Arc::clone(&server.config));
+        let stream = TlsStream::new(connection.expect("the configuration has no fragment size"));
+        let maps_principal = self.core.security.sasl(listener).is_none();
+        Transport::Handshaking(Box::new(Handshake { stream, server, maps_principal }))
+    }
+
+    /// Continues the handshake of a socket that may have become readable or writable.
+    pub(super) fn continue_handshake(&mut self, token: u64) {
+        let Some(socket) = self.sockets.get_mut(&token) else { return };
+        match std::mem::replace(&mut socket.transport, Transport::Away { has_news: false }) {
+            Transport::Handshaking(handshake) => {
+                self.core.door.order(work(token, socket, LoginTask::Tls(*handshake)));
+            }
+            _ => socket.transport = Transport::Away { has_news: true },
+        }
+    }
+
+    pub(super) fn check_login(&mut self, check: Box<LoginCheck>) {
+        let token = check.connection.get();
+        let Some(socket) = self.sockets.get_mut(&token) else { return };
+        let begin = || self.core.security.sasl(&check.listener)?.begin(check.mechanism);
+        match socket.exchange.take().filter(|_| !check.is_first).or_else(begin) {
+            Some(exchange) => {
+                self.core.door.order(work(token, socket, LoginTask::Sasl(exchange, check)))
+            }
+            None => {
+                let cause =
+                    format!("{} is enabled, but its settings could not be loaded", check.mechanism);
+                let step = LoginStep::Rejected { message: cause.clone(), cause, user: None };
+                let input =
+                    Input::LoginChecked { connection: check.connection, step: Box::new(step) };
+                self.core.shard.handle(crate::clock::now(), input);
+            }
+        }
+    }
+
+    pub(super) fn login_done(&mut self, now: Now, token: u64, done: LoginDone) {
+        let Some(socket) = self.sockets.get_mut(&token) else { return };
+        let connection = ConnectionId::new(token);
+        let input = match done {
+            LoginDone::Handshaking(_, HandshakeState::Gone) => {
+                self.core.shard.handle(now, Input::Closed(connection));
+                return self.close(token);
+            }
+            LoginDone::Handshaking(handshake, state) => {
+                let before = std::mem::replace(
+                    &mut socket.transport,
+                    Transport::Handshaking(Box::new(handshake)),
+                );
+                if matches!(state, HandshakeState::NeedsRoom) {
+                    self.ring.watch_writable(token, socket.raw());
+                }
+                if matches!(
+                    (before, state),
+                    (Transport::Away { has_news: true }, _) | (_, HandshakeState::Interrupted)
+                ) {
+                    self.make_ready(token);
+                }
+                return;
+            }
+            LoginDone::Secured(stream, principal) => {
+                socket.transport = Transport::Tls(stream);
+                // The first request may have arrived with the end of the handshake.
+                self.make_ready(token);
+                Input::Secured { connection, principal }
+            }
+            LoginDone::NotSecured(fault, problem) => {
+                socket.discard_received();
+                Input::NotSecured { connection, fault, problem }
+            }
+            LoginDone::Checked(exchange, step) => {
+                socket.exchange = matches!(step, LoginStep::Challenge(_)).then_some(exchange);
+                Input::LoginChecked { connection, step: Box::new(step) }
+            }
+        };
+        self.core.shard.handle(now, input);
+    }
+
+    /// On the first core: passes altered settings, ACLs and credentials on to other threads.
+    pub(super) fn publish_security(&mut self) {
+        let shard = &self.core.shard;
+        if shard.id() != ShardId::FIRST {
+            return;
+        }
+        let (settings, image) = (shard.settings(), shard.image_with_acls());
+        let is_known = self.published.as_ref().is_some_and(|(known_settings, known_image)| {
+            known_settings.as_ptr() == Arc::as_ptr(settings)
+                && known_image.as_ref().map(Weak::as_ptr) == image.map(Arc::as_ptr)
+        });
+        if !is_known {
+            self.published = Some((Arc::downgrade(settings), image.map(Arc::downgrade)));
+            self.core.security.publish(settings, image.map(|it| &it.carried));
+        }
+    }
+}
+
+fn work(token: u64, socket: &Socket, task: LoginTask) -> Work {
+    Work::Login(Box::new(LoginWork { token, socket: Arc::downgrade(&socket.descriptor()), task }))
+}

@@ -1,0 +1,32 @@
+//! Looks up SCRAM credentials and delegation tokens in the metadata.
+
+use millstream_security::sasl::{Credentials, ScramCredential};
+
+use crate::metadata::CarriedRecords;
+use crate::protocol::messages::metadata_records::{
+    DelegationTokenRecord, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord,
+    UserScramCredentialRecord,
+};
+use crate::types::{Principal, Timestamp};
+
+pub(crate) struct StoredCredentials<'a>(pub(crate) &'a CarriedRecords);
+
+impl Credentials for StoredCredentials<'_> {
+    fn scram(&self, mechanism: i8, name: &str) -> Option<ScramCredential> {
+        let stored = self.0.get(&RemoveUserScramCredentialRecord { name, mechanism })?;
+        let record: UserScramCredentialRecord<'_> = stored.decode()?;
+        Some(ScramCredential {
+            salt: record.salt.to_vec(),
+            stored_key: record.stored_key.to_vec(),
+            server_key: record.server_key.to_vec(),
+            iterations: record.iterations.try_into().ok()?,
+        })
+    }
+
+    fn token(&self, token_id: &str) -> Option<(Principal, Timestamp)> {
+        let stored = self.0.get(&RemoveDelegationTokenRecord { token_id })?;
+        let record: DelegationTokenRecord<'_> = stored.decode()?;
+        let expires = record.expiration_timestamp.min(record.max_timestamp);
+        Some((Principal::parse(record.owner)?, Timestamp::new(expires)))
+    }
+}
