@@ -50,7 +50,7 @@ pub use group::{
 pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
 pub use nearest::nearest;
 pub use properties::{Properties, PropertiesError, Property};
-pub use providers::Surroundings;
+pub use providers::{Surroundings, provided_values};
 pub use quota::{check_quota, quota};
 pub use security_options::{Secret, SecurityOptions};
 pub use topic::{

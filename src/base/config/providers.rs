@@ -14,6 +14,8 @@ use regex::Regex;
 use super::error::SettingError;
 use super::layers::Given;
 use super::properties::Properties;
+use super::properties::{Properties, Property};
+use crate::types::CollectTree as _;
 
 const PROVIDERS: &str = "config.providers";
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
@@ -308,4 +310,32 @@ impl Surroundings for Nowhere {
     fn file(&self, _: &Path) -> Result<Vec<u8>, String> {
         Err("there are no files".to_owned())
     }
+}
+
+/// Substitutes the variables in a client's properties file. Returns the names that `is_used`
+/// accepts, with their values.
+///
+/// # Errors
+/// A provider is unknown, or cannot give a value.
+pub fn provided_values(
+    file: &Properties,
+    surroundings: &dyn Surroundings,
+    is_used: impl Fn(&str) -> bool,
+) -> Result<Vec<(String, String)>, String> {
+    let given = |it: &Property| {
+        (it.name.clone(), Given { text: it.value.clone(), place: file.place(it.line) })
+    };
+    let providers = Providers::new(&file.counting().map(given).collect_tree(), surroundings)
+        .map_err(|error| error.to_string())?;
+    let value = |it: &Property| match providers.by_name.is_empty() {
+        true => Ok(it.value.clone()),
+        false => providers
+            .replace(&it.value)
+            .map(|it| it.text)
+            .map_err(|problem| format!("{}: {}: {problem}", file.place(it.line), it.name)),
+    };
+    file.counting()
+        .filter(|it| is_used(&it.name))
+        .map(|it| Ok((it.name.clone(), value(it)?)))
+        .collect()
 }

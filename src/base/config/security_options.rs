@@ -32,7 +32,9 @@ impl SecurityOptions {
 
     /// Sets a value that messages attribute to `written`, such as a prefixed name or an option.
     pub fn set_as(&mut self, name: &str, value: &str, written: &str) {
-        self.values.insert(name.to_owned(), (value.trim().to_owned(), written.to_owned()));
+        // Kafka trims its settings. librdkafka's `sasl.password` is taken as it is.
+        let value = if name == "sasl.password" { value } else { value.trim() };
+        self.values.insert(name.to_owned(), (value.to_owned(), written.to_owned()));
     }
 
     /// Removes the settings whose names begin with `prefix`.

@@ -13,7 +13,7 @@ mod service;
 mod shards;
 mod signals;
 mod start;
-mod surroundings;
+pub(super) mod surroundings;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::config::Surroundings;
 
 /// The real environment and file system of this process.
-pub(super) struct Process;
+pub(in crate::cli) struct Process;
 
 impl Surroundings for Process {
     fn variable(&self, name: &str) -> Result<String, String> {
