@@ -13,7 +13,6 @@ use regex::Regex;
 
 use super::error::SettingError;
 use super::layers::Given;
-use super::properties::Properties;
 use super::properties::{Properties, Property};
 use crate::types::CollectTree as _;
 
