@@ -162,7 +162,8 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
 /// Normally only the inter-broker listener accepts them; Millstream brokers learn its name from
 /// ApiVersions. If the cluster has a Kafka broker, all listeners accept them. A Kafka broker picks
 /// the listener from its own `inter.broker.listener.name`, which differs from this node's during a
-/// rolling change of that setting.
+/// rolling change of that setting. A secured node accepts them everywhere too: during such a change,
+/// the other broker may have no credentials for the listener that it would be redirected to.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
     // A Kafka broker lists features, but not Millstream's. An empty list proves nothing: a
     // Millstream broker also has none if its record comes from the node's journal.
@@ -172,7 +173,13 @@ pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener
             && !it.features.contains_key(MILLSTREAM_REPLICATION)
     };
     settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener != listener)
+        && !is_secured(settings)
         && !image.brokers.values().any(is_kafka)
+}
+
+/// Whether the node has an authorizer, or a listener with TLS or SASL.
+pub(crate) fn is_secured(settings: &BrokerSettings) -> bool {
+    settings.security.authorizer.is_some() || !settings.security.listeners.is_empty()
 }
 
 /// Whether a request is of a kind that brokers send to each other.

@@ -1,5 +1,6 @@
 //! The API table, one row per API: its listeners, versions, routes, data access and permission. An
-//! API without a row is neither advertised nor admitted.
+//! API without a row is neither advertised nor admitted, and a row without a [`Rule`] does not
+//! compile.
 
 use core::ops::RangeInclusive;
 
@@ -23,7 +24,7 @@ use crate::handlers::{
     describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, raft_voters, streams_group_describe,
+    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, streams_group_describe,
     streams_group_heartbeat, sync_group, telemetry, txn_offset_commit, unregister_broker,
     update_features, write_txn_markers,
 };
@@ -38,6 +39,8 @@ pub enum Handler {
     /// For Produce and Fetch, whose pending requests have their own variants of [`Kind`].
     Inline(fn(&mut Context<'_>, &Frame<'_>) -> Handled<Kind>),
     Boxed(BoxedHandler),
+    /// The handler runs only if the client may perform the operation on the cluster.
+    Guarded(AclOperation, BoxedHandler),
 }
 
 impl Handler {
@@ -46,8 +49,34 @@ impl Handler {
         match self {
             Self::Inline(handler) => handler(ctx, frame),
             Self::Boxed(handler) => handler(ctx, frame).map(Kind::Other),
+            Self::Guarded(operation, handler) => guarded(ctx, frame, operation, handler),
         }
     }
+}
+
+#[inline(never)]
+fn guarded(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    operation: AclOperation,
+    handler: BoxedHandler,
+) -> Handled<Kind> {
+    let handled = match ctx.may_on_cluster(frame.requester, operation) {
+        true => handler(ctx, frame),
+        false => refusals::deny(ctx, frame, operation),
+    };
+    handled.map(Kind::Other)
+}
+
+/// How the requests of an API are authorized.
+#[derive(Clone, Copy, Debug)]
+enum Rule {
+    /// Every client that has logged in may send them.
+    Open,
+    /// They need this operation on the cluster, which is checked before the handler runs.
+    Guarded(AclOperation),
+    /// The handler checks this permission, and any others, for the resources that they name.
+    InHandler(Permission),
 }
 
 /// The kinds of listeners. Each serves its own set of APIs.
@@ -82,7 +111,7 @@ pub enum Route {
 pub(super) struct Service {
     pub(super) versions: RangeInclusive<i16>,
     pub(super) route: Route,
-    permission: Option<Permission>,
+    rule: Rule,
 }
 
 /// Properties of an API that quotas and the shard's scheduling depend on.
@@ -106,27 +135,20 @@ struct Row {
     api: ApiKey,
     access: Access,
     traits: Traits,
-    /// Builder state: the permission that later calls of `broker` and `controller` assign to their
+    /// Builder state: the rule that later calls of `broker` and `controller` assign to their
     /// service.
-    permission: Option<Permission>,
+    rule: Option<Rule>,
     on_broker: Option<Service>,
     on_controller: Option<Service>,
 }
 
 const fn row(api: ApiKey, access: Access) -> Row {
-    Row {
-        api,
-        access,
-        traits: Traits::NONE,
-        permission: None,
-        on_broker: None,
-        on_controller: None,
-    }
+    Row { api, access, traits: Traits::NONE, rule: None, on_broker: None, on_controller: None }
 }
 
 /// Creates the row of an API that only nodes send.
 const fn of_nodes(api: ApiKey) -> Row {
-    row(api, Neither).needs(ClusterAction, Cluster)
+    row(api, Neither).guarded(ClusterAction)
 }
 
 impl Row {
@@ -142,28 +164,51 @@ impl Row {
         Self { traits: Traits { mutates_partitions: true, ..self.traits }, ..self }
     }
 
-    /// Sets the permission for the services that later builder calls add to this row.
+    /// Sets [`Rule::InHandler`] for the services that later builder calls add to this row.
     const fn needs(self, operation: AclOperation, resource: AclResource) -> Self {
-        Self { permission: Some(Permission { operation, resource }), ..self }
+        Self { rule: Some(Rule::InHandler(Permission { operation, resource })), ..self }
+    }
+
+    const fn guarded(self, operation: AclOperation) -> Self {
+        Self { rule: Some(Rule::Guarded(operation)), ..self }
+    }
+
+    const fn open(self) -> Self {
+        Self { rule: Some(Rule::Open), ..self }
+    }
+
+    const fn rule(&self) -> Rule {
+        self.rule.expect("call `needs`, `guarded` or `open` before the row's first listener")
     }
 
     const fn broker(self, versions: RangeInclusive<i16>, route: Route) -> Self {
-        Self { on_broker: Some(Service { versions, route, permission: self.permission }), ..self }
+        Self { on_broker: Some(Service { versions, route, rule: self.rule() }), ..self }
     }
 
     const fn controller(self, versions: RangeInclusive<i16>, route: Route) -> Self {
-        Self {
-            on_controller: Some(Service { versions, route, permission: self.permission }),
-            ..self
+        let rule = self.rule();
+        assert!(
+            matches!(rule, Rule::Guarded(_)) || !matches!(route, Route::Quorum | Route::Envelope),
+            "these routes have no handler that could check a permission"
+        );
+        Self { on_controller: Some(Service { versions, route, rule }), ..self }
+    }
+
+    const fn handler(&self, handler: BoxedHandler) -> Handler {
+        match self.rule() {
+            Rule::Guarded(operation) => Handler::Guarded(operation, handler),
+            Rule::Open | Rule::InHandler(_) => Handler::Boxed(handler),
         }
     }
 
     const fn local(self, versions: RangeInclusive<i16>, handler: BoxedHandler) -> Self {
-        self.broker(versions, Route::Local(Handler::Boxed(handler)))
+        let route = Route::Local(self.handler(handler));
+        self.broker(versions, route)
     }
 
     const fn forwarded(self, versions: RangeInclusive<i16>, handler: BoxedHandler) -> Self {
-        self.broker(versions, Route::Forwarded(Handler::Boxed(handler)))
+        let route = Route::Forwarded(self.handler(handler));
+        self.broker(versions, route)
     }
 
     /// Also serves the API on controller listeners, in the same versions as on broker listeners.
@@ -201,7 +246,7 @@ static TABLE: &[Row] = &[
         .data_path()
         .needs(Read, Topic)
         .broker(4..=18, Route::Local(Handler::Inline(fetch::handle)))
-        .needs(ClusterAction, Cluster)
+        .guarded(ClusterAction)
         .quorum(),
     row(ApiKey::ListOffsets, Reads(Records))
         .needs(Describe, Topic)
@@ -227,8 +272,12 @@ static TABLE: &[Row] = &[
         .needs(Describe, Group)
         .local(0..=6, describe_groups::handle),
     row(ApiKey::ListGroups, Reads(Groups)).needs(Describe, Group).local(0..=5, list_groups::handle),
-    row(ApiKey::SaslHandshake, Neither).broker(0..=1, Route::Login).controller(0..=1, Route::Login),
+    row(ApiKey::SaslHandshake, Neither)
+        .open()
+        .broker(0..=1, Route::Login)
+        .controller(0..=1, Route::Login),
     row(ApiKey::ApiVersions, Neither)
+        .open()
         .local(api_versions::VERSIONS, broker_apis)
         .and_controller(controller_apis),
     row(ApiKey::CreateTopics, Changes)
@@ -288,12 +337,13 @@ static TABLE: &[Row] = &[
         .forwarded(0..=2, alter_configs::handle)
         .and_controller(as_a_command),
     row(ApiKey::AlterReplicaLogDirs, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .local(1..=2, alter_replica_log_dirs::handle),
     row(ApiKey::DescribeLogDirs, Reads(Records))
-        .needs(Describe, Cluster)
+        .guarded(Describe)
         .local(1..=5, describe_log_dirs::handle),
     row(ApiKey::SaslAuthenticate, Neither)
+        .open()
         .broker(0..=2, Route::Login)
         .controller(0..=2, Route::Login),
     row(ApiKey::CreatePartitions, Changes)
@@ -303,12 +353,15 @@ static TABLE: &[Row] = &[
         .and_controller(as_a_command),
     // Needs no permission, except CREATE_TOKENS to create a token for another user.
     row(ApiKey::CreateDelegationToken, Changes)
+        .open()
         .forwarded(1..=3, delegation_tokens::create)
         .and_controller(as_a_command),
     row(ApiKey::RenewDelegationToken, Changes)
+        .open()
         .forwarded(1..=2, delegation_tokens::renew)
         .and_controller(as_a_command),
     row(ApiKey::ExpireDelegationToken, Changes)
+        .open()
         .forwarded(1..=2, delegation_tokens::expire)
         .and_controller(as_a_command),
     row(ApiKey::DescribeDelegationToken, Neither)
@@ -316,7 +369,7 @@ static TABLE: &[Row] = &[
         .local(1..=3, delegation_tokens::describe),
     row(ApiKey::DeleteGroups, Changes).needs(Delete, Group).local(0..=3, delete_groups::handle),
     row(ApiKey::ElectLeaders, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .forwarded(0..=2, elect_leaders::handle)
         .and_controller(control::elect_leaders),
     row(ApiKey::IncrementalAlterConfigs, Changes)
@@ -324,20 +377,20 @@ static TABLE: &[Row] = &[
         .forwarded(0..=1, alter_configs::handle_incremental)
         .and_controller(as_a_command),
     row(ApiKey::AlterPartitionReassignments, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .forwarded(0..=1, alter_partition_reassignments::handle)
         .and_controller(control::reassign),
     row(ApiKey::ListPartitionReassignments, Neither)
-        .needs(Describe, Cluster)
+        .guarded(Describe)
         .forwarded(0..=0, list_partition_reassignments::handle)
         .and_controller(control::list_reassignments),
     row(ApiKey::OffsetDelete, Changes).needs(Delete, Group).local(0..=0, offset_delete::handle),
     row(ApiKey::DescribeClientQuotas, Neither)
         .repeatable()
-        .needs(DescribeConfigs, Cluster)
+        .guarded(DescribeConfigs)
         .local(0..=1, describe_client_quotas::handle),
     row(ApiKey::AlterClientQuotas, Changes)
-        .needs(AlterConfigs, Cluster)
+        .guarded(AlterConfigs)
         .forwarded(0..=1, alter_client_quotas::handle)
         .and_controller(as_a_command),
     row(ApiKey::DescribeUserScramCredentials, Neither)
@@ -348,22 +401,23 @@ static TABLE: &[Row] = &[
         .forwarded(0..=0, alter_user_scram_credentials::handle)
         .and_controller(as_a_command),
     row(ApiKey::DescribeQuorum, Neither)
-        .needs(Describe, Cluster)
+        .guarded(Describe)
         .forwarded(0..=2, describe_quorum::handle)
         .quorum(),
     row(ApiKey::UpdateFeatures, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .forwarded(0..=2, update_features::handle)
         .and_controller(as_a_command),
     row(ApiKey::DescribeCluster, Neither)
+        .open()
         .local(0..=2, describe_cluster::handle)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .quorum(),
     row(ApiKey::DescribeProducers, Reads(Records))
         .needs(Read, Topic)
         .local(0..=0, describe_producers::handle),
     row(ApiKey::UnregisterBroker, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .forwarded(0..=0, unregister_broker::handle)
         .and_controller(control::unregister_broker),
     row(ApiKey::DescribeTransactions, Reads(Records))
@@ -379,22 +433,19 @@ static TABLE: &[Row] = &[
     row(ApiKey::ConsumerGroupDescribe, Reads(Groups))
         .needs(Describe, Group)
         .local(0..=1, consumer_group_describe::handle),
-    row(ApiKey::GetTelemetrySubscriptions, Neither).local(0..=0, telemetry::subscriptions),
-    row(ApiKey::PushTelemetry, Neither).local(0..=0, telemetry::push),
+    row(ApiKey::GetTelemetrySubscriptions, Neither).open().local(0..=0, telemetry::subscriptions),
+    row(ApiKey::PushTelemetry, Neither).open().local(0..=0, telemetry::push),
     row(ApiKey::ListConfigResources, Neither)
         .repeatable()
-        .needs(DescribeConfigs, Cluster)
+        .guarded(DescribeConfigs)
         .local(0..=1, list_config_resources::handle),
     row(ApiKey::DescribeTopicPartitions, Neither)
         .repeatable()
         .needs(Describe, Topic)
         .local(0..=0, describe_topic_partitions::handle),
-    row(ApiKey::AddRaftVoter, Changes)
-        .needs(Alter, Cluster)
-        .forwarded(0..=1, raft_voters::add)
-        .quorum(),
+    row(ApiKey::AddRaftVoter, Changes).guarded(Alter).forwarded(0..=1, raft_voters::add).quorum(),
     row(ApiKey::RemoveRaftVoter, Changes)
-        .needs(Alter, Cluster)
+        .guarded(Alter)
         .forwarded(0..=0, raft_voters::remove)
         .quorum(),
     row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
@@ -463,7 +514,20 @@ pub fn is_forwarded(api: ApiKey) -> bool {
 /// The permission that Kafka demands for an API at a listener; none if the API is open to all
 /// clients, or is not served there.
 pub fn permission(api: ApiKey, listener: ListenerKind) -> Option<Permission> {
-    service(api, listener)?.permission
+    match service(api, listener)?.rule {
+        Rule::Open => None,
+        Rule::Guarded(operation) => Some(Permission { operation, resource: Cluster }),
+        Rule::InHandler(permission) => Some(permission),
+    }
+}
+
+/// The operation on the cluster without which a request must not reach its route. On broker
+/// listeners [`Handler::Guarded`] checks it.
+pub fn guard(api: ApiKey, listener: ListenerKind) -> Option<AclOperation> {
+    match service(api, listener)?.rule {
+        Rule::Guarded(operation) => Some(operation),
+        Rule::Open | Rule::InHandler(_) => None,
+    }
 }
 
 /// Returns how an API is ordered against other requests of its connection.
@@ -478,13 +542,14 @@ pub fn traits(api: ApiKey) -> Traits {
     row_of(api).map_or(Traits::NONE, |row| row.traits)
 }
 
-/// The handler of a standalone broker. Panics for Produce, Fetch and the APIs that broker listeners
-/// do not serve.
+/// The handler of a standalone broker, without its guard. Panics for Produce, Fetch and the APIs that
+/// broker listeners do not serve.
 fn broker_handler(api: ApiKey) -> BoxedHandler {
     match service(api, ListenerKind::Broker).map(|it| it.route) {
-        Some(Route::Local(Handler::Boxed(handler)) | Route::Forwarded(Handler::Boxed(handler))) => {
-            handler
-        }
+        Some(
+            Route::Local(Handler::Boxed(handler) | Handler::Guarded(_, handler))
+            | Route::Forwarded(Handler::Boxed(handler) | Handler::Guarded(_, handler)),
+        ) => handler,
         _ => unreachable!("{api} has no handler that controllers can use"),
     }
 }

@@ -1,5 +1,6 @@
 //! AlterClientQuotas: the quotas of users, clients and addresses (KIP-546).
 
+use super::audit_trail::AuditTrail;
 use crate::controller::{Answer, Command, QuotaAlteration};
 use crate::metadata::{QuotaEntity, QuotaValue};
 use crate::protocol::messages::alter_client_quotas::{
@@ -14,6 +15,7 @@ use crate::types::CollectTree as _;
 struct AlterClientQuotas {
     version: i16,
     entities: Vec<QuotaEntity>,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -35,9 +37,24 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let alterations: Vec<QuotaAlteration> = alterations.collect();
     let entities = alterations.iter().map(|alteration| alteration.entity.clone()).collect();
+    let audit =
+        AuditTrail::new(ctx, frame, request.validate_only, alterations.iter().map(describe));
     ctx.command(Command::AlterQuotas { alterations, validate_only: request.validate_only });
-    let operation = AlterClientQuotas { version: frame.version, entities };
+    let operation = AlterClientQuotas { version: frame.version, entities, audit };
     Handled::wait_for(operation)
+}
+
+fn describe(QuotaAlteration { entity, quotas }: &QuotaAlteration) -> String {
+    let parts = entity.iter().map(|(kind, name)| match name {
+        Some(name) => format!("{kind} {name}"),
+        None => format!("the default {kind}"),
+    });
+    let changes = quotas.iter().map(|(name, value)| match value {
+        Some(value) => format!("{name}={}", value.get()),
+        None => format!("{name} removed"),
+    });
+    let (parts, changes) = (Vec::from_iter(parts), Vec::from_iter(changes));
+    format!("altered the quotas of {}: {}", parts.join(" with "), changes.join(", "))
 }
 
 impl Pending for AlterClientQuotas {
@@ -45,6 +62,7 @@ impl Pending for AlterClientQuotas {
         let Answer::QuotasAltered(results) = answer else {
             unreachable!("an alteration of quotas was answered by {answer:?}")
         };
+        self.audit.record(ctx, &results);
         let entities: Vec<Vec<EntityData<'_>>> = self
             .entities
             .iter()

@@ -4,8 +4,15 @@
 //! AlterConfigs replaces all of a resource's overrides. Both APIs return one result per resource,
 //! after every shard has applied the new settings.
 
+use std::collections::BTreeSet;
+
+use super::audit_trail::AuditTrail;
+use super::refusals::Reason;
+use super::screening::{Screening, settings_denial, submit};
+use crate::acl::AclOperation;
 use crate::config::Operation;
 use crate::controller::{Alteration, Answer, Command, SettingChange};
+use crate::metadata::resource_type;
 use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::messages::incremental_alter_configs::{
     self, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -21,6 +28,8 @@ struct AlterConfigs {
     incremental: bool,
     /// Resource types and names, in request order.
     resources: Vec<(i8, String)>,
+    screening: Screening,
+    audit: AuditTrail,
 }
 
 /// Handles AlterConfigs.
@@ -80,16 +89,52 @@ fn begin(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     incremental: bool,
-    alterations: Vec<Alteration>,
+    mut alterations: Vec<Alteration>,
     validate_only: bool,
 ) -> Handled {
-    let resources = alterations
-        .iter()
-        .map(|alteration| (alteration.resource_type, alteration.resource.clone()));
-    let operation =
-        AlterConfigs { version: frame.version, incremental, resources: resources.collect() };
-    ctx.command(Command::AlterSettings { alterations, validate_only });
-    Handled::wait_for(operation)
+    let resource = |it: &Alteration| (it.resource_type, it.resource.clone());
+    let resources = alterations.iter().map(resource).collect();
+    let screening = Screening::apply(ctx, &mut alterations, resource, |ctx, it| {
+        let resource = (it.resource_type, it.resource.as_str());
+        let denial = settings_denial(ctx, frame, AclOperation::AlterConfigs, resource)?;
+        Some(malformation(it).unwrap_or(denial))
+    });
+    let audit = AuditTrail::new(ctx, frame, validate_only, alterations.iter().map(describe));
+    let unasked = screening.refuses_all().then(|| Answer::Altered(Vec::new()));
+    let request = AlterConfigs { version: frame.version, incremental, resources, screening, audit };
+    submit(ctx, frame, (Command::AlterSettings { alterations, validate_only }, unasked), request)
+}
+
+/// The faults that a Kafka broker reports before it forwards a request, and so before a denial.
+fn malformation(alteration: &Alteration) -> Option<Reason<'static>> {
+    let Alteration { resource_type, changes, replaces, .. } = alteration;
+    let mut names = BTreeSet::new();
+    let problem = if !changes.iter().all(|it| names.insert(&it.name)) {
+        "the request alters a setting twice"
+    } else if changes.iter().any(|it| it.value.is_none() && it.operation != Some(Operation::Delete))
+    {
+        "the value of a setting is missing"
+    } else if *replaces && *resource_type == resource_type::BROKER_LOGGER {
+        "levels of loggers are not replaced as a whole"
+    } else {
+        return None;
+    };
+    Some((ErrorCode::InvalidRequest, problem))
+}
+
+/// Describes an alteration for the audit log. It has no values, since they may be secrets.
+fn describe(alteration: &Alteration) -> String {
+    let Alteration { resource, changes, .. } = alteration;
+    let target = match alteration.resource_type {
+        resource_type::TOPIC => format!("the topic {resource}"),
+        resource_type::GROUP => format!("the group {resource}"),
+        resource_type::CLIENT_METRICS => format!("the metrics subscription {resource}"),
+        _ if resource.is_empty() => "all brokers".to_owned(),
+        _ => format!("node {resource}"),
+    };
+    let verb = if alteration.replaces { "replaced" } else { "altered" };
+    let names = Vec::from_iter(changes.iter().map(|it| it.name.as_str()));
+    format!("{verb} the settings of {target}: {}", names.join(", "))
 }
 
 impl Pending for AlterConfigs {
@@ -97,11 +142,13 @@ impl Pending for AlterConfigs {
         let Answer::Altered(results) = answer else {
             unreachable!("an alteration was answered by {answer:?}")
         };
-        let rows: Vec<(i16, Option<String>)> = results
-            .iter()
+        self.audit.record(ctx, &results);
+        let results = self.screening.merge(results, alter_settings_error_code);
+        let rows: Vec<_> = results
+            .into_iter()
             .map(|result| match result {
                 Ok(()) => (ErrorCode::None.code(), None),
-                Err(error) => (alter_settings_error_code(error).code(), Some(error.to_string())),
+                Err((code, message)) => (code.code(), Some(message)),
             })
             .collect();
         let rows = rows.iter().zip(&self.resources);

@@ -42,6 +42,9 @@ pub(super) fn serve(
                     Some((id, _)) => reassign(id, target.as_deref(), may_grow),
                     None => Err(ControlError::UnknownPartition),
                 };
+                if result.is_ok() {
+                    ctx.audit_change(frame, || describe(topic.name, index, target.as_deref()));
+                }
                 (index, code_and_message(&result))
             };
             topic.partitions.iter().map(judge).collect()
@@ -64,6 +67,14 @@ pub(super) fn serve(
         ..Default::default()
     };
     ctx.respond(frame, &response)
+}
+
+fn describe(topic: &str, index: i32, target: Option<&[NodeId]>) -> String {
+    let Some(target) = target else {
+        return format!("cancelled the reassignment of {topic}-{index}");
+    };
+    let brokers = Vec::from_iter(target.iter().map(NodeId::to_string));
+    format!("reassigned {topic}-{index} to the brokers {}", brokers.join(", "))
 }
 
 fn response(

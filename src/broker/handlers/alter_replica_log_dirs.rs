@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::audit_trail::AuditTrail;
 use crate::controller::{Answer, Command, PartitionMoves};
 use crate::protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
@@ -21,6 +22,7 @@ struct AlterReplicaLogDirs {
     version: i16,
     /// The requested topics and partitions, in the same order as the controller's results.
     topics: Vec<(String, Vec<i32>)>,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -38,8 +40,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     let topics = moves.iter().map(|it| (it.topic.clone(), it.partitions.clone())).collect();
+    let changes = moves.iter().flat_map(|PartitionMoves { topic, partitions, directory }| {
+        partitions.iter().map(move |index| format!("began moving {topic}-{index} to {directory}"))
+    });
+    let audit = AuditTrail::new(ctx, frame, false, changes);
     ctx.command(Command::MovePartitions { moves });
-    let operation = AlterReplicaLogDirs { version: frame.version, topics };
+    let operation = AlterReplicaLogDirs { version: frame.version, topics, audit };
     Handled::wait_for(operation)
 }
 
@@ -48,6 +54,7 @@ impl Pending for AlterReplicaLogDirs {
         let Answer::Moving(results) = answer else {
             unreachable!("moves were answered by {answer:?}")
         };
+        self.audit.record(ctx, &results);
         let mut topics = BTreeMap::<&str, Vec<AlterReplicaLogDirPartitionResult>>::new();
         let mut results = results.into_iter();
         for (topic, partitions) in &self.topics {

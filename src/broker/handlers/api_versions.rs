@@ -8,10 +8,11 @@
 //! - Before version 4, supported features with minimum level 0 are omitted. Java clients 3.3 to 3.7
 //!   would reject the response and fail to connect (KAFKA-17492).
 //! - A node that addresses this broker on a client listener gets the name of the inter-broker
-//!   listener, encoded as a supported feature.
+//!   listener, encoded as a supported feature. A secured broker does not redirect nodes.
 
 use core::ops::RangeInclusive;
 
+use crate::calls::broker::is_secured;
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
@@ -73,7 +74,7 @@ pub(crate) fn list(
 }
 
 fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
-    let cluster = ctx.settings.cluster.as_ref()?;
+    let cluster = ctx.settings.cluster.as_ref().filter(|_| !is_secured(ctx.settings))?;
     let mut for_nodes =
         cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
     let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);

@@ -2,6 +2,10 @@
 //!
 //! Unlike in Kafka, a topic that is named twice gets two results.
 
+use super::audit_trail::AuditTrail;
+use super::refusals::Reason;
+use super::screening::{Screening, submit};
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::{Answer, Command, CreatePartitionsError, NewPartitions};
 use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
@@ -14,12 +18,19 @@ use crate::types::NodeId;
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 3;
 
+const DENIED: Reason<'static> = (
+    ErrorCode::TopicAuthorizationFailed,
+    "Topic authorization failed: this needs ALTER on the topic",
+);
+
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreatePartitions {
     version: i16,
     validate_only: bool,
     names: Vec<String>,
+    screening: Screening,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -34,13 +45,22 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             brokers.map(|brokers| brokers.iter().map(NodeId::new).collect()).collect()
         }),
     });
-    let topics: Vec<NewPartitions> = topics.collect();
+    let mut topics: Vec<NewPartitions> = topics.collect();
     let names = topics.iter().map(|topic| topic.topic.clone()).collect();
     let (version, validate_only) = (frame.version, request.validate_only);
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
-    ctx.command(Command::CreatePartitions { topics, validate_only, allowance });
-    let operation = CreatePartitions { version, validate_only, names };
-    Handled::wait_for(operation)
+    let objection = |ctx: &mut Context<'_>, it: &NewPartitions| {
+        let may = ctx.may(frame.requester, AclOperation::Alter, AclResource::Topic, &it.topic);
+        (!may).then_some(DENIED)
+    };
+    let screening = Screening::apply(ctx, &mut topics, |it| it.topic.clone(), objection);
+    let changes =
+        topics.iter().map(|it| format!("grew topic {} to {} partitions", it.topic, it.count));
+    let audit = AuditTrail::new(ctx, frame, validate_only, changes);
+    let command = Command::CreatePartitions { topics, validate_only, allowance };
+    let unasked = screening.refuses_all().then(|| Answer::PartitionsCreated(Vec::new()));
+    let request = CreatePartitions { version, validate_only, names, screening, audit };
+    submit(ctx, frame, (command, unasked), request)
 }
 
 impl Pending for CreatePartitions {
@@ -53,17 +73,14 @@ impl Pending for CreatePartitions {
         let created = results.iter().flatten().filter(|_| !self.validate_only);
         let waits = exhausted || self.version < THROTTLED_FROM;
         *ctx.mutations = Mutations { partitions: created.sum(), waits };
-        let messages: Vec<Option<String>> =
-            results.iter().map(|result| result.as_ref().err().map(ToString::to_string)).collect();
-        let rows = self.names.iter().zip(results.iter().zip(&messages));
+        self.audit.record(ctx, &results);
+        let results = self.screening.merge(results, create_partitions_error_code);
+        let rows = self.names.iter().zip(results.iter().map(|result| result.as_ref().err()));
         let results: Vec<CreatePartitionsTopicResult<'_>> = rows
-            .map(|(name, (result, message))| CreatePartitionsTopicResult {
+            .map(|(name, error)| CreatePartitionsTopicResult {
                 name,
-                error_code: match result {
-                    Ok(_) => ErrorCode::None.code(),
-                    Err(error) => create_partitions_error_code(error).code(),
-                },
-                error_message: message.as_deref(),
+                error_code: error.map_or(ErrorCode::None, |(code, _)| *code).code(),
+                error_message: error.map(|(_, message)| &**message),
             })
             .collect();
         let results = Array::new(&results);

@@ -1,11 +1,18 @@
 //! CreateTopics: asks the controller, and responds once every shard knows the topics.
+//!
+//! A topic needs CREATE on the cluster or on itself. The response describes a new topic only to a
+//! client with DESCRIBE_CONFIGS on it.
 
-use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, NewTopic};
+use super::audit_trail::AuditTrail;
+use super::refusals::Reason;
+use super::screening::{Screening, submit};
+use crate::acl::{AclOperation, AclResource};
+use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
-use crate::protocol::{Array, Message as _};
+use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
 use crate::request::error::create_topic_error_code;
 use crate::types::NodeId;
@@ -13,24 +20,48 @@ use crate::types::NodeId;
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 6;
 
+const DENIED: Reason<'static> = (
+    ErrorCode::TopicAuthorizationFailed,
+    "Authorization failed: this needs CREATE on the topic or on the cluster",
+);
+const RESERVED: Reason<'static> =
+    (ErrorCode::InvalidRequest, "this name belongs to the metadata log");
+
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreateTopics {
     version: i16,
     validate_only: bool,
-    names: Vec<String>,
+    /// Each topic's name, and whether the client may see the topic's settings.
+    names: Vec<(String, bool)>,
+    screening: Screening,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreateTopicsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreateTopics request that cannot be decoded");
     };
-    let topics: Vec<NewTopic> = request.topics.iter().map(|topic| new_topic(&topic)).collect();
-    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let mut topics: Vec<NewTopic> = request.topics.iter().map(|topic| new_topic(&topic)).collect();
+    let who = frame.requester;
+    let names = topics.iter().map(|NewTopic { name, .. }| {
+        (name.clone(), ctx.sees(who, AclOperation::DescribeConfigs, AclResource::Topic, name))
+    });
+    let names = names.collect();
+    let may_create_all = ctx.holds_on_cluster(who, AclOperation::Create);
+    let objection = |ctx: &mut Context<'_>, NewTopic { name, .. }: &NewTopic| {
+        let may = may_create_all || ctx.may(who, AclOperation::Create, AclResource::Topic, name);
+        (!may).then_some(if name == METADATA_LOG { RESERVED } else { DENIED })
+    };
+    let screening = Screening::apply(ctx, &mut topics, |it| it.name.clone(), objection);
     let (version, validate_only) = (frame.version, request.validate_only);
+    let changes = topics.iter().map(|it| format!("created topic {}", it.name));
+    let audit = AuditTrail::new(ctx, frame, validate_only, changes);
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
-    ctx.command(Command::CreateTopics { topics, validate_only, allowance });
-    Handled::wait_for(CreateTopics { version, validate_only, names })
+    let command = Command::CreateTopics { topics, validate_only, allowance };
+    let unasked = screening.refuses_all().then(|| Answer::Created(Vec::new()));
+    let request = CreateTopics { version, validate_only, names, screening, audit };
+    submit(ctx, frame, (command, unasked), request)
 }
 
 fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
@@ -62,15 +93,16 @@ impl Pending for CreateTopics {
         let partitions = created.map(|created| created.partitions as usize).sum();
         let waits = exhausted || self.version < THROTTLED_FROM;
         *ctx.mutations = Mutations { partitions, waits };
-        let messages: Vec<Option<String>> = results
-            .iter()
-            .map(|result| result.as_ref().err().map(CreateTopicError::to_string))
-            .collect();
+        self.audit.record(ctx, &results);
+        let results = self.screening.merge(results, create_topic_error_code);
         let rows: Vec<_> = results
             .iter()
-            .map(|result| match result {
-                Ok(created) => ctx.topics.describe(ctx.settings, &created.settings, |_| true),
-                Err(_) => Vec::new(),
+            .zip(&self.names)
+            .map(|(result, (_, is_shown))| match result {
+                Ok(created) if *is_shown => {
+                    ctx.topics.describe(ctx.settings, &created.settings, |_| true)
+                }
+                _ => Vec::new(),
             })
             .collect();
         let configs: Vec<Vec<CreatableTopicConfigs<'_>>> = rows
@@ -83,13 +115,19 @@ impl Pending for CreateTopics {
         let topics: Vec<CreatableTopicResult<'_>> = results
             .iter()
             .zip(&self.names)
-            .zip(messages.iter().zip(&configs))
-            .map(|((result, name), (message, configs))| match result {
-                Ok(created) => success(created, configs),
-                Err(error) => CreatableTopicResult {
+            .zip(&configs)
+            .map(|((result, (name, is_shown)), configs)| match result {
+                Ok(created) if *is_shown => success(created, configs),
+                Ok(created) => CreatableTopicResult {
                     name,
-                    error_code: create_topic_error_code(error).code(),
-                    error_message: message.as_deref(),
+                    topic_id: created.id,
+                    topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                    ..Default::default()
+                },
+                Err((code, message)) => CreatableTopicResult {
+                    name,
+                    error_code: code.code(),
+                    error_message: Some(message),
                     ..Default::default()
                 },
             })

@@ -1,22 +1,44 @@
 //! DeleteTopics: asks the controller, and responds once every shard has dropped the topics.
+//!
+//! A topic needs DELETE on the cluster or on itself. A client without DESCRIBE learns neither
+//! whether a name exists nor which name an id has.
 
+use super::audit_trail::AuditTrail;
+use super::refusals::Reason;
+use super::screening::{Screening, submit};
+use crate::acl::{AclOperation, AclResource};
 use crate::controller::{Answer, Command, DeleteTopicError, TopicReference};
 use crate::protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
-use crate::protocol::{Array, Message as _};
+use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
 use crate::request::error::delete_topic_error_code;
-use crate::types::Uuid;
+use crate::types::{Requester, Uuid};
 
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 5;
+
+const DENIED: Reason<'static> = (
+    ErrorCode::TopicAuthorizationFailed,
+    "Topic authorization failed: this needs DELETE on the topic or on the cluster",
+);
+const DISABLED: Reason<'static> = (
+    ErrorCode::TopicDeletionDisabled,
+    "topics cannot be deleted while delete.topic.enable is false",
+);
+const UNKNOWN_NAME: Reason<'static> =
+    (ErrorCode::UnknownTopicOrPartition, "there is no topic of this name");
+const UNKNOWN_ID: Reason<'static> = (ErrorCode::UnknownTopicId, "there is no topic of this id");
 
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct DeleteTopics {
     version: i16,
-    topics: Vec<TopicReference>,
+    /// The name and the id that each topic has in the response, if it is not deleted.
+    topics: Vec<(Option<String>, Uuid)>,
+    screening: Screening,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -29,10 +51,62 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         None if state.topic_id != Uuid::ZERO => TopicReference::Id(state.topic_id),
         _ => TopicReference::Unclear,
     });
-    let topics: Vec<TopicReference> = names.chain(states).collect();
+    let mut permitted: Vec<TopicReference> = names.chain(states).collect();
+    let (who, image, mut topics) =
+        (frame.requester, ctx.image, Vec::from_iter(permitted.iter().map(named)));
+    let may_delete_all = ctx.holds_on_cluster(who, AclOperation::Delete);
+    let screening = Screening::apply(ctx, &mut permitted, named, |ctx, topic| {
+        let reason = if may_delete_all { None } else { objection(ctx, who, topic) };
+        reason.map(|it| if ctx.settings.topic_creation.deletion { it } else { DISABLED })
+    });
+    for index in screening.refused_with(DENIED) {
+        let (name, id) = &mut topics[index];
+        if let Some(topic) = image.topic(*id)
+            && ctx.sees(who, AclOperation::Describe, AclResource::Topic, &topic.name)
+        {
+            *name = Some(topic.name.to_string());
+        }
+    }
+    let changes = permitted.iter().map(|topic| match named(topic) {
+        (Some(name), _) => format!("deleted topic {name}"),
+        (None, id) => match image.topic(id) {
+            Some(topic) => format!("deleted topic {}", topic.name),
+            None => format!("deleted the topic with the id {id}"),
+        },
+    });
+    let audit = AuditTrail::new(ctx, frame, false, changes);
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
-    ctx.command(Command::DeleteTopics { topics: topics.clone(), allowance });
-    Handled::wait_for(DeleteTopics { version: frame.version, topics })
+    let command = Command::DeleteTopics { topics: permitted, allowance };
+    let unasked = screening.refuses_all().then(|| Answer::Deleted(Vec::new()));
+    let request = DeleteTopics { version: frame.version, topics, screening, audit };
+    submit(ctx, frame, (command, unasked), request)
+}
+
+/// Why a client without DELETE on the cluster cannot delete a topic.
+fn objection(
+    ctx: &mut Context<'_>,
+    who: &Requester,
+    topic: &TopicReference,
+) -> Option<Reason<'static>> {
+    use AclOperation::{Delete, Describe};
+    use AclResource::Topic;
+    let image = ctx.image;
+    match topic {
+        TopicReference::Unclear => None,
+        TopicReference::Id(id) => match image.topic(*id) {
+            Some(topic) => (!ctx.may(who, Delete, Topic, &topic.name)).then_some(DENIED),
+            // The controller may already know the id, and would delete the topic unchecked.
+            None => Some(UNKNOWN_ID),
+        },
+        TopicReference::Name(name) if ctx.may(who, Delete, Topic, name) => {
+            (!ctx.may(who, Describe, Topic, name)).then_some(DENIED)
+        }
+        TopicReference::Name(name) => {
+            let is_missing =
+                image.topic_named(name).is_none() && ctx.sees(who, Describe, Topic, name);
+            Some(if is_missing { UNKNOWN_NAME } else { DENIED })
+        }
+    }
 }
 
 impl Pending for DeleteTopics {
@@ -45,24 +119,22 @@ impl Pending for DeleteTopics {
         let deleted = results.iter().flatten().map(|deleted| deleted.partitions);
         let waits = exhausted || self.version < THROTTLED_FROM;
         *ctx.mutations = Mutations { partitions: deleted.sum(), waits };
-        let messages: Vec<Option<String>> = results
-            .iter()
-            .map(|result| result.as_ref().err().map(DeleteTopicError::to_string))
-            .collect();
+        self.audit.record(ctx, &results);
+        let results = self.screening.merge(results, |error| delete_topic_error_code(*error));
         let responses: Vec<DeletableTopicResult<'_>> = results
             .iter()
             .zip(&self.topics)
-            .zip(&messages)
-            .map(|((result, reference), message)| match result {
+            .map(|(result, (name, topic_id))| match result {
                 Ok(deleted) => DeletableTopicResult {
                     name: Some(&deleted.name),
                     topic_id: deleted.id,
                     ..Default::default()
                 },
-                Err(error) => DeletableTopicResult {
-                    error_code: delete_topic_error_code(*error).code(),
-                    error_message: message.as_deref(),
-                    ..named(reference)
+                Err((code, message)) => DeletableTopicResult {
+                    name: name.as_deref(),
+                    topic_id: *topic_id,
+                    error_code: code.code(),
+                    error_message: Some(message),
                 },
             })
             .collect();
@@ -73,14 +145,10 @@ impl Pending for DeleteTopics {
     }
 }
 
-fn named(reference: &TopicReference) -> DeletableTopicResult<'_> {
+fn named(reference: &TopicReference) -> (Option<String>, Uuid) {
     match reference {
-        TopicReference::Name(name) => {
-            DeletableTopicResult { name: Some(name), topic_id: Uuid::ZERO, ..Default::default() }
-        }
-        TopicReference::Id(id) => {
-            DeletableTopicResult { name: None, topic_id: *id, ..Default::default() }
-        }
-        TopicReference::Unclear => DeletableTopicResult { name: None, ..Default::default() },
+        TopicReference::Name(name) => (Some(name.clone()), Uuid::ZERO),
+        TopicReference::Id(id) => (None, *id),
+        TopicReference::Unclear => (None, Uuid::ZERO),
     }
 }

@@ -51,6 +51,11 @@ pub(super) fn serve(
         }
         decided.retain(|(_, results)| !results.is_empty());
     }
+    for (topic, results) in &decided {
+        for (index, _) in results.iter().filter(|(_, (code, _))| *code == 0) {
+            ctx.audit_change(frame, || format!("elected a leader of {topic}-{index}"));
+        }
+    }
     let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();
     let topics = decided.iter().zip(&results).map(|((topic, _), results)| ReplicaElectionResult {
         topic,

@@ -1,12 +1,13 @@
 //! Rejects AddRaftVoter and RemoveRaftVoter (KIP-853) when they cannot be forwarded to a
-//! controller: on a standalone broker, and in a cluster without an active controller.
+//! controller: on a standalone broker, and in a cluster without an active controller. Audits
+//! those that reach the quorum's leader.
 
 use crate::calls::controller::NO_CONTROLLER;
 use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
-use crate::protocol::{ErrorCode, Message as _};
+use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 
 const STANDALONE: &str =
@@ -16,6 +17,20 @@ fn refusal(ctx: &Context<'_>) -> (i16, Option<&'static str>) {
     match ctx.cluster.is_member {
         true => (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER)),
         false => (ErrorCode::UnsupportedVersion.code(), Some(STANDALONE)),
+    }
+}
+
+/// Records the request, since its outcome is known only to the quorum.
+pub(crate) fn audit(ctx: &mut Context<'_>, frame: &Frame<'_>) {
+    let (body, version) = (frame.body, frame.version);
+    let change = match frame.api {
+        ApiKey::AddRaftVoter => {
+            AddRaftVoterRequest::decode(body, version).map(|it| ("add", it.voter_id))
+        }
+        _ => RemoveRaftVoterRequest::decode(body, version).map(|it| ("remove", it.voter_id)),
+    };
+    if let Ok((verb, voter)) = change {
+        ctx.audit_change(frame, || format!("asked the quorum to {verb} the voter {voter}"));
     }
 }
 

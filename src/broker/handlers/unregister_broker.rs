@@ -26,6 +26,9 @@ pub(super) fn serve(
         return Handled::Close("an UnregisterBroker request that cannot be decoded");
     };
     let (error_code, message) = code_and_message(&unregister(NodeId::new(request.broker_id)));
+    if error_code == 0 {
+        ctx.audit_change(frame, || format!("unregistered broker {}", request.broker_id));
+    }
     let error_message = message.as_deref();
     ctx.respond(
         frame,

@@ -1,5 +1,6 @@
 //! UpdateFeatures: changes the cluster's feature levels, all or none (KIP-584).
 
+use super::audit_trail::AuditTrail;
 use crate::controller::{Answer, Command, FeatureUpdate};
 use crate::protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
@@ -17,6 +18,7 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 struct UpdateFeatures {
     version: i16,
     names: Vec<String>,
+    audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -37,8 +39,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let updates: Vec<FeatureUpdate> = updates.collect();
     let names = updates.iter().map(|update| update.name.clone()).collect();
+    let changes =
+        updates.iter().map(|it| format!("set the feature {} to level {}", it.name, it.level));
+    let audit = AuditTrail::new(ctx, frame, request.validate_only, changes);
     ctx.command(Command::UpdateFeatures { updates, validate_only: request.validate_only });
-    let operation = UpdateFeatures { version: frame.version, names };
+    let operation = UpdateFeatures { version: frame.version, names, audit };
     Handled::wait_for(operation)
 }
 
@@ -49,6 +54,9 @@ impl Pending for UpdateFeatures {
         let Answer::FeaturesUpdated(results) = answer else {
             unreachable!("an update of features was answered by {answer:?}")
         };
+        if results.iter().all(Result::is_ok) {
+            self.audit.record(ctx, &results);
+        }
         let rows: Vec<(i16, Option<String>)> = results
             .iter()
             .map(|result| match result {

@@ -245,6 +245,9 @@ impl Shard {
             }
             self.carry_out_node(now);
         }
+        if let Some(node) = self.node.as_mut().filter(|node| !node.has_failed) {
+            node.note_loaded_acls();
+        }
         self.release_responses(now);
     }
 
@@ -272,7 +275,7 @@ impl Shard {
         };
         let mut listener =
             ControllerListener { now, connection, node, connections, throttle, parts, metrics };
-        let served = listener.serve(request, route, None);
+        let served = listener.serve(request, route);
         self.carry_out_node(now);
         served
     }

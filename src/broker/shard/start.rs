@@ -24,12 +24,16 @@ impl Shard {
         self.parts.topics.update(&image, &ids, &self.parts.settings);
         self.take_quotas(&image);
         self.parts.image = image;
+        // The journal lacks the ACLs that were created while this broker was down.
+        self.parts.authorizer.is_loading = true;
         self.startup.recover(now, sources, fences, directories, &mut self.parts, &mut self.effects);
     }
 
     /// Makes each replica a leader or follower, and starts accepting connections.
     pub(super) fn serve(&mut self, now: Now) {
         self.parts.serving = true;
+        // In a cluster, the image now has this run's registration, and so all ACLs before it.
+        self.parts.authorizer.is_loading = false;
         if self.parts.cluster.is_member {
             let topics: Vec<Uuid> = self.parts.image.topics().map(|topic| topic.id).collect();
             self.roles().take_all(now, &topics);

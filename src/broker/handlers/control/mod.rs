@@ -3,14 +3,14 @@
 //! own.
 
 pub(crate) mod nodes;
-mod not_controller;
 pub(crate) mod partitions;
 
 use super::{
     alter_partition_reassignments, describe_configs, elect_leaders, list_partition_reassignments,
-    unregister_broker,
+    refusals, unregister_broker,
 };
-use crate::controller::{ActiveController, ControlError};
+use crate::controller::{ActiveController, ControlError, NOT_CONTROLLER};
+use crate::protocol::ErrorCode;
 use crate::request::context::{BoxedHandler, Context, Frame, Handled, Step};
 
 /// The active controller, or [`ControlError::NotController`].
@@ -42,8 +42,10 @@ pub(crate) fn elect_leaders(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(controller) = controller else { return standby(ctx, frame) };
-    elect_leaders::serve(ctx, frame, |id, kind| controller.elect(id, kind))
+    match controller {
+        Ok(controller) => elect_leaders::serve(ctx, frame, |id, kind| controller.elect(id, kind)),
+        Err(_) => elect_leaders::serve(ctx, frame, |_, _| Err(ControlError::NotController)),
+    }
 }
 
 pub(crate) fn reassign(
@@ -75,12 +77,15 @@ pub(crate) fn command(
     controller: InOffice<'_>,
     standalone: BoxedHandler,
 ) -> Handled {
-    let Ok(controller) = controller else { return standby(ctx, frame) };
+    if controller.is_err() && !can_deny(ctx, frame) {
+        return standby(ctx, frame);
+    }
     let mut pending = match standalone(ctx, frame) {
         Handled::Pending(pending) => pending,
         other => return other,
     };
     let (_, command) = ctx.outbound.commands.pop().expect("the handler waits for its command");
+    let Ok(controller) = controller else { return standby(ctx, frame) };
     let answer = controller.command(ctx.settings, &command);
     match pending.commanded(ctx, answer, frame.correlation_id) {
         Step::Responded => Handled::Responded,
@@ -88,7 +93,14 @@ pub(crate) fn command(
     }
 }
 
+/// Whether a node that is not the active controller checks permissions first, as Kafka's standby
+/// controllers do. A broker that cannot forward the request does not: its `super.users` may differ.
+fn can_deny(ctx: &Context<'_>, frame: &Frame<'_>) -> bool {
+    let mut names = ctx.settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
+    ctx.has_authorizer() && !ctx.authorizer.is_loading && names.any(|it| **it == **frame.listener)
+}
+
+/// Responds with NOT_CONTROLLER. The client then looks for the active controller.
 fn standby(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    not_controller::respond(ctx, frame, frame.api)
-        .unwrap_or(Handled::Close("a request to the controller that cannot be decoded"))
+    refusals::refuse(ctx, frame, (ErrorCode::NotController, NOT_CONTROLLER))
 }

@@ -9,6 +9,9 @@ mod id_shortage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::refusals::Reason;
+use super::screening::settings_denial;
+use crate::acl::AclOperation;
 use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
     describe_client_metrics, describe_group,
@@ -34,6 +37,9 @@ const RESOURCE_BYTES_MIN: usize = 2 << 10;
 /// The settings of one resource, or an error.
 type Rows = Result<Vec<Described>, (ErrorCode, String)>;
 
+/// The resources that the client may not describe, by type and name.
+type Denials<'a> = BTreeMap<(i8, &'a str), Reason<'static>>;
+
 /// The state from which the response is built.
 struct Known<'a> {
     settings: &'a BrokerSettings,
@@ -44,7 +50,12 @@ struct Known<'a> {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match DescribeConfigsRequest::decode(frame.body, frame.version) {
-        Ok(request) if id_shortage::is_asked(ctx, &request) => id_shortage::handle(ctx, frame),
+        Ok(request)
+            if id_shortage::is_asked(ctx, &request)
+                && ctx.holds_on_cluster(frame.requester, AclOperation::DescribeConfigs) =>
+        {
+            id_shortage::handle(ctx, frame)
+        }
         _ => serve(ctx, frame, ctx.settings),
     }
 }
@@ -63,7 +74,13 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
         return Handled::Close("a DescribeConfigs request that cannot be decoded");
     };
     let known = Known { settings, topics: ctx.topics, image: ctx.image, node: ctx.identity.node };
-    known.answer(&request, |response| {
+    let mut denials = Denials::new();
+    for resource in request.resources {
+        let key = (resource.resource_type, resource.resource_name);
+        let denial = settings_denial(ctx, frame, AclOperation::DescribeConfigs, key);
+        denials.extend(denial.map(|denial| (key, denial)));
+    }
+    known.answer(&request, &denials, |response| {
         ctx.responder.respond(frame.correlation_id, frame.version, response, []);
     });
     Handled::Responded
@@ -75,15 +92,24 @@ impl Known<'_> {
     fn answer(
         &self,
         request: &DescribeConfigsRequest<'_>,
+        denials: &Denials<'_>,
         send: impl FnOnce(&DescribeConfigsResponse<'_>),
     ) {
         let mut seen = BTreeSet::new();
         let resources = request.resources.iter();
-        let resources: Vec<_> = resources
+        let mut resources: Vec<_> = resources
             .filter(|resource| seen.insert((resource.resource_type, resource.resource_name)))
             .collect();
+        let denial = |it: &DescribeConfigsResource<'_>| {
+            denials.get(&(it.resource_type, it.resource_name)).copied()
+        };
+        // Kafka lists the denied resources last.
+        resources.sort_by_key(|it| denial(it).is_some());
         let mut left = ANSWER_BYTES_MAX;
         let describe = |resource| {
+            if let Some((code, message)) = denial(resource) {
+                return Err((code, message.to_owned()));
+            }
             if left == 0 {
                 return Err(invalid("ask for fewer resources".to_owned()));
             }
@@ -330,7 +356,7 @@ mod tests {
             include_documentation: version >= 3,
         };
         let mut writer = Writer::default();
-        known.answer(&request, |response| {
+        known.answer(&request, &Denials::new(), |response| {
             write_response(&mut writer, 7, version, response).unwrap();
         });
         let flexible = DescribeConfigsResponse::FLEXIBLE_FROM.is_some_and(|first| version >= first);
@@ -461,7 +487,7 @@ mod tests {
         let resources = vec![resource(4, "1"); 1000];
         let resources = Array::new(&resources);
         let request = DescribeConfigsRequest { resources, ..Default::default() };
-        known.answer(&request, |response| assert_eq!(response.results.len(), 1));
+        known.answer(&request, &Denials::new(), |response| assert_eq!(response.results.len(), 1));
     }
 
     #[test]
@@ -477,7 +503,7 @@ mod tests {
             include_synonyms: true,
             include_documentation: true,
         };
-        known.answer(&request, |response| {
+        known.answer(&request, &Denials::new(), |response| {
             assert_eq!(response.results.len(), names.len());
             let first = response.results.iter().next().unwrap();
             let last = response.results.iter().last().unwrap();
@@ -501,7 +527,7 @@ mod tests {
             include_synonyms: false,
             include_documentation: false,
         };
-        known.answer(&request, |response| {
+        known.answer(&request, &Denials::new(), |response| {
             let results: Vec<_> = response.results.iter().collect();
             let codes: Vec<_> = results.iter().map(|result| result.error_code).collect();
             assert_eq!(codes, [0, 3, 0]);

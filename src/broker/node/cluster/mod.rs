@@ -1,6 +1,7 @@
 //! The duties of a cluster node: the metadata quorum, the controller while this node leads the
 //! quorum, the requests that wait for either, and the node's membership.
 
+mod access;
 mod membership;
 mod quorum;
 mod requests;
@@ -9,9 +10,11 @@ use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use self::access::ControllerAccess;
 use self::requests::ControllerRequests;
 pub use self::requests::{Deferred, NodeRequest};
 use super::{Boot, Membership};
+use crate::calls::broker::is_secured;
 use crate::config::BrokerSettings;
 use crate::consensus::{InheritedImage, Quorum, QuorumConfig};
 use crate::controller::{ActiveController, Reachability};
@@ -75,6 +78,7 @@ pub struct ClusterNode {
     telling_probes: BTreeSet<u64>,
     incarnation: Uuid,
     requests: ControllerRequests,
+    access: ControllerAccess,
     /// `None` until the partitions are recovered.
     membership: Option<Membership>,
     outputs: VecDeque<NodeOutput>,
@@ -123,6 +127,9 @@ impl ClusterNode {
         if is_restored {
             quorum.distrust_log();
         }
+        // A restored directory may lack ACLs that the node has already enforced.
+        let is_guarded = cluster.is_controller && is_secured(settings);
+        let previous = stored.filter(|image| is_guarded && image.is_member && !is_restored);
         let mut node = Self {
             quorum,
             loader: Loader::new(cluster_id.unwrap_or_default()),
@@ -133,6 +140,7 @@ impl ClusterNode {
             telling_probes: BTreeSet::new(),
             incarnation: Uuid::from_random(|| prng.next_u64()),
             requests: ControllerRequests::default(),
+            access: ControllerAccess::new(previous),
             membership: None,
             outputs: cluster.is_controller.then_some(NodeOutput::Listen).into_iter().collect(),
             has_failed: false,

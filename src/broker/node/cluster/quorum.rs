@@ -194,7 +194,7 @@ impl ClusterNode {
     ) {
         let is_telling = self.telling_probes.remove(&probe);
         let result = match result {
-            Ok(_) => ProbeResult::Answered,
+            Ok(_) | Err(CallFailure::NotAdmitted) => ProbeResult::Answered,
             Err(CallFailure::Refused) if is_telling => ProbeResult::Refused,
             Err(CallFailure::Refused) => ProbeResult::NeverReached,
             Err(_) => ProbeResult::Silent,

@@ -7,8 +7,9 @@ use super::{ClusterNode, NodeOutput};
 use crate::connection::{LENGTH_BYTES, Turn};
 use crate::gate::Asked;
 use crate::planted::{Bug, planted};
+use crate::protocol::messages::describe_cluster::DescribeClusterResponse;
 use crate::protocol::messages::envelope::EnvelopeResponse;
-use crate::protocol::{ApiKey, ErrorCode, Writer, write_response};
+use crate::protocol::{ApiKey, ErrorCode, Message as _, ResponseHeader, Writer, write_response};
 use crate::types::{ConnectionId, Now, Offset};
 
 /// A request whose response is written by a controller or by the quorum.
@@ -36,9 +37,32 @@ impl NodeRequest {
     }
 }
 
+/// The authorized operations for a DescribeCluster response. The quorum does not know the ACLs, so
+/// it leaves them out.
+#[derive(Clone, Copy, Debug)]
+struct ClusterOperations {
+    version: i16,
+    bits: i32,
+}
+
+impl ClusterOperations {
+    fn add_to(self, frame: &[u8]) -> Option<Vec<u8>> {
+        let (api, version) = (ApiKey::DescribeCluster, self.version);
+        let (header, body) =
+            ResponseHeader::split_frame(&frame[LENGTH_BYTES..], api, version).ok()?;
+        let mut response = DescribeClusterResponse::decode(body, version).ok()?;
+        if response.error_code == 0 {
+            response.cluster_authorized_operations = self.bits;
+        }
+        let mut writer = Writer::default();
+        write_response(&mut writer, header.correlation_id, version, &response).ok()?;
+        Some(writer.into_bytes())
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ControllerRequests {
-    for_quorum: BTreeMap<u64, NodeRequest>,
+    for_quorum: BTreeMap<u64, (NodeRequest, Option<ClusterOperations>)>,
     next: u64,
     /// Held responses, each with the offset that must be committed first, in offset order.
     held: VecDeque<(Offset, NodeRequest, Vec<u8>)>,
@@ -68,20 +92,29 @@ fn envelope_response(correlation_id: i32, content: Result<&[u8], ErrorCode>) -> 
 }
 
 impl ClusterNode {
-    pub fn ask_quorum(&mut self, now: Now, request: NodeRequest, asked: &Asked<'_>, body: &[u8]) {
+    /// `operations` are the authorized operations, if a DescribeCluster request asks for them.
+    pub fn ask_quorum(
+        &mut self,
+        now: Now,
+        request: NodeRequest,
+        (asked, body): (&Asked<'_>, &[u8]),
+        operations: Option<i32>,
+    ) {
         if asked.api == ApiKey::DescribeCluster {
             let all = self.loader.image().controllers.values();
             self.quorum.set_registered_controllers(all.map(|it| (it.id, &it.endpoints[..])));
         }
         self.requests.next += 1;
         let key = self.requests.next;
-        self.requests.for_quorum.insert(key, request);
+        let operations = operations.map(|bits| ClusterOperations { version: asked.version, bits });
+        self.requests.for_quorum.insert(key, (request, operations));
         self.quorum.request(now, key, asked.api, asked.version, asked.correlation_id, body);
     }
 
     /// Queues the quorum's response. `frame` is `None` if the request was malformed.
     pub(super) fn quorum_responded(&mut self, key: u64, frame: Option<Vec<u8>>) {
-        let Some(request) = self.requests.for_quorum.remove(&key) else { return };
+        let Some((request, operations)) = self.requests.for_quorum.remove(&key) else { return };
+        let frame = frame.map(|frame| operations.and_then(|it| it.add_to(&frame)).unwrap_or(frame));
         self.outputs.push_back(match (frame, request.envelope) {
             (Some(frame), _) => {
                 let (deferred, frame) = request.response(frame);
@@ -113,10 +146,15 @@ impl ClusterNode {
         self.requests.hold(waits.then(|| self.quorum.log_end()), request, frame);
     }
 
+    /// Queues a response that depends on no decision of the controller.
+    pub fn respond_at_once(&mut self, request: NodeRequest, frame: Vec<u8>) {
+        self.requests.hold(None, request, frame);
+    }
+
     /// Responds to an Envelope with an error code.
     pub fn refuse_envelope(&mut self, deferred: Deferred, correlation_id: i32, error: ErrorCode) {
         let frame = envelope_response(correlation_id, Err(error));
-        self.requests.hold(None, NodeRequest { deferred, envelope: None }, frame);
+        self.respond_at_once(NodeRequest { deferred, envelope: None }, frame);
     }
 
     /// Takes the next held response whose decision is committed.
@@ -134,7 +172,7 @@ impl ClusterNode {
 
     pub fn connection_closed(&mut self, now: Now, connection: ConnectionId) {
         let waiting = &mut self.requests.for_quorum;
-        for (key, _) in waiting.extract_if(.., |_, it| it.deferred.connection == connection) {
+        for (key, _) in waiting.extract_if(.., |_, (it, _)| it.deferred.connection == connection) {
             self.quorum.abandon(key);
         }
         if let Some(controller) = self.controller() {

@@ -18,17 +18,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Caller;
 use crate::calls;
-use crate::calls::controller::BRIEF_PATIENCE;
+use crate::calls::controller::{BRIEF_PATIENCE, CreatingClient, ENVELOPE_REFUSED};
 use crate::controller::{Answer, Command, NewTopic};
 use crate::gate::{self, Asked, Operations};
+use crate::handlers::refusals;
 use crate::membership;
 use crate::node::{ClusterNode, Deferred};
 use crate::peers::{Lane, Peers};
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
-use crate::request::{Access, ClusterView, Handled};
+use crate::request::{Access, ClusterView, Context, Frame, Handled};
 use crate::shard::{Connections, Effects, Parts};
 use crate::store::{Destination, Reply};
+use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
 /// How long a client waits for a controller before it gets an error: longer than an election, and
@@ -45,6 +47,9 @@ const RETRY_UNAWAITED: Duration = Duration::from_millis(200);
 const UNAWAITED_TOPICS_MAX: usize = 1000;
 /// The response to a change is sent after this time even if this broker has not applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A change of ACLs or credentials is never confirmed before this broker has applied it. After this
+/// time the client is disconnected instead.
+const ACCESS_APPLY_WAIT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 enum ErrandKind {
@@ -53,6 +58,8 @@ enum ErrandKind {
     /// Creates topics automatically. The reply is `None` once the client has received an early
     /// response.
     CreateTopics(Option<Reply>, Vec<NewTopic>),
+    /// The controller has refused the Envelope of this request.
+    Refused(Deferred, Vec<u8>),
     /// Allocates a block of producer ids. The reply is `None` if the block is prefetched.
     ProducerIds(Option<Reply>),
     /// The controller has responded. The result is delivered once this broker has applied the
@@ -80,6 +87,8 @@ struct Errand {
     overdue_at: Option<Instant>,
     /// Set if the last call found no active controller.
     has_failed: bool,
+    /// The client on whose behalf topics are created. `None` if the broker asks as itself.
+    creator: Option<CreatingClient>,
 }
 
 /// The pending calls to the controller. Each belongs to a waiting request and is dropped with that
@@ -110,8 +119,9 @@ impl Errands {
         self.next += 1;
         let (send_at, expires) = (Some(now.instant), now.instant.after(patience));
         let overdue_at = Some(now.instant.after(BRIEF_PATIENCE));
-        self.all
-            .insert(self.next, Errand { kind, send_at, expires, overdue_at, has_failed: false });
+        let errand =
+            Errand { kind, send_at, expires, overdue_at, has_failed: false, creator: None };
+        self.all.insert(self.next, errand);
     }
 
     fn remove(&mut self, key: u64) -> Errand {
@@ -186,8 +196,9 @@ impl Errands {
         None
     }
 
-    pub(super) fn answered(&mut self, now: Now, key: u64, result: CallResult<'_>) {
-        let Some(errand) = self.all.get_mut(&key) else { return };
+    /// Handles the result of a call. Returns a warning if the controller has refused this broker.
+    pub(super) fn answered(&mut self, now: Now, key: u64, result: CallResult<'_>) -> Option<Event> {
+        let errand = self.all.get_mut(&key)?;
         let is_unawaited = matches!(errand.kind, ErrandKind::ProducerIds(None));
         let pause = if is_unawaited { RETRY_UNAWAITED } else { RETRY };
         (errand.send_at, errand.has_failed) = (Some(now.instant.after(pause)), true);
@@ -197,11 +208,15 @@ impl Errands {
         ) {
             errand.overdue_at = None;
         }
-        let Ok(response) = result else { return };
+        let response = result.ok()?;
+        if let Some((api, code)) = errand.refusal(response) {
+            self.refused(now, key);
+            return Some(calls::controller::refusal_warning(api, code));
+        }
         if let ErrandKind::Answered(_, end) = &mut errand.kind {
             *end = membership::high_watermark(response);
             errand.send_at.take_if(|_| end.is_some());
-        } else if let Some((result, is_change)) = errand.kind.result(response) {
+        } else if let Some((result, is_change)) = errand.result(response) {
             // Record that the controller makes progress. A DescribeQuorum response does not prove
             // that, because a leader that has lost its majority still answers it.
             if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
@@ -210,8 +225,33 @@ impl Errands {
             }
             self.remove(key);
             let end = (!is_change).then_some(Offset::new(0));
-            self.push(now, ErrandKind::Answered(result, end), APPLY_WAIT_MAX);
+            let patience = match result.access_changer() {
+                Some(_) => ACCESS_APPLY_WAIT_MAX,
+                None => APPLY_WAIT_MAX,
+            };
+            self.push(now, ErrandKind::Answered(result, end), patience);
         }
+        None
+    }
+
+    /// Ends or delays an errand whose call the controller has refused to this broker.
+    fn refused(&mut self, now: Now, key: u64) {
+        let errand = self.remove(key);
+        let done = |result| ErrandKind::Answered(result, Some(Offset::new(0)));
+        let (kind, pause) = match errand.kind {
+            ErrandKind::Forward(deferred, request) => {
+                (ErrandKind::Refused(deferred, request), Duration::ZERO)
+            }
+            ErrandKind::CreateTopics(None, _) => return,
+            ErrandKind::CreateTopics(Some(reply), topics) => {
+                let answer = calls::controller::not_forwarded(&topics);
+                (done(ErrandResult::Command(reply, answer)), Duration::ZERO)
+            }
+            // The broker cannot learn which offset to wait for, so it responds as Kafka does.
+            ErrandKind::Answered(result, _) => (done(result), Duration::ZERO),
+            kind => (kind, RETRY_UNAWAITED),
+        };
+        self.all.insert(key, Errand { kind, send_at: Some(now.instant.after(pause)), ..errand });
     }
 
     /// Begins a pass over all pending controller calls, at the end of an event loop iteration.
@@ -251,7 +291,9 @@ impl ErrandHost<'_> {
         while let Some((&key, errand)) = self.errands.all.range(self.errands.unreviewed..).next() {
             self.errands.unreviewed = key + 1;
             let is_wanted = match errand.kind {
-                ErrandKind::Forward(ref it, _) => self.connections.get(it.connection).is_some(),
+                ErrandKind::Forward(ref it, _) | ErrandKind::Refused(ref it, _) => {
+                    self.connections.get(it.connection).is_some()
+                }
                 ErrandKind::CreateTopics(reply, _) | ErrandKind::ProducerIds(reply) => reply
                     .is_none_or(|it| {
                         it.to != Destination::Request || self.operations.get_mut(it.key).is_some()
@@ -259,18 +301,38 @@ impl ErrandHost<'_> {
                 ErrandKind::Answered(..) => true,
             };
             let applied = self.parts.cluster.applied;
-            let is_done =
-                matches!(errand.kind, ErrandKind::Answered(_, Some(end)) if end <= applied);
+            let is_done = errand.kind.is_done(applied);
             let (is_expired, send_at) = (errand.expires <= now.instant, errand.send_at);
             if !is_wanted {
                 self.errands.remove(key);
-            } else if is_done || is_expired || self.gives_up(now, key) {
+                continue;
+            }
+            self.find_creator(key);
+            if is_done || is_expired || self.gives_up(now, key) {
                 return Some(self.end_errand(now, key));
             } else if send_at.is_some_and(|at| at <= now.instant) && !self.errands.is_blocked {
                 self.send_errand(now, key);
             }
         }
         None
+    }
+
+    /// Notes the client of a topic creation, which may outlast the client's request. As in Kafka,
+    /// the topics of coordinators are created as the broker, and all others as the client.
+    fn find_creator(&mut self, key: u64) {
+        let errand = self.errands.all.get_mut(&key).expect("the caller has found it");
+        if let ErrandKind::CreateTopics(Some(reply), _) = errand.kind
+            && errand.creator.is_none()
+            && reply.to == Destination::Request
+            && let Some(operation) = self.operations.get_mut(reply.key)
+            && matches!(operation.api, ApiKey::Metadata | ApiKey::StreamsGroupHeartbeat)
+            && calls::broker::is_secured(&self.parts.settings)
+        {
+            let open = self.connections.get(operation.connection).expect("its request waits");
+            let (requester, client_id) =
+                (open.session.requester.clone(), open.session.client.clone());
+            errand.creator = Some(CreatingClient { requester, client_id });
+        }
     }
 
     /// Whether the client request that waits for controller call `key` should get an early
@@ -311,16 +373,19 @@ impl ErrandHost<'_> {
         let call = match &errand.kind {
             ErrandKind::Forward(deferred, request) => {
                 let open = self.connections.get(deferred.connection).expect("it is wanted");
-                calls::controller::envelope(request, open.session.peer.ip())
+                calls::controller::envelope(request, &open.session.requester)
             }
-            ErrandKind::CreateTopics(_, topics) => {
-                calls::controller::create_topics(topics, &self.parts.settings)
-            }
+            ErrandKind::CreateTopics(_, topics) => calls::controller::create_topics(
+                topics,
+                &self.parts.settings,
+                errand.creator.as_ref(),
+            ),
             ErrandKind::ProducerIds(_) => calls::controller::allocate_producer_ids(
                 &self.parts.image,
                 self.parts.identity.node,
             ),
             ErrandKind::Answered(..) => membership::describe_quorum(),
+            ErrandKind::Refused(..) => unreachable!("it has ended"),
         };
         self.caller().call(now, lane, &address, call, CALL_TIMEOUT, key);
     }
@@ -329,10 +394,19 @@ impl ErrandHost<'_> {
         let errand = self.errands.remove(key);
         let has_controller = self.parts.cluster.controller.is_some();
         let is_taken = errand.send_at.is_none() && has_controller;
+        let is_done = errand.kind.is_done(self.parts.cluster.applied);
         match errand.kind {
-            ErrandKind::Answered(result, _) => result,
+            ErrandKind::Answered(result, _) => match result.access_changer() {
+                Some(connection) if !is_done => ErrandResult::Disconnect(connection),
+                _ => result,
+            },
+            ErrandKind::Refused(deferred, request) => {
+                self.respond_here(now, deferred, &request, |ctx, frame| {
+                    refusals::refuse(ctx, frame, ENVELOPE_REFUSED)
+                })
+            }
             ErrandKind::Forward(deferred, request) if !is_taken => {
-                self.without_controller(now, deferred, &request)
+                self.respond_here(now, deferred, &request, gate::without_controller)
             }
             ErrandKind::CreateTopics(None, _) => ErrandResult::Nothing,
             ErrandKind::CreateTopics(Some(reply), ref topics) => {
@@ -349,14 +423,19 @@ impl ErrandHost<'_> {
         }
     }
 
-    /// Builds the response to a request that could not be forwarded. It is the response that a
-    /// standby controller would give.
-    fn without_controller(&mut self, now: Now, deferred: Deferred, request: &[u8]) -> ErrandResult {
+    /// Builds the response to a request that could not be forwarded.
+    fn respond_here(
+        &mut self,
+        now: Now,
+        deferred: Deferred,
+        request: &[u8],
+        respond: fn(&mut Context<'_>, &Frame<'_>) -> Handled,
+    ) -> ErrandResult {
         let (asked, body) = Asked::split(request).expect("it was split when it came");
         let connection = deferred.connection;
         let open = self.connections.get(connection).expect("it is wanted");
         let frame = open.session.frame(connection, &asked, body);
-        match gate::without_controller(&mut self.parts.context(now, 0), &frame) {
+        match respond(&mut self.parts.context(now, 0), &frame) {
             Handled::Responded => {
                 ErrandResult::Response(deferred, self.parts.responder.bytes().to_vec())
             }
@@ -365,12 +444,51 @@ impl ErrandHost<'_> {
     }
 }
 
+impl ErrandResult {
+    /// The client's connection, if this is the response to a change of ACLs or credentials.
+    fn access_changer(&self) -> Option<ConnectionId> {
+        let Self::Response(deferred, _) = self else { return None };
+        let changes_access = matches!(
+            deferred.api,
+            ApiKey::CreateAcls
+                | ApiKey::DeleteAcls
+                | ApiKey::AlterUserScramCredentials
+                | ApiKey::ExpireDelegationToken
+        );
+        changes_access.then_some(deferred.connection)
+    }
+}
+
 impl ErrandKind {
+    fn is_done(&self, applied: Offset) -> bool {
+        match self {
+            Self::Answered(_, end) => end.is_some_and(|end| end <= applied),
+            Self::Refused(..) => true,
+            _ => false,
+        }
+    }
+}
+
+impl Errand {
+    /// The call's API and error code, if the controller has refused the broker itself.
+    fn refusal(&self, response: CallResponse<'_>) -> Option<(ApiKey, ErrorCode)> {
+        let denial = |api| {
+            let is_denied = calls::controller::is_denied(api, response);
+            is_denied.then_some((api, ErrorCode::ClusterAuthorizationFailed))
+        };
+        match self.kind {
+            ErrandKind::Answered(..) => denial(ApiKey::DescribeQuorum),
+            ErrandKind::ProducerIds(_) => denial(ApiKey::AllocateProducerIds),
+            ErrandKind::CreateTopics(..) if self.creator.is_none() => None,
+            _ => calls::controller::envelope_refusal(response).map(|it| (ApiKey::Envelope, it)),
+        }
+    }
+
     /// Decodes the controller's response. Returns the result together with a flag that is set if
     /// the call may have changed the cluster's metadata, or `None` if the call must be retried.
     fn result(&self, response: CallResponse<'_>) -> Option<(ErrandResult, bool)> {
-        Some(match self {
-            Self::Forward(deferred, _) => match calls::controller::open_envelope(response) {
+        Some(match &self.kind {
+            ErrandKind::Forward(deferred, _) => match calls::controller::open_envelope(response) {
                 Ok(frame) => (
                     ErrandResult::Response(*deferred, frame),
                     gate::access(deferred.api) == Access::Changes,
@@ -378,21 +496,27 @@ impl ErrandKind {
                 Err(ErrorCode::NotController) => return None,
                 Err(_) => (ErrandResult::Disconnect(deferred.connection), false),
             },
-            Self::CreateTopics(reply, topics) => {
-                let answer = calls::controller::created(topics, response)?;
+            ErrandKind::CreateTopics(reply, topics) => {
+                let answer = match self.creator {
+                    None => calls::controller::created(topics, response)?,
+                    Some(_) => {
+                        let frame = calls::controller::open_envelope(response).ok()?;
+                        calls::controller::created_for_client(topics, &frame)?
+                    }
+                };
                 match reply {
                     Some(reply) => (ErrandResult::Command(*reply, answer), true),
                     None => (ErrandResult::Nothing, false),
                 }
             }
-            Self::ProducerIds(reply) => {
+            ErrandKind::ProducerIds(reply) => {
                 let first = calls::controller::first_producer_id(response)?;
                 let first =
                     if planted(Bug::ReuseProducerIdBlock) { ProducerId::new(0) } else { first };
                 let awaited = |reply| ErrandResult::Command(reply, Answer::ProducerIds(first));
                 (reply.map_or(ErrandResult::ProducerIdsAhead(first), awaited), false)
             }
-            Self::Answered(..) => return None,
+            ErrandKind::Answered(..) | ErrandKind::Refused(..) => return None,
         })
     }
 }

@@ -206,7 +206,11 @@ impl Shard {
                         node.probe_answered(now, token, result, &parts.settings)
                     });
                 }
-                Lane::Controller(_) => self.errands.answered(now, token, result),
+                Lane::Controller(_) => {
+                    if let Some(warning) = self.errands.answered(now, token, result) {
+                        self.effects.log(warning);
+                    }
+                }
                 Lane::Markers(_) | Lane::Verification(_) => {
                     for (item, code) in self.coordinators.remote.answered(token, result) {
                         self.with_coordinators(now, |host| {
