@@ -3,6 +3,8 @@
 use core::fmt::{self, Debug};
 
 use super::jaas::JaasContext;
+use super::kerberos::client::KerberosClient;
+use super::oauth::client::TokenClient;
 use super::plain::{self, PlainClient};
 use super::scram::client::ScramClient;
 use super::scram::{self, ScramHash};
@@ -68,7 +70,8 @@ impl SaslClient {
     pub(crate) fn load(options: &SecurityOptions) -> Result<Self, SecurityError> {
         let name = mechanism_name(options)?;
         let mechanism: Box<dyn ClientMechanism> = match name {
-            OAUTHBEARER | GSSAPI => return Err(SecurityError("SEAM".into())),
+            OAUTHBEARER => Box::new(TokenClient::load(options)?),
+            GSSAPI => Box::new(KerberosClient::load(options)?),
             _ => with_password(options, name)?,
         };
         Ok(Self { name, mechanism })

@@ -2,6 +2,8 @@
 
 mod client;
 pub mod jaas;
+pub mod kerberos;
+pub mod oauth;
 mod plain;
 pub mod scram;
 
@@ -12,6 +14,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use self::client::ClientLogin;
 pub(crate) use self::client::SaslClient;
 use self::jaas::JaasContext;
+use self::kerberos::server::KerberosServer;
+use self::oauth::server::TokenValidator;
 use self::plain::PlainUsers;
 use self::scram::ScramHash;
 use self::scram::server::{OwnAccount, ScramServer};
@@ -55,6 +59,12 @@ pub trait Credentials {
 pub trait ServerExchange: Debug + Send {
     /// Handles the client's next message. It may block, and is not called after a final step.
     fn step(&mut self, message: &[u8], credentials: &dyn Credentials) -> LoginStep;
+
+    /// The rejection that follows the last challenge, if that was an error. Some clients close the
+    /// connection instead of acknowledging the error, and their failure must be logged too.
+    fn pending_failure(&self) -> Option<LoginStep> {
+        None
+    }
 }
 
 trait ServerMechanism: Debug + Send + Sync {
@@ -62,19 +72,20 @@ trait ServerMechanism: Debug + Send + Sync {
 }
 
 /// The mechanisms of one listener.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SaslServer {
     /// Problems that do not stop the start, such as an identity provider that is down.
     pub warnings: Vec<String>,
     mechanisms: Vec<(&'static str, Box<dyn ServerMechanism>)>,
     plain_users: Option<PlainUsers>,
+    validator: Option<Arc<TokenValidator>>,
 }
 
 impl SaslServer {
     /// # Errors
     /// The settings of an enabled mechanism are invalid or incomplete.
     pub fn load(settings: &BrokerSettings, listener: &str) -> Result<Self, SecurityError> {
-        let mut server = Self { warnings: Vec::new(), mechanisms: Vec::new(), plain_users: None };
+        let mut server = Self::default();
         let security = settings.security.listeners.get(listener);
         for &(name, _) in security.iter().flat_map(|security| &security.mechanisms) {
             let options = settings.security_options(listener, Some(name));
@@ -83,7 +94,11 @@ impl SaslServer {
             let warnings = &mut server.warnings;
             let mechanism: Box<dyn ServerMechanism> = match (ScramHash::of_mechanism(name), name) {
                 (Some(hash), _) => Box::new(scram_server(settings, listener, hash, &jaas)),
-                (None, OAUTHBEARER | GSSAPI) => return Err(SecurityError("SEAM".into())),
+                (None, OAUTHBEARER) => {
+                    let validator = TokenValidator::load(&options, &jaas, warnings)?;
+                    Box::new(Arc::clone(server.validator.insert(validator)))
+                }
+                (None, GSSAPI) => Box::new(KerberosServer::load(&options, &jaas)?),
                 (None, _) => {
                     Box::new(server.plain_users.insert(PlainUsers::load(&jaas, warnings)?).clone())
                 }
@@ -112,6 +127,11 @@ impl SaslServer {
             is_valid |= scram::server::check_password(hash, user, password, credentials);
         }
         is_valid.then(|| Principal::user(user))
+    }
+
+    /// Checks a bearer token as OAUTHBEARER does, for the admin port. It may block.
+    pub fn check_token(&self, token: &str) -> Option<Principal> {
+        self.validator.as_ref()?.validate(token).ok().map(|(principal, _)| principal)
     }
 }
 
