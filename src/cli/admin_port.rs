@@ -2,72 +2,170 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 
 use super::CliError;
+use super::client_settings::{ClientOptions, ClientSettings, Destination};
+use crate::client::{TlsSession, host_of, speaks_tls, tls_failure};
+use crate::config::Secret;
 use crate::runtime::Status;
+use crate::security::connector::Connector;
 
-/// The option that names the admin port.
+const ADMIN: &str = "127.0.0.1:9644";
+
+/// How to reach admin ports.
 #[derive(Clone, Debug, Args)]
-pub(super) struct AdminPort {
-    /// Admin port of the broker, as `millstream serve` prints it
-    #[arg(
-        long,
-        short,
-        value_name = "HOST:PORT",
-        env = "MILLSTREAM_ADMIN",
-        default_value = "127.0.0.1:9644"
-    )]
-    pub(super) admin: String,
+pub(super) struct AdminPortOptions {
+    /// Admin port of the broker, as `millstream serve` prints it; it may start with http:// or https://
+    /// [env: MILLSTREAM_ADMIN] [default: 127.0.0.1:9644]
+    #[arg(long, short, value_name = "HOST:PORT")]
+    admin: Option<String>,
     /// Give up if the broker does not respond for this many seconds; one with a core that hangs responds
     /// after five
     #[arg(long, value_name = "SECONDS", default_value_t = 10,
         value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Scheme {
+    /// Without TLS. A login is sent only over loopback.
+    Unnamed,
+    /// The address starts with `http://`, which permits a login without TLS.
+    Http,
+    Https,
+    /// The brokers' settings have TLS, which the admin port need not have. A port without TLS is
+    /// asked without a login.
+    HttpsIfOffered,
+}
+
+/// A client of one admin port.
+#[derive(Debug)]
+pub(super) struct AdminPort {
+    /// `host:port`.
+    pub(super) admin: String,
+    scheme: Scheme,
+    timeout: u64,
+    connector: Arc<Connector>,
+    /// The value of the header `authorization`.
+    login: Option<Secret>,
+}
+
+impl AdminPortOptions {
+    /// Returns one client for each comma-separated address, so at least one.
+    pub(super) fn ports(&self) -> Result<Vec<AdminPort>, CliError> {
+        let destination = Destination::AdminPorts(self.admin.as_deref());
+        let mut settings = ClientSettings::gather(&self.client, destination)?;
+        let addresses = settings.addresses().unwrap_or(ADMIN).to_owned();
+        let usual = match settings.has_tls() {
+            true if self.client.asks_for_tls() => Scheme::Https,
+            true => Scheme::HttpsIfOffered,
+            false => Scheme::Unnamed,
+        };
+        if addresses.contains("https://") {
+            settings.enable_tls();
+        }
+        settings.ask_for_password()?;
+        let connector = settings.connector()?;
+        let token = match settings.admin_token() {
+            Some(token) => Some(token.trim().to_owned()),
+            None => connector.token().map_err(|error| CliError::Message(error.0))?,
+        };
+        let bearer = token.map(|token| format!("Bearer {token}"));
+        let basic = connector.password().map(|(user, password)| format!("{user}:{password}"));
+        let login = bearer.or(basic.map(|it| format!("Basic {}", STANDARD.encode(it)))).map(Secret);
+        let port = |address: &str| {
+            let (scheme, admin) = match address.trim().split_once("://") {
+                Some(("http", admin)) => (Scheme::Http, admin),
+                Some(("https", admin)) => (Scheme::Https, admin),
+                _ => (usual, address.trim()),
+            };
+            let (connector, login) = (Arc::clone(&connector), login.clone());
+            let admin = admin.trim_end_matches('/').to_owned();
+            AdminPort { admin, scheme, timeout: self.timeout, connector, login }
+        };
+        Ok(addresses.split(',').map(port).collect())
+    }
+}
+
+/// The text of an HTTP response.
+struct HttpResponse {
+    text: String,
+    had_login: bool,
 }
 
 impl AdminPort {
-    /// Returns one `AdminPort` for each comma-separated address.
-    pub(super) fn each(&self) -> Vec<Self> {
-        self.admin
-            .split(',')
-            .map(|admin| Self { admin: admin.trim().to_owned(), ..*self })
-            .collect()
-    }
-
     /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
         let admin = &self.admin;
-        let answer = self.reporting_silence(|| self.ask("/status")).map_err(|error| {
-            CliError::Message(match error.kind() {
-                io::ErrorKind::ConnectionRefused => format!(
-                    "no admin port at {admin}: connection refused. Is a broker running? `millstream \
-                     serve` prints its admin port when it starts: name it with --admin HOST:PORT"
+        let answer = self.reporting_silence(|| self.ask("/status"));
+        let answer = answer.map_err(|error| CliError::Message(self.explain(&error)))?;
+        let (head, body) = answer.text.split_once("\r\n\r\n").unwrap_or((&answer.text, ""));
+        let problem = match (head.split(' ').nth(1), body.trim()) {
+            (Some("200"), _) => match serde_json::from_str(body) {
+                Ok(status) => return Ok(status),
+                Err(error) => format!(
+                    "unexpected response from {admin}: {error}. Is it the admin port of a broker of \
+                     this version?"
                 ),
-                io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => not_http(admin),
-                io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                    format!("{admin} did not respond in {} s; --timeout allows more", self.timeout)
-                }
-                _ => format!("status request to {admin} failed: {error}"),
-            })
-        })?;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-        if head.split(' ').nth(1).is_none_or(|code| code != "200") {
-            return Err(CliError::Message(match body.trim() {
-                "" => not_http(admin),
-                reason => format!("status request to {admin} failed: {reason}"),
-            }));
+            },
+            (Some("401"), _) if answer.had_login => {
+                format!("{admin} rejects the login: check the user and password, or the token")
+            }
+            (Some("401"), _) if self.login.is_some() => format!(
+                "{admin} asks for a login, but has no TLS to protect it: set admin.ssl.enable=true on \
+                 the broker, or send it as clear text with --admin http://{admin}"
+            ),
+            (Some("401"), _) => format!(
+                "{admin} asks for a login: add --user NAME, --token-file FILE, --tls-cert FILE or \
+                 --profile NAME"
+            ),
+            (_, "") => self.not_http(),
+            (_, reason) => format!("status request to {admin} failed: {reason}"),
+        };
+        Err(CliError::Message(problem))
+    }
+
+    fn explain(&self, error: &io::Error) -> String {
+        let admin = &self.admin;
+        if self.scheme == Scheme::Https && is_without_tls(error) && !self.speaks_tls() {
+            return format!("{admin} does not speak TLS: name it as --admin http://{admin}");
         }
-        serde_json::from_str(body).map_err(|error| {
-            CliError::Message(format!(
-                "unexpected response from {admin}: {error}. Is it the admin port of a broker of this \
-                 version?"
-            ))
-        })
+        if let Some(reason) = tls_failure(error) {
+            return format!("could not connect to {admin}: {reason}");
+        }
+        match error.kind() {
+            io::ErrorKind::ConnectionRefused => format!(
+                "no admin port at {admin}: connection refused. Is a broker running? `millstream \
+                 serve` prints its admin port when it starts: name it with --admin HOST:PORT"
+            ),
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => self.not_http(),
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+                format!("{admin} did not respond in {} s; --timeout allows more", self.timeout)
+            }
+            _ => format!("status request to {admin} failed: {error}"),
+        }
+    }
+
+    fn speaks_tls(&self) -> bool {
+        self.connect().is_ok_and(|stream| speaks_tls(&stream))
+    }
+
+    fn not_http(&self) -> String {
+        let admin = &self.admin;
+        if matches!(self.scheme, Scheme::Unnamed | Scheme::Http) && self.speaks_tls() {
+            return format!("{admin} speaks TLS: add --tls, --tls-ca FILE or --profile NAME");
+        }
+        format!("{admin} is not an admin port: it does not speak HTTP")
     }
 
     /// Runs `request`, and prints a notice if it is still pending after one second.
@@ -87,16 +185,58 @@ impl AdminPort {
         })
     }
 
-    fn ask(&self, path: &str) -> io::Result<String> {
-        let timeout = Duration::from_secs(self.timeout);
-        let mut stream = connect(self.admin.to_socket_addrs()?, timeout)?;
-        stream.set_read_timeout(Some(timeout))?;
-        let host = &self.admin;
-        write!(stream, "GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+    fn ask(&self, path: &str) -> io::Result<HttpResponse> {
+        let has_tls = matches!(self.scheme, Scheme::Https | Scheme::HttpsIfOffered);
+        match self.get(path, has_tls) {
+            Err(error)
+                if self.scheme == Scheme::HttpsIfOffered
+                    && is_without_tls(&error)
+                    && !self.speaks_tls() =>
+            {
+                self.get(path, false)
+            }
+            response => response,
+        }
     }
+
+    fn get(&self, path: &str, has_tls: bool) -> io::Result<HttpResponse> {
+        let mut stream = self.connect()?;
+        let may_log_in = match self.scheme {
+            Scheme::Unnamed => stream.peer_addr()?.ip().is_loopback(),
+            Scheme::Http => true,
+            Scheme::Https | Scheme::HttpsIfOffered => has_tls,
+        };
+        let login = self.login.as_ref().filter(|_| may_log_in);
+        let header = login.map_or_else(String::new, |it| format!("authorization: {}\r\n", it.0));
+        let host = &self.admin;
+        let request =
+            format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n{header}connection: close\r\n\r\n");
+        let mut bytes = Vec::new();
+        if let Some(client) = self.connector.tls().filter(|_| has_tls) {
+            let mut tls = TlsSession::begin(client, host_of(host))?;
+            tls.write_all(&mut stream, request.as_bytes())?;
+            while tls.read(&mut stream, &mut bytes)? {}
+        } else {
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_end(&mut bytes)?;
+        }
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        Ok(HttpResponse { text, had_login: login.is_some() })
+    }
+
+    fn connect(&self) -> io::Result<TcpStream> {
+        let timeout = Duration::from_secs(self.timeout);
+        let stream = connect(self.admin.to_socket_addrs()?, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+}
+
+/// Whether a failed TLS handshake may mean that the port has no TLS.
+fn is_without_tls(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
+    matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof)
 }
 
 /// Connects to the first of `addresses` that accepts. All are tried because `localhost` often
@@ -110,10 +250,6 @@ fn connect(
         stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
     }
     stream
-}
-
-fn not_http(admin: &str) -> String {
-    format!("{admin} is not an admin port: it does not speak HTTP")
 }
 
 #[cfg(test)]

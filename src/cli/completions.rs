@@ -13,7 +13,7 @@ const PROGRAM: &str = "millstream";
 
 /// Print a script that completes commands, options, topics and groups in a shell
 ///
-/// The names of topics and groups come from the cluster that --bootstrap or MILLSTREAM_BOOTSTRAP names.
+/// The names of topics and groups come from the cluster that the options or variables name.
 /// Print the script again after an upgrade.
 #[derive(Debug, Args)]
 #[command(after_help = "\

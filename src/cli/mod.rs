@@ -1,8 +1,11 @@
 //! The command line: one module for each command.
 
+pub mod acls;
 mod admin_port;
 pub mod bench;
+mod bootstrap;
 pub mod check;
+mod client_settings;
 pub mod cluster;
 pub mod completions;
 pub mod configs;
@@ -21,6 +24,7 @@ mod moves;
 mod names;
 pub mod offsets;
 mod output;
+mod password;
 pub mod produce;
 mod question;
 pub mod quotas;
@@ -37,24 +41,19 @@ pub mod top;
 pub mod topics;
 pub mod transactions;
 mod units;
+pub mod users;
 pub mod verify;
 
-use core::time::Duration;
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
+pub use self::bootstrap::Bootstrap;
 pub use self::failure::CliError;
-use crate::client::{ClientError, Cluster};
 
 /// Exit code for a check that ran and failed. Codes 1 and 2 mean that the command could not run.
 const REFUTED: u8 = 3;
-const BOOTSTRAP: &str = "127.0.0.1:9092";
-/// Default timeout of administrative commands.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Default timeout of commands that read or write records, long enough to survive a broker restart.
-const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A Kafka-compatible event broker, and tools for any Kafka cluster
 #[derive(Debug, Parser)]
@@ -87,6 +86,8 @@ enum Command {
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
     LogDirs(log_dirs::LogDirsArgs),
+    Users(users::UsersArgs),
+    Acls(acls::AclsArgs),
     Secure(secure::SecureArgs),
     Bench(Box<bench::BenchArgs>),
     Verify(verify::VerifyArgs),
@@ -96,51 +97,6 @@ enum Command {
     Inspect(inspect::InspectArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
-}
-
-/// How to reach a cluster.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Connection")]
-pub struct Bootstrap {
-    /// Brokers to connect to first, comma-separated
-    #[arg(
-        long,
-        short,
-        visible_alias = "bootstrap-server",
-        alias = "brokers",
-        value_name = "HOST:PORT",
-        env = "MILLSTREAM_BOOTSTRAP",
-        default_value = BOOTSTRAP
-    )]
-    bootstrap: String,
-    /// Give up if no broker answers for this many seconds [default: 120 for produce, consume, verify
-    /// and bench, 30 for other commands]
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
-}
-
-impl Bootstrap {
-    /// Creates a client for the bootstrap addresses.
-    ///
-    /// # Errors
-    ///
-    /// Fails if an address is malformed.
-    pub fn cluster(&self) -> Result<Cluster, ClientError> {
-        self.with_timeout(TIMEOUT)
-    }
-
-    /// Creates a client with the longer default timeout, for commands that read or write records.
-    fn patient_cluster(&self) -> Result<Cluster, ClientError> {
-        self.with_timeout(LONG_TIMEOUT)
-    }
-
-    fn with_timeout(&self, default: Duration) -> Result<Cluster, ClientError> {
-        let mut cluster = Cluster::new(&self.bootstrap)?;
-        cluster.set_timeout(self.timeout.map_or(default, Duration::from_secs));
-        cluster.set_warns_of_shared_address(true);
-        cluster.set_awaits_first_broker(self.timeout.is_some());
-        Ok(cluster)
-    }
 }
 
 /// Parses the command line and runs the command.
@@ -158,6 +114,8 @@ pub fn run() -> ExitCode {
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),
         Command::LogDirs(args) => log_dirs::run(&args),
+        Command::Users(args) => users::run(&args),
+        Command::Acls(args) => acls::run(&args),
         Command::Secure(args) => secure::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Verify(args) => verify::run(&args),

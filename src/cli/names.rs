@@ -7,13 +7,12 @@ use clap::Args;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use regex::Regex;
 
-use super::CliError;
+use super::{Bootstrap, CliError};
 use crate::client::{Cluster, TopicInfo, groups, transactions};
 use crate::config;
 
 /// Timeout for broker requests made during shell completion.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
-const BOOTSTRAP: [&str; 4] = ["--bootstrap", "--bootstrap-server", "--brokers", "-b"];
 
 /// One topic, by its place or by an option.
 #[derive(Clone, Debug, Args)]
@@ -154,17 +153,9 @@ pub(super) fn nearest_group(cluster: &mut Cluster, name: &str) -> Option<String>
     config::nearest(name, groups.iter().map(|group| group.id.as_str())).map(str::to_owned)
 }
 
-/// Creates a client for the bootstrap addresses on the command line being completed.
+/// Creates a client for the connection options on the command line being completed.
 fn cluster() -> Option<Cluster> {
-    let arguments: Vec<String> = std::env::args().collect();
-    let named = arguments.iter().enumerate().find_map(|(at, argument)| {
-        let (name, value) = argument.split_once('=').unwrap_or((argument, ""));
-        let is_option = BOOTSTRAP.contains(&name);
-        let value = if value.is_empty() { arguments.get(at + 1)?.as_str() } else { value };
-        is_option.then(|| value.to_owned())
-    });
-    let bootstrap = named.or_else(|| std::env::var("MILLSTREAM_BOOTSTRAP").ok());
-    let mut cluster = Cluster::new(bootstrap.as_deref().unwrap_or(super::BOOTSTRAP)).ok()?;
+    let mut cluster = Bootstrap::cluster_for_completion(std::env::args())?;
     cluster.set_timeout(COMPLETION_TIMEOUT);
     Some(cluster)
 }

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use super::bootstrap::only_sasl_user;
 use super::json::Json;
 use super::output::{print, print_json, print_rows};
 use super::{Bootstrap, CliError, units};
@@ -17,6 +18,8 @@ Quotas:
   controller_mutation_rate  partitions created and deleted per second
   connection_creation_rate  connections per second, for addresses
 
+--user names the user of a quota here; --sasl-user names the user who logs in.
+
 Examples:
   millstream quotas set --client-id batch producer_byte_rate=1MiB
   millstream quotas set --default-client-id consumer_byte_rate=10MiB
@@ -31,10 +34,13 @@ pub struct QuotasArgs {
 #[derive(Debug, Subcommand)]
 enum QuotasAction {
     /// List all quotas, or those of some users, client ids or addresses
-    #[command(after_help = "\
+    #[command(
+        mut_arg("login_user", only_sasl_user),
+        after_help = "\
 Examples:
   millstream quotas list
-  millstream quotas list --client-id batch --json")]
+  millstream quotas list --client-id batch --json"
+    )]
     List {
         #[command(flatten)]
         whose: Whose,
@@ -45,10 +51,13 @@ Examples:
         bootstrap: Bootstrap,
     },
     /// Set quotas
-    #[command(after_help = "\
+    #[command(
+        mut_arg("login_user", only_sasl_user),
+        after_help = "\
 Examples:
   millstream quotas set --client-id batch producer_byte_rate=1MiB
-  millstream quotas set --user ann --default-client-id request_percentage=50")]
+  millstream quotas set --user ann --default-client-id request_percentage=50"
+    )]
     Set {
         #[command(flatten)]
         whose: Whose,
@@ -59,9 +68,12 @@ Examples:
         bootstrap: Bootstrap,
     },
     /// Remove quotas
-    #[command(after_help = "\
+    #[command(
+        mut_arg("login_user", only_sasl_user),
+        after_help = "\
 Example:
-  millstream quotas delete --client-id batch producer_byte_rate")]
+  millstream quotas delete --client-id batch producer_byte_rate"
+    )]
     Delete {
         #[command(flatten)]
         whose: Whose,

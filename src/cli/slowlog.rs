@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::CliError;
-use super::admin_port::AdminPort;
+use super::admin_port::AdminPortOptions;
 use super::json::Json;
 use super::output::print_rows;
 use super::timestamp;
@@ -45,7 +45,7 @@ pub struct SlowlogArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    admin: AdminPort,
+    admin: AdminPortOptions,
 }
 
 /// Prints the broker's slow requests, slowest first.
@@ -54,7 +54,10 @@ pub struct SlowlogArgs {
 ///
 /// Fails if the broker does not respond.
 pub fn run(args: &SlowlogArgs) -> Result<(), CliError> {
-    let mut slow = args.admin.status()?.slow;
+    let [port] = &args.admin.ports()?[..] else {
+        return Err(CliError::Message("slowlog shows one broker: name it with --admin".to_owned()));
+    };
+    let mut slow = port.status()?.slow;
     slow.retain(|slow| args.api.as_ref().is_none_or(|api| slow.api.eq_ignore_ascii_case(api)));
     slow.sort_by_key(|slow| core::cmp::Reverse(own_nanos(slow)));
     slow.truncate(args.max);

@@ -2,9 +2,8 @@
 
 use super::options::LoadOptions;
 use crate::cli::CliError;
-use crate::client::admin::{NewTopic, create_topic, delete_topic};
-use crate::client::{ClientError, Cluster};
-use crate::protocol::ErrorCode;
+use crate::client::Cluster;
+use crate::client::admin::{NewTopic, create_topic, delete_topic, exists_despite};
 
 /// The topics used by a run.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ pub(super) fn prepare(cluster: &mut Cluster, load: &LoadOptions) -> Result<Topic
             settings: &load.settings,
         };
         match create_topic(cluster, &new) {
-            Err(error) if !is_ours && exists(&error) => {}
+            Err(error) if !is_ours && exists_despite(cluster, &name, &error) => {}
             Err(error) => {
                 topics.remove(cluster);
                 return Err(error.into());
@@ -47,10 +46,6 @@ pub(super) fn prepare(cluster: &mut Cluster, load: &LoadOptions) -> Result<Topic
         topics.names.push(name);
     }
     Ok(topics)
-}
-
-fn exists(error: &ClientError) -> bool {
-    error.code() == Some(ErrorCode::TopicAlreadyExists)
 }
 
 impl Topics {

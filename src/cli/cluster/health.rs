@@ -70,6 +70,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
         let verdict = check(&mut cluster);
         let obstacle = match &verdict {
             Ok(verdict) => verdict.problems.first().cloned(),
+            Err(error) if error.is_denial() => None,
             Err(error) => Some(error.cause()),
         };
         let Some(obstacle) = obstacle.filter(|_| begun.elapsed() < limit) else {
@@ -121,8 +122,8 @@ fn check(cluster: &mut Cluster) -> Result<Verdict, ClientError> {
     }
     if problems.is_empty() && overview.ailing.is_empty() {
         let cluster = &mut nodes::impatient(cluster);
-        let confirmed = await_catch_up(cluster, &overview)
-            .and_then(|()| compare_views(cluster.timeout(), &mut overview));
+        let confirmed =
+            await_catch_up(cluster, &overview).and_then(|()| compare_views(cluster, &mut overview));
         problems.extend(confirmed.err());
     }
     problems.extend(partition_problem(&overview));
@@ -158,12 +159,9 @@ fn await_catch_up(cluster: &mut Cluster, overview: &Overview) -> Result<(), Stri
 ///
 /// This detects a broker that has just restarted: it serves requests only after it has learned
 /// which in-sync replica sets it was dropped from.
-fn compare_views(timeout: Duration, overview: &mut Overview) -> Result<(), String> {
+fn compare_views(cluster: &Cluster, overview: &mut Overview) -> Result<(), String> {
     for node in overview.status.nodes.iter().filter(|node| node.is_broker) {
-        let topics = Cluster::new(&node.address).and_then(|mut broker| {
-            broker.set_timeout(timeout);
-            broker.topics()
-        });
+        let topics = cluster.only_at(&node.address).and_then(|mut broker| broker.topics());
         let down = |error: ClientError| format!("node {} is down: {}", node.id, error.cause());
         let partitions = by_name(topics.map_err(down)?);
         let ailing = overview.ailing_among(&partitions);

@@ -3,23 +3,55 @@
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::client::{Cluster, OffsetAt, Patience, TopicInfo, offsets, timestamps};
+use crate::client::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets, timestamps};
+use crate::config::{BrokerSettings, SecurityOptions};
 use crate::runtime::{RemoteLogs, RemoteQuestion};
+use crate::security::connector::Connector;
 use crate::types::{Address, PartitionIndex, TopicPartition};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The client properties with which this node connects to brokers.
+static OPTIONS: OnceLock<SecurityOptions> = OnceLock::new();
+/// Kept between queries, because it caches tokens and hashed passwords.
+static CONNECTOR: Mutex<Option<Arc<Connector>>> = Mutex::new(None);
+
+/// Makes all later queries use the node's inter-broker protocol and credentials.
+pub(super) fn log_in_as(settings: &BrokerSettings) {
+    if let Some(to_brokers) = &settings.security.to_brokers {
+        OPTIONS.get_or_init(|| settings.client_options(to_brokers));
+    }
+}
+
+fn client(own: &Address) -> Option<Cluster> {
+    let Some(options) = OPTIONS.get() else { return Cluster::new(&own.to_string()).ok() };
+    let mut connector = CONNECTOR.lock().unwrap_or_else(PoisonError::into_inner);
+    if connector.is_none() {
+        *connector = Connector::new(options).ok().map(Arc::new);
+    }
+    Cluster::secured(&own.to_string(), connector.clone()?).ok()
+}
 
 /// Queries the partitions' leaders, first for start and end offsets, then for the timestamp of the
 /// first unread record at each committed offset. Results that do not arrive within `limit` are
 /// omitted.
 pub(super) fn ask(own: &Address, question: &RemoteQuestion<'_>, limit: Duration) -> RemoteLogs {
     let (mut logs, patience) = (RemoteLogs::default(), Patience::new(limit));
-    let Ok(mut cluster) = Cluster::new(&own.to_string()) else { return logs };
+    let Some(mut cluster) = client(own) else { return logs };
     cluster.set_timeout(REQUEST_TIMEOUT);
     let (mut topics, mut silent) = (Vec::<TopicInfo>::new(), BTreeSet::from([-1]));
     for (name, committed) in question.iter().take_while(|_| patience.left().is_some()) {
-        let Ok(mut topic) = cluster.topic(name, false) else { continue };
+        let mut topic = match cluster.topic(name, false) {
+            Ok(topic) => topic,
+            Err(ClientError::Rejected { .. }) => {
+                // The certificate files may have been renewed, so the next query reads them again.
+                CONNECTOR.lock().unwrap_or_else(PoisonError::into_inner).take();
+                return logs;
+            }
+            Err(_) => continue,
+        };
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         for index in committed.iter().map(|(index, _)| index.get()).collect::<BTreeSet<_>>() {
             by_leader.entry(topic.leader(index)).or_default().push(index);

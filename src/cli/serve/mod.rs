@@ -136,6 +136,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
+    leaders::log_in_as(settings);
     let admin = admin(&settings.operation, broker.observer(), voice);
     match broker.wait_until_serving() {
         Ok(()) => {}

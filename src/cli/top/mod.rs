@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::admin_port::AdminPort;
+use super::admin_port::AdminPortOptions;
 use super::refresh::Refresher;
 use super::slowlog::{own_nanos, places};
 use super::table::Table;
@@ -36,7 +36,7 @@ pub struct TopArgs {
     #[arg(long, short = 'n', value_name = "N")]
     count: Option<u64>,
     #[command(flatten)]
-    admin: AdminPort,
+    admin: AdminPortOptions,
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
@@ -50,20 +50,19 @@ fn seconds(text: &str) -> Result<f64, String> {
 ///
 /// Fails if the broker does not respond.
 pub fn run(args: &TopArgs) -> Result<(), CliError> {
+    // A prompt for the password must come before the refresher takes over the terminal.
+    let (ports, mut left) = (args.admin.ports()?, args.count.unwrap_or(u64::MAX));
     let (refresher, interval) = (Refresher::new()?, Duration::from_secs_f64(args.interval));
-    let (ports, mut left) = (args.admin.each(), args.count.unwrap_or(u64::MAX));
-    if ports.len() > 1 {
-        return nodes::run(&ports, &refresher, interval, left);
-    }
-    let mut before = Some(args.admin.status()?);
+    let [port] = &ports[..] else { return nodes::run(&ports, &refresher, interval, left) };
+    let mut before = Some(port.status()?);
     while left > 0 {
         if refresher.is_over(interval) {
             return Ok(());
         }
-        match args.admin.status() {
+        match port.status() {
             Ok(now) => {
                 if let Some(before) = before.as_ref().filter(|before| is_later(before, &now)) {
-                    refresher.show(&view(before, &now, &args.admin.admin))?;
+                    refresher.show(&view(before, &now, &port.admin))?;
                     left -= 1;
                 }
                 before = Some(now);

@@ -24,7 +24,7 @@ use super::output::{print, print_json};
 use super::produce::{codec, codecs};
 use super::signals::Signals;
 use super::{Bootstrap, CliError, units};
-use crate::client::admin::{NewTopic, create_topic, delete_topic};
+use crate::client::admin::{NewTopic, create_topic, delete_topic, exists_despite};
 use crate::client::transactions::fence;
 use crate::client::{ClientError, Cluster, Patience, TopicInfo};
 use crate::load::bytes;
@@ -223,8 +223,7 @@ fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicIn
         settings: &args.settings,
     };
     match create_topic(cluster, &new) {
-        Err(error)
-            if args.topic.is_some() && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+        Err(error) if args.topic.is_some() && exists_despite(cluster, &name, &error) => {}
         created => created?,
     }
     let patience = cluster.patience();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClientError, Cluster, TopicInfo};
+use super::{Answer, ClientError, Cluster, TopicInfo};
 use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
 };
@@ -61,10 +61,17 @@ pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic<'_>) -> Result<(), C
         let response: CreateTopicsResponse<'_> = answer.decode()?;
         let result = response.topics.iter().find(|result| result.name == topic.name);
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, format!("could not create topic {}", topic.name), code, message)
+        outcome(cluster, &answer, format!("could not create topic {}", topic.name), code, message)
     })?;
     cluster.await_spread(topic.name);
     Ok(())
+}
+
+/// Whether a topic exists although its creation has failed with `error`. A client without the
+/// permission to create topics is denied even for an existing one.
+pub fn exists_despite(cluster: &mut Cluster, name: &str, error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::TopicAlreadyExists)
+        || (error.is_denial() && cluster.topic(name, false).is_ok())
 }
 
 /// Deletes a topic.
@@ -85,7 +92,7 @@ pub fn delete_topic(cluster: &mut Cluster, name: &str) -> Result<(), ClientError
         let response: DeleteTopicsResponse<'_> = answer.decode()?;
         let result = response.responses.iter().find(|result| result.name == Some(name));
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, format!("could not delete topic {name}"), code, message)
+        outcome(cluster, &answer, format!("could not delete topic {name}"), code, message)
     })
 }
 
@@ -106,7 +113,13 @@ pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<(
         let response: CreatePartitionsResponse<'_> = answer.decode()?;
         let result = response.results.iter().next();
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, format!("could not add partitions to topic {name}"), code, message)
+        outcome(
+            cluster,
+            &answer,
+            format!("could not add partitions to topic {name}"),
+            code,
+            message,
+        )
     })
 }
 
@@ -132,7 +145,7 @@ pub fn delete_records(
         let result = response.topics.iter().flat_map(|topic| topic.partitions).next();
         let code = result.map_or(-1, |it| it.error_code);
         let what = format!("could not delete records of {} partition {index}", topic.name);
-        outcome(cluster, what, code, None)?;
+        outcome(cluster, &answer, what, code, None)?;
     }
     Ok(())
 }
@@ -144,6 +157,7 @@ pub(super) fn timeout_ms(cluster: &Cluster) -> i32 {
 
 pub(super) fn outcome(
     cluster: &mut Cluster,
+    answer: &Answer,
     what: String,
     code: i16,
     message: Option<&str>,
@@ -154,7 +168,7 @@ pub(super) fn outcome(
     if code == ErrorCode::NotController.code() {
         cluster.forget_controller();
     }
-    Err(ClientError::refused(what, code, message))
+    Err(answer.refused(what, code, message))
 }
 
 /// Runs `attempt`, retrying while the controller is changing. A request whose connection was lost

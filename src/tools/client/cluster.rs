@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::connection::{ConnectionSetup, plaintext};
 use super::{Answer, ClientError, Connection, Patience};
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Request};
+use crate::security::connector::Connector;
 use crate::types::{CollectTree as _, Uuid};
 
 /// Default port for an address that has none.
@@ -116,6 +118,7 @@ pub struct Cluster {
     forwards: bool,
     /// Open connections, keyed by address so that a node and a bootstrap server can share one.
     connections: BTreeMap<String, Connection>,
+    connector: Arc<Connector>,
     timeout: Duration,
     read_committed: bool,
     warns_of_shared_address: bool,
@@ -130,6 +133,15 @@ impl Cluster {
     ///
     /// Fails if the list is empty or an address is malformed.
     pub fn new(bootstrap: &str) -> Result<Self, ClientError> {
+        Self::secured(bootstrap, plaintext())
+    }
+
+    /// Like [`Cluster::new`], with the TLS and SASL settings of `connector`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Cluster::new`].
+    pub fn secured(bootstrap: &str, connector: Arc<Connector>) -> Result<Self, ClientError> {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         let with_port = |address: &str| match address.contains(':') {
             true => address.to_owned(),
@@ -158,6 +170,7 @@ impl Cluster {
             controller: -1,
             forwards: true,
             connections,
+            connector,
             timeout: TIMEOUT,
             read_committed: false,
             warns_of_shared_address: false,
@@ -175,9 +188,23 @@ impl Cluster {
             listed: Arc::clone(&self.listed),
             dropped: self.dropped.clone(),
             connections: BTreeMap::new(),
+            connector: Arc::clone(&self.connector),
             warns_of_shared_address: false,
             ..*self
         }
+    }
+
+    /// Returns a client with the same credentials and timeout that knows only `address`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address is malformed.
+    pub fn only_at(&self, address: &str) -> Result<Self, ClientError> {
+        Ok(Self { timeout: self.timeout, ..Self::secured(address, Arc::clone(&self.connector))? })
+    }
+
+    pub fn connector(&self) -> &Arc<Connector> {
+        &self.connector
     }
 
     /// Sets the time limit for connecting, for receiving a response, and for finding a leader or
@@ -235,7 +262,7 @@ impl Cluster {
         let answer = self.metadata(Some(&topics), create)?;
         let response: MetadataResponse<'_> = answer.decode()?;
         let found = response.topics.iter().find(|topic| topic.name == Some(name));
-        let refused = |code| ClientError::refused(format!("topic {name}"), code, None);
+        let refused = |code| answer.refused(format!("topic {name}"), code, None);
         let topic = found.ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition.code()))?;
         if topic.error_code != 0 {
             return Err(refused(topic.error_code));
@@ -372,12 +399,29 @@ impl Cluster {
     pub(super) fn await_spread(&mut self, name: &str) {
         let mut patience = Patience::new(LOOKUP_TIMEOUT_FIRST);
         for address in self.listed.iter().filter(|_| self.has_several) {
-            let Ok(mut broker) = Self::new(address) else { continue };
+            let Ok(mut broker) = self.only_at(address) else { continue };
             broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
             while let Err(error) = broker.topic(name, false)
                 && error.code().is_some()
                 && patience.after(error).is_ok()
             {}
+        }
+    }
+
+    /// Waits briefly until each broker has applied a change, so that the next command finds it
+    /// wherever it connects. A broker that cannot tell is skipped.
+    pub(super) fn await_everywhere(
+        &self,
+        mut has_applied: impl FnMut(&mut Self) -> Result<bool, ClientError>,
+    ) {
+        const PAUSE: Duration = Duration::from_millis(20);
+        let patience = Patience::new(LOOKUP_TIMEOUT_FIRST);
+        for address in self.listed.iter() {
+            let Ok(mut broker) = self.only_at(address) else { continue };
+            broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
+            while patience.left().is_some() && matches!(has_applied(&mut broker), Ok(false)) {
+                std::thread::sleep(PAUSE);
+            }
         }
     }
 
@@ -478,8 +522,13 @@ impl Cluster {
             None => Arc::clone(&self.listed),
         };
         if !self.connections.contains_key(address) {
-            let (brokers, timeout) = (Arc::clone(&brokers), self.timeout.min(RESPONSE_TIMEOUT_MAX));
-            let opened = Connection::open_among(address, brokers, timeout, lookup_timeout);
+            let setup = ConnectionSetup {
+                connector: Arc::clone(&self.connector),
+                brokers: Arc::clone(&brokers),
+                response_timeout: self.timeout.min(RESPONSE_TIMEOUT_MAX),
+                lookup_timeout,
+            };
+            let opened = Connection::open_with(address, setup);
             let connection = opened.inspect_err(|_| self.give_up(address))?;
             self.connections.insert(address.to_owned(), connection);
             self.failed.remove(address);

@@ -139,7 +139,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
     for result in response.results {
         if result.error_code != 0 {
             let what = format!("could not read the settings of {resource}");
-            return Err(ClientError::refused(what, result.error_code, result.error_message));
+            return Err(answer.refused(what, result.error_code, result.error_message));
         }
         settings.extend(result.configs.iter().map(|config| Setting {
             name: config.name.to_owned(),
@@ -246,6 +246,12 @@ pub fn alter(
         let response: IncrementalAlterConfigsResponse<'_> = answer.decode()?;
         let result = response.responses.iter().next();
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, format!("could not change the settings of {resource}"), code, message)
+        outcome(
+            cluster,
+            &answer,
+            format!("could not change the settings of {resource}"),
+            code,
+            message,
+        )
     })
 }

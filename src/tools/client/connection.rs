@@ -1,18 +1,22 @@
-//! A blocking connection to one broker: framing, correlation ids and version negotiation.
+//! A blocking connection to one broker: framing, correlation ids, version negotiation and re-authentication.
 
 use core::time::Duration;
+use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::mem;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 
-use super::ClientError;
+use super::login::{FramedLogin, LoginProgress, renewal_after};
 use super::notice::SILENCE_MAX;
 use super::waiting::WatchedStream;
+use super::{ClientError, TlsSession, host_of, mismatch, tls_failure};
+use crate::config::SecurityOptions;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{
     ApiKey, ErrorCode, Link, LinkRequest, Message, Request, ResponseHeader, Writer, write_request,
 };
+use crate::security::connector::{ConnectError, Connector};
 use crate::types::Instant;
 
 const CLIENT_ID: &str = "millstream";
@@ -44,6 +48,45 @@ impl Answer {
         M::decode(&self.frame[self.body_at..], self.version)
             .map_err(|error| ClientError::undecodable(&self.address, self.api, error))
     }
+
+    /// Creates the error for an error code in this response.
+    pub fn refused(&self, what: impl Into<String>, code: i16, detail: Option<&str>) -> ClientError {
+        ClientError::refused(what, code, detail).during(self.api)
+    }
+
+    /// Checks an error code in this response.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless the code is 0.
+    pub fn check(&self, code: i16, what: impl FnOnce() -> String) -> Result<(), ClientError> {
+        if code == 0 { Ok(()) } else { Err(self.refused(what(), code, None)) }
+    }
+}
+
+/// The connector for a listener without TLS and SASL.
+pub(super) fn plaintext() -> Arc<Connector> {
+    Arc::new(Connector::new(&SecurityOptions::default()).expect("the defaults are valid"))
+}
+
+/// The first values of the fields of a [`Connection`] with the same names.
+#[derive(Debug)]
+pub(super) struct ConnectionSetup {
+    pub(super) connector: Arc<Connector>,
+    pub(super) brokers: Arc<[String]>,
+    pub(super) response_timeout: Duration,
+    pub(super) lookup_timeout: Duration,
+}
+
+impl ConnectionSetup {
+    pub(super) fn new(connector: Arc<Connector>, timeout: Duration) -> Self {
+        Self {
+            connector,
+            brokers: Arc::default(),
+            response_timeout: timeout,
+            lookup_timeout: timeout,
+        }
+    }
 }
 
 /// A request whose response has not been read.
@@ -58,6 +101,16 @@ pub struct Pending {
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
+    connector: Arc<Connector>,
+    tls: Option<TlsSession>,
+    /// Decrypted bytes that are not yet part of a complete frame.
+    decrypted: Vec<u8>,
+    /// The next request after this time is preceded by a new login.
+    renew_at: Option<std::time::Instant>,
+    /// Responses that were read ahead, because a login had to wait for them.
+    read_ahead: VecDeque<Vec<u8>>,
+    /// True once a response has shown that the listener needs no further login.
+    is_admitted: bool,
     address: String,
     response_timeout: Duration,
     /// The broker's supported APIs, as (key, min version, max version).
@@ -81,28 +134,41 @@ impl Connection {
     ///
     /// Fails if the address is unreachable or is not a Kafka broker.
     pub fn open(address: &str, response_timeout: Duration) -> Result<Self, ClientError> {
-        Self::open_among(address, Arc::default(), response_timeout, response_timeout)
+        Self::open_with(address, ConnectionSetup::new(plaintext(), response_timeout))
     }
 
-    pub(super) fn open_among(
-        address: &str,
-        brokers: Arc<[String]>,
-        response_timeout: Duration,
-        lookup_timeout: Duration,
-    ) -> Result<Self, ClientError> {
+    pub(super) fn open_with(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
+        let ConnectionSetup { connector, brokers, response_timeout, lookup_timeout } = setup;
         // A socket timeout must not be zero, which would mean no timeout.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
         let lookup_timeout = lookup_timeout.clamp(Duration::from_millis(1), response_timeout);
-        let stream = connect(address, lookup_timeout.min(CONNECT_TIMEOUT_MAX))
-            .and_then(|stream| {
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(response_timeout.min(SILENCE_MAX)))?;
-                stream.set_write_timeout(Some(response_timeout.min(SILENCE_MAX)))?;
-                Ok(stream)
-            })
-            .map_err(|error| ClientError::Unreachable { address: address.to_owned(), error })?;
+        let unreachable = |error| ClientError::Unreachable { address: address.to_owned(), error };
+        let stream =
+            connect(address, lookup_timeout.min(CONNECT_TIMEOUT_MAX)).map_err(unreachable)?;
+        stream.set_nodelay(true).map_err(unreachable)?;
+        let secured =
+            connector.secure(&stream, host_of(address), lookup_timeout).map_err(|error| {
+                let mismatch = match &error {
+                    ConnectError::Io(error) if !mismatch::is_closure(error) => None,
+                    ConnectError::Io(_) if connector.protocol.has_tls() => {
+                        mismatch::needless_tls(address)
+                    }
+                    ConnectError::Io(_) => mismatch::missing_tls(address),
+                    ConnectError::Refused(_) => None,
+                };
+                mismatch.unwrap_or_else(|| ClientError::unsecured(address, error))
+            })?;
+        let timeout = Some(response_timeout.min(SILENCE_MAX));
+        stream.set_read_timeout(timeout).map_err(unreachable)?;
+        stream.set_write_timeout(timeout).map_err(unreachable)?;
         let mut connection = Self {
             stream,
+            tls: secured.tls.map(TlsSession::new),
+            decrypted: Vec::new(),
+            renew_at: renewal_time(secured.session_lifetime),
+            read_ahead: VecDeque::new(),
+            is_admitted: connector.protocol.has_sasl(),
+            connector,
             address: address.to_owned(),
             response_timeout,
             offered: Vec::new(),
@@ -218,6 +284,9 @@ impl Connection {
         request: &R,
         is_answered: bool,
     ) -> Result<Pending, ClientError> {
+        if self.renew_at.is_some_and(|at| at <= std::time::Instant::now()) {
+            self.log_in_again(R::API)?;
+        }
         let (correlation, mut frame) = (self.link.next_correlation(), mem::take(&mut self.spare));
         frame.clear();
         write_request(&mut frame, correlation, Some(CLIENT_ID), version, request)?;
@@ -230,9 +299,9 @@ impl Connection {
             is_answered,
             made_at,
         });
-        for part in self.link.outgoing() {
-            self.watched(R::API).write_all(part).map_err(|error| self.ended(error))?;
-        }
+        let (mut transport, link) = self.transport(R::API);
+        let written = link.outgoing().try_for_each(|part| transport.write_all(part));
+        written.map_err(|error| self.ended(error))?;
         if let Some(done) = self.link.written(bytes).pop() {
             self.spare = done.frame;
         }
@@ -246,7 +315,11 @@ impl Connection {
     /// Fails if the connection breaks or the response does not match that request.
     pub fn receive(&mut self, pending: Pending) -> Result<Answer, ClientError> {
         let Pending { correlation, api, version } = pending;
-        let frame = self.read_frame(api)?;
+        let frame = match self.read_ahead.pop_front() {
+            Some(frame) => frame,
+            None => self.read_frame(api).map_err(|error| self.diagnose(api, error))?,
+        };
+        self.is_admitted |= api != ApiKey::ApiVersions;
         let (header, body) = ResponseHeader::split_frame(&frame, api, version)
             .map_err(|error| ClientError::undecodable(&self.address, api, error))?;
         let body_at = frame.len() - body.len();
@@ -269,7 +342,44 @@ impl Connection {
         self.ask_versions(0).map(|_| ())
     }
 
-    fn watched(&self, api: ApiKey) -> WatchedStream<'_> {
+    /// Re-authenticates on the open connection (KIP-368), before a request to `api`.
+    fn log_in_again(&mut self, api: ApiKey) -> Result<(), ClientError> {
+        let Some((mut login, mut request)) = FramedLogin::begin(&self.connector, &self.address)?
+        else {
+            return Ok(());
+        };
+        while self.read_ahead.len() < self.link.under_way() {
+            let frame = self.read_frame(api)?;
+            self.read_ahead.push_back(frame);
+        }
+        loop {
+            let written = self.transport(api).0.write_all(&request);
+            written.map_err(|error| self.ended(error))?;
+            match login.step(&self.read_frame(api)?)? {
+                LoginProgress::Send(next) => request = next,
+                LoginProgress::Done(lifetime) => {
+                    self.renew_at = renewal_time(lifetime);
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Replaces the loss of a new connection with its cause, if that is a missing protocol.
+    fn diagnose(&self, api: ApiKey, error: ClientError) -> ClientError {
+        let is_closed = matches!(&error, ClientError::Disconnected { error, .. }
+            if mismatch::is_closure(error));
+        let cause = match api {
+            _ if self.is_admitted || !is_closed => None,
+            ApiKey::ApiVersions if self.tls.is_none() => mismatch::missing_tls(&self.address),
+            ApiKey::ApiVersions | ApiKey::SaslHandshake => None,
+            _ => mismatch::missing_login(&self.address, &self.connector),
+        };
+        cause.unwrap_or(error)
+    }
+
+    /// The transport for a request to `api`, and the requests that wait for it.
+    fn transport(&mut self, api: ApiKey) -> (Transport<'_>, &Link) {
         let (limit, is_usual) = match api {
             ApiKey::JoinGroup | ApiKey::SyncGroup => (JOIN_TIMEOUT, true),
             ApiKey::ApiVersions | ApiKey::Metadata | ApiKey::FindCoordinator => {
@@ -277,35 +387,68 @@ impl Connection {
             }
             _ => (self.response_timeout, false),
         };
-        let Self { stream, address, brokers, .. } = self;
-        WatchedStream { stream, address, brokers, limit, is_usual }
+        let Self { stream, address, brokers, connector, tls, decrypted, link, .. } = self;
+        let socket = WatchedStream { stream, address, brokers, connector, limit, is_usual };
+        (Transport { socket, tls: tls.as_mut(), decrypted }, link)
     }
 
-    fn read_frame(&self, api: ApiKey) -> Result<Vec<u8>, ClientError> {
-        let mut stream = self.watched(api);
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).map_err(|error| self.ended(error))?;
-        let bytes = u32::from_be_bytes(length) as usize;
+    fn read_frame(&mut self, api: ApiKey) -> Result<Vec<u8>, ClientError> {
+        let length = self.transport(api).0.read_exactly(4).map_err(|error| self.ended(error))?;
+        // Kafka responds to a client without TLS with an alert, which reads as a length of 336 MiB.
+        if self.offered.is_empty() && self.tls.is_none() && mismatch::is_tls_record(&length) {
+            return Err(mismatch::lacks_tls(&self.address));
+        }
+        let bytes = length.iter().fold(0, |bytes, byte| bytes << 8 | usize::from(*byte));
         if bytes > FRAME_BYTES_MAX {
             let reason = format!("a frame of {bytes} bytes");
             return Err(ClientError::Malformed { address: self.address.clone(), reason });
         }
-        // Grow the buffer as bytes arrive, instead of trusting the announced length.
-        let mut frame = Vec::new();
-        let read = stream.take(bytes as u64).read_to_end(&mut frame);
-        let read = read.map_err(|error| self.ended(error))?;
-        if read < bytes {
-            return Err(self.ended(io::ErrorKind::UnexpectedEof.into()));
-        }
-        Ok(frame)
+        self.transport(api).0.read_exactly(bytes).map_err(|error| self.ended(error))
     }
 
     fn ended(&self, error: io::Error) -> ClientError {
-        ClientError::Disconnected { address: self.address.clone(), error }
+        let address = self.address.clone();
+        // With TLS 1.3, a broker rejects a client's certificate only after the client's handshake.
+        match tls_failure(&error).filter(|_| self.offered.is_empty()) {
+            Some(reason) => ClientError::Rejected { address, reason },
+            None => ClientError::Disconnected { address, error },
+        }
     }
 }
 
-fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+/// The bytes of a connection, with or without TLS.
+struct Transport<'a> {
+    socket: WatchedStream<'a>,
+    tls: Option<&'a mut TlsSession>,
+    decrypted: &'a mut Vec<u8>,
+}
+
+impl Transport<'_> {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match &mut self.tls {
+            Some(tls) => tls.write_all(&mut self.socket, bytes),
+            None => self.socket.write_all(bytes),
+        }
+    }
+
+    /// Grows the buffer as bytes arrive, instead of trusting an announced length.
+    fn read_exactly(&mut self, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut read = mem::take(self.decrypted);
+        if let Some(tls) = &mut self.tls {
+            while read.len() < bytes && tls.read(&mut self.socket, &mut read)? {}
+            *self.decrypted = read.split_off(bytes.min(read.len()));
+        } else {
+            (&mut self.socket).take(bytes as u64).read_to_end(&mut read)?;
+        }
+        if read.len() < bytes { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(read) }
+    }
+}
+
+fn renewal_time(lifetime: Option<Duration>) -> Option<std::time::Instant> {
+    lifetime.map(|lifetime| std::time::Instant::now() + renewal_after(lifetime))
+}
+
+pub(super) fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     for target in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&target, timeout) {

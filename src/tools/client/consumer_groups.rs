@@ -18,7 +18,7 @@ pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientE
     let request = ConsumerGroupDescribeRequest { group_ids, include_authorized_operations: false };
     ask(cluster, id, &request, |answer| {
         let response: ConsumerGroupDescribeResponse<'_> = answer.decode()?;
-        let refused = |code, message| ClientError::refused(format!("group {id}"), code, message);
+        let refused = |code, message| answer.refused(format!("group {id}"), code, message);
         let group = response.groups.iter().next().ok_or_else(|| refused(-1, None))?;
         if group.error_code != 0 {
             return Err(refused(group.error_code, group.error_message));

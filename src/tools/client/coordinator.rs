@@ -33,7 +33,7 @@ pub(super) fn find_coordinator(
     };
     let what = format!("could not find the coordinator of {noun} {key}");
     if code != 0 {
-        return Err(ClientError::refused(what, code, message));
+        return Err(answer.refused(what, code, message));
     }
     // Require a coordinator that is listed in the metadata. If it later hangs, we can detect that
     // only by seeing other brokers drop it from the list.

@@ -3,7 +3,9 @@
 use core::fmt;
 use std::io;
 
+use super::denial;
 use crate::protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
+use crate::security::connector::ConnectError;
 
 /// The reason why a cluster operation failed.
 #[derive(Debug)]
@@ -19,6 +21,12 @@ pub enum ClientError {
         /// The broker's `host:port`.
         address: String,
         error: io::Error,
+    },
+    /// The TLS handshake or the login failed, or the listener has another security protocol.
+    Rejected {
+        /// The broker's `host:port`.
+        address: String,
+        reason: String,
     },
     /// The peer's response is not valid Kafka protocol.
     Malformed {
@@ -61,9 +69,30 @@ impl ClientError {
         Self::Refused { what: what.into(), code: ErrorCode::from_code(code), detail }
     }
 
-    /// Fails unless the error code of a response is 0.
-    pub(super) fn check(code: i16, what: impl FnOnce() -> String) -> Result<(), Self> {
-        if code == 0 { Ok(()) } else { Err(Self::refused(what(), code, None)) }
+    /// Names the missing permission if the error is the denial of a request to `api`.
+    pub(super) fn during(mut self, api: ApiKey) -> Self {
+        if let Self::Refused { code: Some(code), detail, .. } = &mut self
+            && let Some(explanation) = denial::explain(api, *code)
+        {
+            *detail = explanation;
+        }
+        self
+    }
+
+    /// Converts the failure of a handshake or a login.
+    pub(super) fn unsecured(address: &str, error: ConnectError) -> Self {
+        let address = address.to_owned();
+        match error {
+            ConnectError::Io(error) => Self::Unreachable { address, error },
+            ConnectError::Refused(error) => Self::Rejected { address, reason: error.0 },
+        }
+    }
+
+    /// Returns true if the client lacks a protocol, a credential or a permission. Waiting does not
+    /// help then.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Rejected { .. })
+            || self.code().and_then(denial::denied_resource).is_some()
     }
 
     /// Returns true if the transaction can no longer be committed, because it timed out or its
@@ -145,6 +174,9 @@ impl fmt::Display for ClientError {
             }
             Self::Disconnected { address, error } => {
                 write!(f, "lost the connection to {address}: {}", reason(error))
+            }
+            Self::Rejected { address, reason } => {
+                write!(f, "could not connect to {address}: {reason}")
             }
             Self::Malformed { address, reason } => {
                 write!(f, "{address} is not a Kafka broker, or its response is damaged: {reason}")

@@ -177,7 +177,7 @@ impl Fetcher {
         let response: FetchResponse<'_> = answer.decode()?;
         if response.error_code != 0 {
             let what = format!("could not fetch from broker {leader}");
-            return Err(ClientError::refused(what, response.error_code, None));
+            return Err(answer.refused(what, response.error_code, None));
         }
         let mut failure = None;
         let topics = response.responses.iter();
@@ -197,7 +197,7 @@ impl Fetcher {
                 _ => {
                     let name = &self.topics[topic].name;
                     let what = format!("could not fetch {name} partition {index}");
-                    failure = Some(ClientError::refused(what, partition.error_code, None));
+                    failure = Some(answer.refused(what, partition.error_code, None));
                 }
             }
         }

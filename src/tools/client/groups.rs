@@ -92,7 +92,7 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
             let answer = cluster.ask_at_most(&address, i16::MAX, &ListGroupsRequest::default())?;
             let response: ListGroupsResponse<'_> = answer.decode()?;
             let what = || format!("could not list the groups of broker {node}");
-            ClientError::check(response.error_code, what)?;
+            answer.check(response.error_code, what)?;
             groups.extend(response.groups.iter().map(|group| ListedGroup {
                 id: group.group_id.to_owned(),
                 protocol_type: group.protocol_type.to_owned(),
@@ -140,7 +140,7 @@ pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
         DescribeGroupsRequest { groups: Array::new(&ids), include_authorized_operations: false };
     ask(cluster, id, &request, |answer| {
         let response: DescribeGroupsResponse<'_> = answer.decode()?;
-        let refused = |code, message| ClientError::refused(format!("group {id}"), code, message);
+        let refused = |code, message| answer.refused(format!("group {id}"), code, message);
         let group = response.groups.iter().next().ok_or_else(|| refused(-1, None))?;
         if group.error_code != 0 {
             return Err(refused(group.error_code, group.error_message));
@@ -209,17 +209,13 @@ pub(super) fn fetch_offsets(
         let group = response.groups.iter().next();
         let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
         let what = || format!("could not read the offsets of group {id}");
-        ClientError::check(code, what)?;
+        answer.check(code, what)?;
         let mut committed = BTreeMap::new();
         let mut note = |topic: &str, index: i32, offset: i64, code: i16| {
             if offset >= 0 {
                 committed.insert((topic.to_owned(), index), Offset::new(offset));
             }
-            if code == UnstableOffsetCommit.code() {
-                ClientError::check(code, what)
-            } else {
-                Ok(())
-            }
+            if code == UnstableOffsetCommit.code() { answer.check(code, what) } else { Ok(()) }
         };
         for topic in group.iter().flat_map(|group| group.topics) {
             for it in topic.partitions {
@@ -298,7 +294,7 @@ pub fn commit(
                 "could not commit {name} partition {} for group {id}",
                 partition.partition_index
             );
-            return Err(ClientError::refused(what, partition.error_code, None));
+            return Err(answer.refused(what, partition.error_code, None));
         }
         Ok(())
     })
@@ -318,7 +314,7 @@ pub fn delete(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
         match code {
             0 => Ok(()),
-            _ => Err(ClientError::refused(format!("could not delete group {id}"), code, message)),
+            _ => Err(answer.refused(format!("could not delete group {id}"), code, message)),
         }
     })
 }
@@ -358,7 +354,7 @@ pub fn delete_offsets(
             None => Ok(()),
             Some(code) => {
                 let what = format!("could not delete offsets of group {id}");
-                Err(ClientError::refused(what, code, None))
+                Err(answer.refused(what, code, None))
             }
         }
     })

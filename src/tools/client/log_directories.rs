@@ -97,12 +97,12 @@ fn ask(
 ) -> Result<Vec<LogDirectory>, ClientError> {
     let answer = cluster.ask_at_most(address, i16::MAX, request)?;
     let response: DescribeLogDirsResponse<'_> = answer.decode()?;
-    ClientError::check(response.error_code, || format!("directories of broker {node}"))?;
+    answer.check(response.error_code, || format!("directories of broker {node}"))?;
     let mut directories = Vec::new();
     for result in response.results {
         if result.error_code != OFFLINE {
             let what = || format!("{} of broker {node}", result.log_dir);
-            ClientError::check(result.error_code, what)?;
+            answer.check(result.error_code, what)?;
         }
         let known = |bytes: i64| (bytes >= 0).then_some(bytes);
         let replicas = result.topics.iter().flat_map(|topic| {
@@ -152,7 +152,7 @@ pub fn begin_move(
         None => Ok(()),
         Some(refused) => {
             let what = format!("moving {topic}-{} to {path}", refused.partition_index);
-            Err(ClientError::refused(what, refused.error_code, None))
+            Err(answer.refused(what, refused.error_code, None))
         }
     }
 }

@@ -4,18 +4,22 @@
 //! [`admin`] and its sibling modules send administrative requests. The client shares only the codec
 //! with the broker.
 
+pub mod acls;
 pub mod admin;
 mod cluster;
 pub mod configs;
 mod connection;
 mod consumer_groups;
 mod coordinator;
+mod denial;
 mod failure;
 mod fetcher;
 pub mod groups;
 pub mod load;
 pub mod log_directories;
+mod login;
 mod member;
+mod mismatch;
 pub mod nodes;
 mod notice;
 mod offsets;
@@ -27,8 +31,10 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
 mod streams_groups;
+mod tls;
 pub mod transactions;
 mod transactor;
+pub mod users;
 mod waiting;
 
 pub use self::cluster::{Cluster, PartitionInfo, TopicInfo, shared_addresses};
@@ -36,8 +42,10 @@ pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
 pub use self::fetcher::{Fetcher, Flow, Progress, Span, timestamps};
 pub use self::member::Member;
+pub use self::mismatch::speaks_tls;
 pub use self::offsets::{OffsetAt, offsets};
 pub use self::partitioner::Partitioner;
 pub use self::patience::Patience;
 pub use self::producer::{Acks, OutgoingRecord, Producer, ProducerOptions, Sent};
+pub use self::tls::{TlsSession, host_of, tls_failure};
 pub use self::transactor::TransactionOptions;

@@ -108,7 +108,7 @@ pub fn unregister(cluster: &mut Cluster, node: i32) -> Result<(), ClientError> {
         let answer = cluster.ask_controller(&UnregisterBrokerRequest { broker_id: node })?;
         let response: UnregisterBrokerResponse<'_> = answer.decode()?;
         let what = format!("could not unregister broker {node}");
-        outcome(cluster, what, response.error_code, response.error_message)
+        outcome(cluster, &answer, what, response.error_code, response.error_message)
     })
 }
 

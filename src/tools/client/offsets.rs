@@ -106,7 +106,7 @@ fn ask(
             found.insert(index, Offset::new(partition.offset));
         } else {
             let what = format!("offsets of {topic} partition {index}");
-            failure = Some(ClientError::refused(what, partition.error_code, None));
+            failure = Some(answer.refused(what, partition.error_code, None));
         }
     }
     failure.map_or(Ok(()), Err)

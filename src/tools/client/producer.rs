@@ -502,7 +502,7 @@ impl Producer {
                 let what = format!("{} partition {}", self.topic.name, batch.partition);
                 let error = ClientError::refused(what, answer.error_code, answer.error_message);
                 waiting.push(batch);
-                Some(error)
+                Some(error.during(ApiKey::Produce))
             }
         }
     }
@@ -586,7 +586,7 @@ pub(super) fn obtain_identity(
             let response: InitProducerIdResponse = answer.decode()?;
             if response.error_code != 0 {
                 let what = "could not get a producer id";
-                return Err(ClientError::refused(what, response.error_code, None));
+                return Err(answer.refused(what, response.error_code, None));
             }
             let epoch = ProducerEpoch::new(response.producer_epoch);
             Ok((ProducerId::new(response.producer_id), epoch))

@@ -90,10 +90,10 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     let answer = cluster.ask_any(&DescribeQuorumRequest { topics: Array::new(&topics) })?;
     let response: DescribeQuorumResponse<'_> = answer.decode()?;
     let what = || "could not describe the quorum, which needs a majority of its voters".to_owned();
-    ClientError::check(response.error_code, what)?;
+    answer.check(response.error_code, what)?;
     let partition = response.topics.iter().flat_map(|topic| topic.partitions).next();
-    let partition = partition.ok_or_else(|| ClientError::refused(what(), -1, None))?;
-    ClientError::check(partition.error_code, what)?;
+    let partition = partition.ok_or_else(|| answer.refused(what(), -1, None))?;
+    answer.check(partition.error_code, what)?;
     // Take "now" from the leader's clock to avoid skew. The leader reports its current time as its
     // own last fetch timestamp, which is therefore the largest.
     let now = partition.current_voters.iter().map(|it| it.last_fetch_timestamp).max().unwrap_or(0);
@@ -168,7 +168,7 @@ pub fn add_voter(
         let answer = cluster.ask_controller(&request)?;
         let response: AddRaftVoterResponse<'_> = answer.decode()?;
         let what = format!("could not add voter {}", observer.node);
-        outcome(cluster, what, response.error_code, response.error_message)
+        outcome(cluster, &answer, what, response.error_code, response.error_message)
     })
 }
 
@@ -184,6 +184,6 @@ pub fn remove_voter(cluster: &mut Cluster, voter: &QuorumReplica) -> Result<(), 
         let answer = cluster.ask_controller(&request)?;
         let response: RemoveRaftVoterResponse<'_> = answer.decode()?;
         let what = format!("could not remove voter {voter_id}");
-        outcome(cluster, what, response.error_code, response.error_message)
+        outcome(cluster, &answer, what, response.error_code, response.error_message)
     })
 }

@@ -51,7 +51,7 @@ pub fn describe(cluster: &mut Cluster, filter: &Entity) -> Result<Vec<Quotas>, C
     let response: DescribeClientQuotasResponse<'_> = answer.decode()?;
     if response.error_code != 0 {
         let what = "could not read the quotas".to_owned();
-        return Err(ClientError::refused(what, response.error_code, response.error_message));
+        return Err(answer.refused(what, response.error_code, response.error_message));
     }
     let entries = response.entries.into_iter().flatten();
     Ok(entries
@@ -91,6 +91,6 @@ pub fn alter(
         let response: AlterClientQuotasResponse<'_> = answer.decode()?;
         let result = response.entries.iter().next();
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, "could not change the quotas".to_owned(), code, message)
+        outcome(cluster, &answer, "could not change the quotas".to_owned(), code, message)
     })
 }

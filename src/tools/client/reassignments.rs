@@ -52,7 +52,7 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ReplicaMove>, ClientError> {
         let answer = cluster.ask_controller(&request)?;
         let response: ListPartitionReassignmentsResponse<'_> = answer.decode()?;
         let what = "could not list the reassignments".to_owned();
-        outcome(cluster, what, response.error_code, response.error_message)?;
+        outcome(cluster, &answer, what, response.error_code, response.error_message)?;
         let mut moves = Vec::new();
         for topic in response.topics {
             for it in topic.partitions {
@@ -111,6 +111,7 @@ fn alter(cluster: &mut Cluster, moves: &[ReplicaMove], cancels: bool) -> Result<
         let response: AlterPartitionReassignmentsResponse<'_> = answer.decode()?;
         outcome(
             cluster,
+            &answer,
             format!("{what} partitions"),
             response.error_code,
             response.error_message,
@@ -119,7 +120,7 @@ fn alter(cluster: &mut Cluster, moves: &[ReplicaMove], cancels: bool) -> Result<
             let over = ErrorCode::NoReassignmentInProgress.code();
             for it in topic.partitions.iter().filter(|it| it.error_code != over) {
                 let what = format!("{what} {}-{}", topic.name, it.partition_index);
-                outcome(cluster, what, it.error_code, it.error_message)?;
+                outcome(cluster, &answer, what, it.error_code, it.error_message)?;
             }
         }
         Ok(())
@@ -241,12 +242,19 @@ pub fn elect_leaders(
         cluster.through_failover(|cluster| {
             let answer = cluster.ask_controller(&request)?;
             let response: ElectLeadersResponse<'_> = answer.decode()?;
-            outcome(cluster, "could not elect leaders".to_owned(), response.error_code, None)?;
+            outcome(
+                cluster,
+                &answer,
+                "could not elect leaders".to_owned(),
+                response.error_code,
+                None,
+            )?;
             let results =
                 response.replica_election_results.iter().flat_map(|it| it.partition_result);
             for it in results.filter(|it| it.error_code != ErrorCode::ElectionNotNeeded.code()) {
                 let what = format!("could not elect a leader of {topic}-{}", it.partition_id);
-                failures.extend(outcome(cluster, what, it.error_code, it.error_message).err());
+                failures
+                    .extend(outcome(cluster, &answer, what, it.error_code, it.error_message).err());
             }
             Ok(())
         })?;

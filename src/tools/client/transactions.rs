@@ -98,7 +98,7 @@ fn list_at(
     let answer = cluster.ask_at_most(&broker.1, i16::MAX, &request)?;
     let response: ListTransactionsResponse<'_> = answer.decode()?;
     let what = || format!("could not list the transactions of broker {}", broker.0);
-    ClientError::check(response.error_code, what)?;
+    answer.check(response.error_code, what)?;
     let ids = response.transaction_states.iter().map(|it| it.transactional_id);
     describe_at(cluster, broker, &ids.collect::<Vec<_>>())
 }
@@ -184,7 +184,7 @@ fn describe_at(
             }
             let (id, state) = (it.transactional_id, it.transaction_state);
             let what = || format!("could not describe transactional id {id}");
-            ClientError::check(it.error_code, what)?;
+            answer.check(it.error_code, what)?;
             let mut partitions = Vec::new();
             for of in it.topics {
                 partitions.extend(of.partitions.iter().map(|index| (of.topic.to_owned(), index)));
@@ -235,7 +235,7 @@ pub fn open_in(
             for partition in response.topics.iter().flat_map(|topic| topic.partitions) {
                 let index = partition.partition_index;
                 let what = || format!("could not list the producers of {name} partition {index}");
-                ClientError::check(partition.error_code, what)?;
+                answer.check(partition.error_code, what)?;
                 let producers = partition.active_producers.iter();
                 let producers = producers.filter(|it| it.current_txn_start_offset >= 0);
                 open.extend(producers.map(|it| PartitionTransaction {
@@ -315,7 +315,5 @@ pub fn abort_hanging(
     let response: WriteTxnMarkersResponse<'_> = answer.decode()?;
     let topics = response.markers.iter().flat_map(|marker| marker.topics);
     let code = topics.flat_map(|topic| topic.partitions).next().map_or(-1, |it| it.error_code);
-    ClientError::check(code, || {
-        format!("could not abort the transaction in {name} partition {index}")
-    })
+    answer.check(code, || format!("could not abort the transaction in {name} partition {index}"))
 }

@@ -128,8 +128,9 @@ impl Transactor {
                 }
             };
             let version_max = self.protocol.version_max(R::API);
-            let (code, result) = read(&cluster.ask_at_most(&address, version_max, request)?)?;
-            ClientError::check(code, || format!("could not {verb} transactional id {}", self.id))?;
+            let answer = cluster.ask_at_most(&address, version_max, request)?;
+            let (code, result) = read(&answer)?;
+            answer.check(code, || format!("could not {verb} transactional id {}", self.id))?;
             self.coordinator = Some(address);
             Ok(result)
         })

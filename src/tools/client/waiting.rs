@@ -4,13 +4,16 @@
 use core::time::Duration;
 use std::io;
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::cluster::join;
+use super::connection::ConnectionSetup;
 use super::notice::{self, SILENCE_MAX};
 use super::{ClientError, Connection};
 use crate::protocol::Array;
 use crate::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
+use crate::security::connector::Connector;
 
 /// A socket wrapper for reads and writes with a time limit. After each second without progress, it
 /// asks another broker whether the peer is still in the cluster.
@@ -19,6 +22,7 @@ pub(super) struct WatchedStream<'a> {
     pub(super) address: &'a str,
     /// The addresses of all brokers of the cluster.
     pub(super) brokers: &'a [String],
+    pub(super) connector: &'a Arc<Connector>,
     /// Maximum time to wait without progress.
     pub(super) limit: Duration,
     /// True if a long wait is normal for this request, which suppresses the notice.
@@ -37,7 +41,7 @@ impl WatchedStream<'_> {
                 return result;
             }
             // Give up early if another broker's metadata shows that this broker has been fenced.
-            if others.next().is_some_and(|other| matches!(lists(other, address), Ok(false))) {
+            if others.next().is_some_and(|other| matches!(self.is_listed_by(other), Ok(false))) {
                 return result;
             }
             if !self.is_usual && self.limit > SILENCE_MAX {
@@ -45,6 +49,15 @@ impl WatchedStream<'_> {
                 notice::say(|| format!("{address} does not respond; waiting for {left} s"));
             }
         }
+    }
+
+    /// Returns true if the metadata of the broker at `witness` lists the peer.
+    fn is_listed_by(&self, witness: &str) -> Result<bool, ClientError> {
+        let request = MetadataRequest { topics: Some(Array::new(&[])), ..Default::default() };
+        let setup = ConnectionSetup::new(Arc::clone(self.connector), SILENCE_MAX);
+        let answer = Connection::open_with(witness, setup)?.call(&request)?;
+        let response: MetadataResponse<'_> = answer.decode()?;
+        Ok(response.brokers.iter().any(|broker| join(broker.host, broker.port) == self.address))
     }
 }
 
@@ -59,17 +72,13 @@ impl io::Write for WatchedStream<'_> {
         self.wait(|mut stream| stream.write(bytes))
     }
 
+    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.wait(|mut stream| stream.write_vectored(parts))
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-/// Returns true if the metadata of the broker at `witness` lists a broker at `address`.
-fn lists(witness: &str, address: &str) -> Result<bool, ClientError> {
-    let request = MetadataRequest { topics: Some(Array::new(&[])), ..Default::default() };
-    let answer = Connection::open(witness, SILENCE_MAX)?.call(&request)?;
-    let response: MetadataResponse<'_> = answer.decode()?;
-    Ok(response.brokers.iter().any(|broker| join(broker.host, broker.port) == address))
 }
 
 pub(super) fn is_silence(error: &io::Error) -> bool {

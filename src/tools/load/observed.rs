@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::ErrorCode;
 use crate::types::Instant;
 
+const DENIALS: [ErrorCode; 3] = [
+    ErrorCode::TopicAuthorizationFailed,
+    ErrorCode::ClusterAuthorizationFailed,
+    ErrorCode::TransactionalIdAuthorizationFailed,
+];
+
 /// A latency histogram in nanoseconds, with three significant digits from 1 us to one hour.
 #[derive(Clone, Debug)]
 pub struct Latencies(Histogram<u64>);
@@ -126,11 +132,18 @@ pub struct Observed {
     pub faults: BTreeMap<Fault, u64>,
     /// Quota throttle time that brokers imposed, summed over all clients.
     pub throttled: Duration,
+    /// The error code of a denied request, until the generator has reported it.
+    pub denial: Option<i16>,
 }
 
 impl Observed {
     /// Counts one error.
     pub fn fault(&mut self, fault: Fault) {
+        if let Fault::Refused(code) = fault
+            && DENIALS.iter().any(|denial| denial.code() == code)
+        {
+            self.denial = Some(code);
+        }
         self.faults_of(fault, 1);
     }
 

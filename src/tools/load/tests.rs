@@ -151,6 +151,7 @@ impl World {
                     }
                     Action::LearnTopology | Action::Locate { .. } => {}
                     Action::Disconnect { fault, .. } => panic!("{fault}"),
+                    Action::Denied { api, code } => panic!("{api}: error {code}"),
                 }
             }
         }

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
@@ -108,7 +108,12 @@ impl StoppedNode {
                 file.write_all(&bytes).and_then(|()| file.sync_all())
             }),
             DiskOp::CreateDirectory { path } => {
-                fs::create_dir_all(&*path).map(|()| hand_over(&path, self.owner))
+                // The metadata log has credentials.
+                fs::DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(&*path)
+                    .map(|()| hand_over(&path, self.owner))
             }
             DiskOp::Rename { from, to } => fs::rename(&*from, &*to),
             DiskOp::SyncDirectory { path } => File::open(&*path).and_then(|it| it.sync_all()),

@@ -6,20 +6,23 @@ mod report;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
 
 use self::directory::StoppedNode;
 use self::report::{RecoveryOutcome, RecoveryReport};
+use crate::cli::client_settings::{ClientOptions, ClientSettings, Destination};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, timestamp};
-use crate::client::Cluster;
+use crate::client::{ClientError, Cluster};
 use crate::consensus::SurvivingLog;
 use crate::metadata::{Image, Loader, METADATA_VERSION};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
+use crate::security::connector::Connector;
 use crate::types::{Address, CollectTree as _, Offset};
 
 /// Timeout for probing whether a former controller is still running.
@@ -35,6 +38,9 @@ const CONTROLLERS: i8 = 2;
 ///
 /// The old voters must stay off: a majority of them would be a second cluster with the same id. Each of them
 /// may start again with an empty directory, or after --rejoin.
+///
+/// The command first asks the other controllers whether the quorum works. The connection options are for their
+/// listeners.
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("node").args(["path", "data", "config"]).required(true).multiple(true),
@@ -65,6 +71,8 @@ pub(super) struct RecoverArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    client: ClientOptions,
 }
 
 impl RecoverArgs {
@@ -94,7 +102,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
     } else if log.is_whole_quorum() {
         RecoveryOutcome::OnlyVoter
     } else {
-        refuse_working_quorum(&node, &log, &image)?;
+        refuse_working_quorum(&args.client, &node, &log, &image)?;
         if args.execute { RecoveryOutcome::Recovered } else { RecoveryOutcome::Planned }
     };
     let report = RecoveryReport { node: &node, log: &log, image: &image, outcome };
@@ -131,6 +139,7 @@ fn image_of(node: &StoppedNode, log: &SurvivingLog) -> Result<Image, CliError> {
 /// Fails if another controller reports a quorum leader. In that case the majority is not lost, or
 /// another node has already been recovered.
 fn refuse_working_quorum(
+    client: &ClientOptions,
     node: &StoppedNode,
     log: &SurvivingLog,
     image: &Image,
@@ -142,8 +151,20 @@ fn refuse_working_quorum(
     let others = log.voters().into_iter().chain(registered).filter(|(id, _)| *id != node.id);
     let addresses: BTreeSet<Address> = others.filter_map(|(_, address)| address).collect_tree();
     let cluster_id = node.cluster_id.to_string();
+    let mut settings = ClientSettings::gather(client, Destination::Brokers(None))?;
+    settings.ask_for_password()?;
+    let connector = settings.connector()?;
     for address in addresses.iter().map(Address::to_string) {
-        if let Some(leader) = leader_at(&address, &cluster_id) {
+        let leader = match leader_at(&address, &cluster_id, &connector) {
+            Err(error) if error.is_denial() => {
+                return Err(CliError::Message(format!(
+                    "a controller runs at {address} and may be part of a working quorum, so nothing \
+                     was changed. Stop it, or let this command ask it: {error}"
+                )));
+            }
+            leader => leader.ok().flatten(),
+        };
+        if let Some(leader) = leader {
             return Err(CliError::Message(format!(
                 "the quorum works: the controller at {address} says that node {leader} leads it. A \
                  recovery would make a second cluster, so nothing was changed. Start node {}; if \
@@ -155,14 +176,18 @@ fn refuse_working_quorum(
     Ok(())
 }
 
-fn leader_at(address: &str, cluster_id: &str) -> Option<i32> {
-    let mut cluster = Cluster::new(address).ok()?;
+fn leader_at(
+    address: &str,
+    cluster_id: &str,
+    connector: &Arc<Connector>,
+) -> Result<Option<i32>, ClientError> {
+    let mut cluster = Cluster::secured(address, Arc::clone(connector))?;
     cluster.set_timeout(CONTROLLER_TIMEOUT);
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let answer = cluster.ask_at_most(address, i16::MAX, &request).ok()?;
-    let response: DescribeClusterResponse<'_> = answer.decode().ok()?;
-    let has_leader = response.error_code == 0 && response.controller_id >= 0;
-    (has_leader && response.cluster_id == cluster_id).then_some(response.controller_id)
+    let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
+    let response: DescribeClusterResponse<'_> = answer.decode()?;
+    answer.check(response.error_code, || "could not describe the controllers".to_owned())?;
+    Ok(Some(response.controller_id).filter(|id| *id >= 0 && response.cluster_id == cluster_id))
 }
 
 fn rejoin(args: &RecoverArgs, node: &StoppedNode, log: &SurvivingLog) -> Result<(), CliError> {

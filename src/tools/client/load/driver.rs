@@ -15,17 +15,27 @@ use rustix::thread::{CpuSet, sched_setaffinity, set_current_timer_slack};
 use rustix::time::Timespec;
 
 use super::clock::{Clock, thread_cpu};
-use super::socket::{READ_BYTES, Socket};
+use super::securing::SocketPhase;
+use super::socket::{ReadBuffers, Socket};
+use crate::client::{ClientError, TlsSession, host_of, tls_failure};
 use crate::load::{Action, Fault, Generator, Observed, Topology, Window};
 use crate::record::Producer as Identity;
+use crate::security::connector::Connector;
 use crate::types::{Instant, Offset};
 
 /// Maximum time blocked in `epoll_wait`, which bounds the delay before a command is seen.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 const EVENTS_MAX: usize = 256;
 
+#[derive(Clone, Debug)]
+pub(super) struct BrokerAddress {
+    pub(super) socket: SocketAddr,
+    /// `host:port`. The broker's certificate must be valid for this host.
+    pub(super) advertised: String,
+}
+
 /// Broker addresses by node id.
-pub(super) type Addresses = BTreeMap<i32, SocketAddr>;
+pub(super) type Addresses = BTreeMap<i32, BrokerAddress>;
 
 /// A command from the coordinating thread to a driver.
 pub(super) enum Command {
@@ -55,6 +65,8 @@ pub(super) enum News {
     Wants(Action),
     /// The driver has stopped generating, and all its records are acknowledged or have failed.
     Idle,
+    /// A TLS handshake or a login has failed.
+    Rejected(ClientError),
     /// The driver has exited.
     Ended,
 }
@@ -63,6 +75,7 @@ pub(super) enum News {
 pub(super) struct Driver {
     pub(super) generator: Generator,
     pub(super) addresses: Addresses,
+    pub(super) connector: Arc<Connector>,
     pub(super) clock: Clock,
     pub(super) window: Window,
     pub(super) commands: Receiver<Command>,
@@ -77,7 +90,9 @@ pub(super) struct Driver {
 struct Io {
     epoll: OwnedFd,
     sockets: Vec<Option<Socket>>,
-    shared: Vec<u8>,
+    shared: ReadBuffers,
+    /// The time of the next search for sessions to renew.
+    next_sweep: Instant,
 }
 
 impl Driver {
@@ -91,8 +106,8 @@ impl Driver {
         // Remove the default timer slack, which would end sleeps up to 50 us late.
         set_current_timer_slack(NonZeroU64::new(1))?;
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
-        let shared = Vec::with_capacity(READ_BYTES);
-        let mut io = Io { epoll, sockets: Vec::new(), shared };
+        let (shared, next_sweep) = (ReadBuffers::default(), self.clock.now());
+        let mut io = Io { epoll, sockets: Vec::new(), shared, next_sweep };
         let mut events = Vec::with_capacity(EVENTS_MAX);
         let (mut second, mut cpu, mut is_idle, mut stopping) = (None, thread_cpu(), false, false);
         loop {
@@ -121,8 +136,9 @@ impl Driver {
                 }
             }
             self.generator.turn(now);
+            self.sweep(&mut io, now);
             self.act(&mut io);
-            if stopping && !is_idle && self.generator.is_idle() {
+            if stopping && !is_idle && self.generator.is_idle() && !io.has_unsent() {
                 is_idle = true;
                 self.tell(News::Idle);
             }
@@ -177,7 +193,7 @@ impl Driver {
             for action in actions {
                 match action {
                     Action::Connect { link, node } => {
-                        let address = self.addresses.get(&node).copied();
+                        let address = self.addresses.get(&node);
                         if !io.connect(link, address) {
                             self.generator.closed(link, Fault::Unreachable, self.clock.now());
                         }
@@ -198,7 +214,10 @@ impl Driver {
     }
 
     fn write(&mut self, link: usize, io: &mut Io) {
-        let Some(socket) = io.sockets[link].as_mut().filter(|socket| socket.is_open) else {
+        let Some(socket) = io.sockets[link]
+            .as_mut()
+            .filter(|socket| !matches!(socket.phase, SocketPhase::Connecting))
+        else {
             return;
         };
         let was_full = socket.is_full;
@@ -212,6 +231,9 @@ impl Driver {
                 break;
             }
         }
+        if socket.write_login().is_err() {
+            return self.disconnect(link, Fault::Disconnected, io);
+        }
         if socket.is_full != was_full {
             let flags = if socket.is_full { EventFlags::OUT } else { EventFlags::empty() };
             let data = EventData::new_u64(link as u64);
@@ -222,38 +244,120 @@ impl Driver {
         }
     }
 
+    /// Renews the sessions that are due, and ends handshakes and logins that take too long.
+    fn sweep(&mut self, io: &mut Io, now: Instant) {
+        if now < io.next_sweep {
+            return;
+        }
+        io.next_sweep = now.after(WAIT_MAX);
+        for link in 0..io.sockets.len() {
+            let Some(socket) = &mut io.sockets[link] else { continue };
+            if socket.phase.has_timed_out(now) {
+                self.disconnect(link, Fault::Unanswered, io);
+            } else if socket.phase.is_due_for_renewal(now) {
+                self.generator.pause(link);
+                match SocketPhase::log_in(&self.connector, &socket.address, now) {
+                    Ok(phase) => socket.phase = phase,
+                    Err(error) => self.fail(link, error, io),
+                }
+                self.write(link, io);
+            }
+        }
+    }
+
+    fn fail(&mut self, link: usize, error: ClientError, io: &mut Io) {
+        let is_lost = matches!(error, ClientError::Disconnected { .. });
+        self.disconnect(link, if is_lost { Fault::Disconnected } else { Fault::Unreachable }, io);
+        if error.is_denial() {
+            self.tell(News::Rejected(error));
+        }
+    }
+
     fn ready(&mut self, event: &Event, io: &mut Io) {
         let (link, flags) = (event.data.u64() as usize, event.flags);
         let Some(socket) = &mut io.sockets[link] else { return };
-        if !socket.is_open {
-            if !matches!(socket.stream.take_error(), Ok(None)) || flags.contains(EventFlags::ERR) {
-                return self.disconnect(link, Fault::Unreachable, io);
-            }
-            socket.is_open = true;
+        let was_ready = socket.phase.is_ready();
+        if let Err(error) = self.advance(link, flags, socket, &mut io.shared) {
+            self.fail(link, error, io);
+            return self.act(io);
+        }
+        if !was_ready && socket.phase.is_ready() {
             self.generator.opened(link, self.clock.now());
         }
-        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
-            let (generator, clock) = (&mut self.generator, &self.clock);
-            let read =
-                socket.read(&mut io.shared, |frame| generator.received(link, frame, clock.now()));
-            if read.is_err() {
-                self.disconnect(link, Fault::Disconnected, io);
-            }
-        }
-        if flags.contains(EventFlags::OUT) {
+        if flags.contains(EventFlags::OUT) || !was_ready {
             self.write(link, io);
         }
         self.act(io);
     }
+
+    /// Reads from a socket, and takes it through its phases.
+    fn advance(
+        &mut self,
+        link: usize,
+        flags: EventFlags,
+        socket: &mut Socket,
+        shared: &mut ReadBuffers,
+    ) -> Result<(), ClientError> {
+        if matches!(socket.phase, SocketPhase::Connecting) {
+            self.connected(socket, flags).map_err(|error| ClientError::Unreachable {
+                address: socket.address.clone(),
+                error,
+            })?;
+        }
+        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+            let (is_ready, mut for_login) = (socket.phase.is_ready(), None);
+            let read = socket.read(shared, |frame| {
+                // The responses to earlier requests come before those of a login.
+                if is_ready || self.generator.has_pending(link) {
+                    self.generator.received(link, frame, self.clock.now());
+                } else {
+                    for_login = Some(frame.to_vec());
+                }
+            });
+            read.map_err(|error| {
+                let address = socket.address.clone();
+                match tls_failure(&error).filter(|_| !is_ready) {
+                    Some(reason) => ClientError::Rejected { address, reason },
+                    None => ClientError::Disconnected { address, error },
+                }
+            })?;
+            if let Some(frame) = for_login {
+                socket.phase.step(&frame, self.clock.now())?;
+            }
+        }
+        if matches!(socket.phase, SocketPhase::Handshaking { .. })
+            && !socket.tls.as_ref().is_some_and(TlsSession::is_handshaking)
+        {
+            socket.phase = SocketPhase::log_in(&self.connector, &socket.address, self.clock.now())?;
+        }
+        Ok(())
+    }
+
+    /// Handles the result of a socket's connect.
+    fn connected(&self, socket: &mut Socket, flags: EventFlags) -> io::Result<()> {
+        if socket.stream.take_error()?.is_some() || flags.contains(EventFlags::ERR) {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        let begin = |client| TlsSession::begin(client, host_of(&socket.address));
+        socket.tls = self.connector.tls().map(begin).transpose()?;
+        socket.phase = SocketPhase::Handshaking { since: self.clock.now() };
+        Ok(())
+    }
 }
 
 impl Io {
+    /// Returns true if requests that count as written still wait in the buffers of TLS.
+    fn has_unsent(&self) -> bool {
+        self.sockets.iter().flatten().any(|it| it.tls.as_ref().is_some_and(TlsSession::has_unsent))
+    }
+
     /// Starts a non-blocking connect. Returns false if it fails immediately.
-    fn connect(&mut self, link: usize, address: Option<SocketAddr>) -> bool {
+    fn connect(&mut self, link: usize, address: Option<&BrokerAddress>) -> bool {
         if self.sockets.len() <= link {
             self.sockets.resize_with(link + 1, || None);
         }
-        let Some(Ok(socket)) = address.map(Socket::connect) else { return false };
+        let socket = address.map(|address| Socket::connect(address.socket, &address.advertised));
+        let Some(Ok(socket)) = socket else { return false };
         let (data, flags) = (EventData::new_u64(link as u64), EventFlags::IN | EventFlags::OUT);
         let watched = epoll::add(&self.epoll, &socket.stream, data, flags).is_ok();
         self.sockets[link] = watched.then_some(socket);

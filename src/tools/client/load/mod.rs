@@ -7,6 +7,7 @@ mod driver;
 mod gathering;
 mod preparation;
 mod processes;
+mod securing;
 mod socket;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use self::gathering::Gathering;
 use self::preparation::{PATIENCE, PreparedMember, identity, learn, members, transactional_ids};
 pub use self::processes::BrokerProcesses;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
+use crate::config::SecurityProtocol;
 use crate::load::report::{Moment, Part};
 use crate::load::{Action, Arrivals, Generator, Pace, Rules, Topology, Window, Workload};
 use crate::prng::Prng;
@@ -29,6 +31,8 @@ use crate::types::Instant;
 
 /// Time allowed for connecting before the first record is due.
 const CONNECTING: Duration = Duration::from_millis(100);
+/// Further time for each connection with a TLS handshake or a login.
+const SECURING: Duration = Duration::from_millis(5);
 /// Maximum wait for outstanding responses after the run has stopped.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// After the run has stopped, consumers count as finished once they receive nothing for this long.
@@ -59,8 +63,8 @@ pub enum Flow {
 ///
 /// # Errors
 ///
-/// Fails if the cluster does not respond during setup. Later failures are counted, and the run
-/// continues.
+/// Fails if the cluster does not respond during setup, or denies a login or a request at any time.
+/// Other failures are counted, and the run continues.
 pub fn run(
     cluster: &mut Cluster,
     topics: &[String],
@@ -79,10 +83,11 @@ pub fn run(
     let identify = |producer| identity(cluster, workload, ids.get(producer), PATIENCE);
     let identities = (0..workload.producers).map(identify).collect::<Result<_, _>>()?;
     let (topology, addresses) = learn(cluster, &infos, workload, &ids)?;
-    let brokers = BrokerProcesses::find(addresses.values());
+    let brokers = BrokerProcesses::find(addresses.values().map(|address| &address.socket));
+    let connections = (workload.producers + members.len()) * addresses.len();
     // Start on a whole millisecond, since some records carry their due time only in milliseconds.
-    let start = clock.now().after(CONNECTING).get() / 1_000_000 * 1_000_000;
-    let start = Instant::new(start);
+    let start = clock.now().after(time_to_connect(cluster, connections));
+    let start = Instant::new(start.get() / 1_000_000 * 1_000_000);
     let from = start.after(workload.warm_up);
     let window = Window { from, until: from.after(workload.duration) };
     let cast = Cast { identities, transactional_ids: ids, members, seed, topics: infos.len() };
@@ -101,6 +106,7 @@ pub fn run(
         let driver = Driver {
             generator,
             addresses: addresses.clone(),
+            connector: Arc::clone(cluster.connector()),
             clock,
             window,
             commands: own_commands,
@@ -126,6 +132,13 @@ pub fn run(
         gathering: Gathering::new((count, workload.groups), behind, brokers, workload.duration),
     };
     run.lead(window, handles, watch)
+}
+
+fn time_to_connect(cluster: &Cluster, connections: usize) -> Duration {
+    match cluster.connector().protocol {
+        SecurityProtocol::Plaintext => CONNECTING,
+        _ => CONNECTING + SECURING.mul_f64(connections as f64),
+    }
 }
 
 /// The producers and consumers of a run.
@@ -225,10 +238,12 @@ impl Run<'_> {
                     self.tell_all(|| Command::End);
                 }
             }
-            self.fulfil_wishes(now);
+            // An early return closes the channels, which ends the drivers.
+            self.fulfil_wishes(now)?;
             match self.news.recv_timeout(Duration::from_millis(50)) {
                 Ok((_, News::Ended)) => ended += 1,
                 Ok((_, News::Idle)) => idle += 1,
+                Ok((_, News::Rejected(error))) => return Err(error),
                 Ok((driver, News::Wants(action))) => self.wish(driver, action),
                 Ok((_, News::Second { second, observed, cpu })) => {
                     if observed.consumed.records > 0 {
@@ -287,14 +302,19 @@ impl Run<'_> {
         }
     }
 
-    fn fulfil_wishes(&mut self, now: Instant) {
+    fn fulfil_wishes(&mut self, now: Instant) -> Result<(), ClientError> {
         if now.since(self.tried_at) < ASK_EVERY {
-            return;
+            return Ok(());
         }
         self.tried_at = now;
-        let mut wishes = core::mem::take(&mut self.wishes);
-        wishes.retain(|(driver, action)| self.help(*driver, *action).is_err());
-        self.wishes.append(&mut wishes);
+        for (driver, action) in core::mem::take(&mut self.wishes) {
+            match self.help(driver, action) {
+                Ok(()) => {}
+                Err(error) if error.is_denial() => return Err(error),
+                Err(_) => self.wishes.push((driver, action)),
+            }
+        }
+        Ok(())
     }
 
     /// Performs a cluster lookup for a driver and sends it the result.
@@ -321,6 +341,9 @@ impl Run<'_> {
                 let once = Patience::new(Duration::ZERO);
                 let found = offsets(self.cluster, topic, &[partition], OffsetAt::End, once)?;
                 Command::Seek { consumer, partition, position: found[&partition] }
+            }
+            Action::Denied { api, code } => {
+                return Err(ClientError::refused(format!("{api} failed"), code, None).during(api));
             }
             Action::Connect { .. } | Action::Disconnect { .. } | Action::Write { .. } => {
                 return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::driver::Addresses;
+use super::driver::{Addresses, BrokerAddress};
 use crate::client::coordinator::{Coordinated, find_coordinator};
 use crate::client::producer::obtain_identity;
 use crate::client::transactor::Transactor;
@@ -110,7 +110,8 @@ pub(super) fn learn(
             end_version = connection.version(ApiKey::EndTxn, end_version)?;
         }
         let unreachable = |error| ClientError::Unreachable { address: address.clone(), error };
-        addresses.insert(node, connection.peer().map_err(unreachable)?);
+        let socket = connection.peer().map_err(unreachable)?;
+        addresses.insert(node, BrokerAddress { socket, advertised: address });
     }
     let mut nodes = BTreeMap::new();
     for id in transactional_ids {

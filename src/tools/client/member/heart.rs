@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 
+use crate::client::Cluster;
 use crate::client::groups::{Membership, ask};
-use crate::client::{ClientError, Cluster};
 use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<(
             let response: HeartbeatResponse = answer.decode()?;
             match response.error_code {
                 0 => Ok(()),
-                code => Err(ClientError::refused("heartbeat", code, None)),
+                code => Err(answer.refused("heartbeat", code, None)),
             }
         });
         // Keep sending after a retriable error: a coordinator that comes back still knows the

@@ -259,7 +259,7 @@ impl Member {
                 match ErrorCode::from_code(response.error_code) {
                     Some(ErrorCode::None) => {}
                     Some(ErrorCode::MemberIdRequired) => return Ok((membership, None)),
-                    _ => return Err(ClientError::refused(&what, response.error_code, None)),
+                    _ => return Err(answer.refused(&what, response.error_code, None)),
                 }
                 let members = response
                     .members
@@ -315,7 +315,7 @@ impl Member {
             let response: SyncGroupResponse<'_> = answer.decode()?;
             match response.error_code {
                 0 => Ok(assigned(response.assignment)),
-                code => Err(ClientError::refused(&what, code, None)),
+                code => Err(answer.refused(&what, code, None)),
             }
         })
     }

@@ -61,6 +61,8 @@ pub enum Action {
     Identify { producer: usize },
     /// Look up a new position for a consumer whose offset is out of range.
     Locate { consumer: usize, partition: i32 },
+    /// End the run, because a broker has denied a request with this error code.
+    Denied { api: ApiKey, code: i16 },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -410,6 +412,17 @@ impl Generator {
         self.pump(link, now);
     }
 
+    /// Adds no requests to an open connection until [`Generator::opened`] is called again. Its
+    /// pending requests go on.
+    pub fn pause(&mut self, link: usize) {
+        self.links[link].opening();
+    }
+
+    /// Returns true if a connection has requests that are not yet written or answered.
+    pub fn has_pending(&self, link: usize) -> bool {
+        self.links[link].under_way() > 0
+    }
+
     /// Handles a connection that was closed or could not be established.
     pub fn closed(&mut self, link: usize, fault: Fault, now: Instant) {
         self.observed.fault(fault);
@@ -507,6 +520,7 @@ impl Generator {
                 (moved, response.throttle_time_ms)
             }
         };
+        self.actions.extend(self.observed.denial.take().map(|code| Action::Denied { api, code }));
         if moved {
             self.actions.push(Action::LearnTopology);
         }
