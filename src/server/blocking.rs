@@ -11,6 +11,7 @@ use std::sync::Once;
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
+use super::claim::private_files;
 use super::file::{Closer, RuntimeFile};
 use super::freeing;
 use super::ring::{RingOp, error_from};
@@ -156,7 +157,7 @@ fn write_at(path: &FileName, position: u64, bytes: &[u8]) -> io::Result<()> {
 }
 
 fn create_directory(path: &FileName) -> io::Result<()> {
-    match fs::create_dir(&**path) {
+    match private_files::create_directory(Path::new(&**path)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }

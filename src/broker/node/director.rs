@@ -52,8 +52,12 @@ impl Director {
             return Proposal::Dropped;
         }
         let policy = policy(local.identity.node, local.settings, local.store);
-        let Decision { records, answer } =
+        let Decision { mut records, answer } =
             controller::decide(self.journal.head(), &policy, &mut self.prng, command);
+        let is_start = matches!(command, Command::StartBroker { .. });
+        if is_start && self.journal.head().at.index == 0 {
+            records.extend(self.boot.formatted_records());
+        }
         // A change of access must hold once it is answered, even if an equal request has just made
         // it. An empty entry orders the answer after that request's entry.
         let must_wait = matches!(answer, Answer::Security(Ok(_)))
@@ -64,6 +68,8 @@ impl Director {
         if !self.journal.write(local.store, records, reply.map(|reply| (reply, answer))) {
             // Discard the decision; the command is decided again when there is room.
             self.waiting.push((reply, command.clone()));
+        } else if is_start {
+            self.journal.check_acls(local.settings.security.authorizer.as_ref());
         }
         Proposal::Pending
     }

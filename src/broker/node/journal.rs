@@ -6,9 +6,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::temporary;
+use crate::config::AuthorizerSettings;
 use crate::controller::{self, Answer};
 use crate::io::{DiskError, DiskOp, DiskRequest, DiskResult, FileName};
-use crate::membership::stray_marks;
+use crate::membership::{EnforcementGap, stray_marks};
 use crate::metadata::{
     DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, resource_type,
 };
@@ -228,6 +229,16 @@ impl Journal {
         self.snapshot.logged.push_back((index, logged.generation));
         self.keep_logged_entries(store);
         true
+    }
+
+    /// On a standalone broker: reports stored ACLs that `authorizer` does not enforce.
+    pub fn check_acls(&mut self, authorizer: Option<&AuthorizerSettings>) {
+        let Some(gap) = EnforcementGap::of(&self.head, authorizer) else { return };
+        let text = gap.text().to_owned();
+        self.outputs.push_back(match gap {
+            EnforcementGap::UnknownRestrictions => JournalOutput::Failed(text),
+            _ => JournalOutput::Log(Event::ClusterProblem(text)),
+        });
     }
 
     /// Marks the `forgotten` replicas, which the cluster no longer knows, as strays. Returns

@@ -59,6 +59,13 @@ impl Contents {
                 "{root} has no {META_PROPERTIES}: it is not the data directory of a broker"
             )));
         }
+        for path in ["wal", "metadata"].map(|name| root.join(name)) {
+            if matches!(disk::list(&path), Err(DiskError::Permission)) {
+                return Err(CliError::Message(format!(
+                    "{path} is readable only by the broker's user: run this command as that user"
+                )));
+            }
+        }
         let properties = disk::read_file(&root.join(META_PROPERTIES), SMALL_FILE_BYTES_MAX);
         let properties = properties_of(&properties.map_err(unreadable)?);
         let mut contents = Self {

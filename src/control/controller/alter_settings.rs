@@ -10,18 +10,26 @@ use crate::config::{
 };
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
-    MetadataRecord, resource_type, validate_topic_name,
+    MetadataRecord, resource_type, shown_setting, validate_topic_name,
 };
 use crate::types::NodeId;
 
 /// A requested change to one setting.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct SettingChange {
     pub name: String,
     /// `None` if the request has an unknown operation code.
     pub operation: Option<Operation>,
     /// The new value, or the list items to append or subtract.
     pub value: Option<String>,
+}
+
+impl fmt::Debug for SettingChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, operation, value } = self;
+        let value = value.as_deref().map(|value| shown_setting(name, value));
+        f.debug_tuple("SettingChange").field(name).field(operation).field(&value).finish()
+    }
 }
 
 /// Requested changes to the settings of one resource.

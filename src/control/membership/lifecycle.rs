@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::refusal::{MARGIN, RegistrationRefusal};
+use super::refusal::{DENIAL_REMEDY, MARGIN, RegistrationRefusal};
 use super::requests;
 use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION};
 use crate::protocol::messages::assign_replicas_to_dirs::AssignReplicasToDirsResponse;
@@ -265,6 +265,9 @@ impl Lifecycle {
             }
             Ok(code) if api == ApiKey::BrokerRegistration => {
                 return self.registration_refused(now, code, cluster);
+            }
+            Ok(code @ ErrorCode::ClusterAuthorizationFailed) => {
+                format!("the controller refused {api} ({}): {DENIAL_REMEDY}", code.name())
             }
             Ok(code) => format!("the controller refused {api}: {}", code.name()),
             Err(failure) => format!("{api} did not reach the controller: {failure}"),

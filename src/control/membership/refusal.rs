@@ -9,6 +9,9 @@ use crate::protocol::ErrorCode;
 /// Grace period added to the session timeout before a node stops waiting for the controller.
 pub(super) const MARGIN: Duration = Duration::from_secs(5);
 
+pub(super) const DENIAL_REMEDY: &str = "add this node's principal to super.users on the \
+    controllers, or allow it CLUSTER_ACTION and DESCRIBE on the cluster";
+
 pub(super) struct RegistrationRefusal<'a> {
     pub(super) code: ErrorCode,
     pub(super) broker: &'a Broker,
@@ -84,6 +87,7 @@ impl RegistrationRefusal<'_> {
             ErrorCode::InvalidRegistration => {
                 "a log directory may be a copy of another node's; start with an empty directory"
             }
+            ErrorCode::ClusterAuthorizationFailed => DENIAL_REMEDY,
             _ => "the log of the active controller has the reason",
         }
     }

@@ -49,7 +49,7 @@ impl Topic {
 }
 
 /// An immutable snapshot of the cluster's metadata. Cheap to share, and replaced as a whole.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Image {
     /// Position of the last entry applied.
     pub at: LogIndex,
@@ -77,6 +77,18 @@ pub struct Image {
     /// Kafka records that only snapshots of the metadata log need: partitions and topic settings
     /// that came early, and the state of a ZooKeeper migration. Used only in the cluster image.
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
+}
+
+/// Shows the image as its records, which hide secrets.
+impl core::fmt::Debug for Image {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Image")
+            .field("at", &self.at)
+            .field("cluster_id", &self.cluster_id)
+            .field("controllers", &self.controllers)
+            .field("records", &self.records())
+            .finish_non_exhaustive()
+    }
 }
 
 /// The error for a journal entry that cannot be applied, which means that the journal does not

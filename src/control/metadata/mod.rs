@@ -13,6 +13,7 @@ mod kafka;
 mod node;
 mod quota;
 mod record;
+mod redaction;
 mod topic_name;
 mod topic_table;
 
@@ -26,13 +27,14 @@ pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{
     CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, Loader, RecordEncoder,
-    WithheldRecord, check_formatted_records, metadata_level,
+    WithheldRecord, check_formatted_records, formatted_carried_records, metadata_level,
 };
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
 };
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
 pub use self::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
+pub use self::redaction::shown_setting;
 pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_name};
 
 /// The topic that holds groups and committed offsets, one partition for each coordinator.

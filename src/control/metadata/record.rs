@@ -10,7 +10,7 @@ use crate::config::Endpoint;
 use crate::types::{LeaderEpoch, NodeId, PartitionIndex, ProducerId, Uuid};
 
 /// One change to the metadata.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum MetadataRecord {
     /// Creates a topic. Separate records add its partitions.
     Topic {

@@ -3,6 +3,7 @@
 
 mod amendment;
 mod directories;
+mod formatted;
 mod meta_properties;
 mod restoration;
 mod strays;
@@ -22,7 +23,7 @@ use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskRequest, DiskResult, EntryKind, FileName,
 };
-use crate::metadata::{DirectoryState, Image, SnapshotFault};
+use crate::metadata::{CarriedRecord, DirectoryState, Image, SnapshotFault};
 use crate::prng::Prng;
 use crate::store::{DELETED_SUFFIX, Owner, Sources, clean_marker, has_kafka_run};
 use crate::trace::Event;
@@ -73,9 +74,10 @@ enum BootRequest {
     /// Lists the write-ahead log directory when `meta.properties` is missing.
     ListUnowned,
     RemoveRestored,
+    ReadFormatted,
 }
 
-const BOOT_REQUESTS: [BootRequest; 20] = [
+const BOOT_REQUESTS: [BootRequest; 21] = [
     BootRequest::ListRoot,
     BootRequest::ReadMeta,
     BootRequest::WriteMeta,
@@ -96,6 +98,7 @@ const BOOT_REQUESTS: [BootRequest; 20] = [
     BootRequest::Tidy,
     BootRequest::ListUnowned,
     BootRequest::RemoveRestored,
+    BootRequest::ReadFormatted,
 ];
 
 #[derive(Debug)]
@@ -177,6 +180,8 @@ pub struct Boot {
     /// The newest damaged snapshot.
     damaged: Option<DamagedSnapshot>,
     image: Option<Image>,
+    /// On a standalone broker without a journal: the carried records of Kafka's format step.
+    formatted: Vec<CarriedRecord>,
     survey: Survey,
     /// If startup had to change the metadata image: the state with which it resumes once the
     /// snapshot of that image is durable.
@@ -255,6 +260,7 @@ impl Boot {
             snapshots: Vec::new(),
             damaged: None,
             image: None,
+            formatted: Vec::new(),
             survey: Survey::default(),
             amended: None,
             strays: Strays::default(),
@@ -396,6 +402,7 @@ impl Boot {
                     DiskOp::SyncDirectory { path: self.root.clone() },
                 );
             }
+            (BootRequest::ReadFormatted, result) => return self.formatted_read(result),
             (_, Ok(done)) => done,
             (BootRequest::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
             (BootRequest::ReadOwner | BootRequest::ReadMarker, Err(_)) => {
@@ -615,7 +622,7 @@ impl Boot {
                 let bytes_max = SNAPSHOT_BYTES_MAX;
                 self.ask_outside(BootRequest::ReadSnapshot, DiskOp::ReadFile { path, bytes_max });
             }
-            None => self.booted(),
+            None => self.read_formatted(),
         }
     }
 
@@ -641,7 +648,7 @@ impl Boot {
             Ok(mut image) if image.cluster_id.digest() == own.digest() => {
                 image.cluster_id = own;
                 self.image = Some(image);
-                self.booted();
+                self.read_formatted();
             }
             Ok(image) => {
                 let (root, theirs) = (self.root.clone(), image.cluster_id);

@@ -3,6 +3,7 @@
 
 mod carried;
 mod encoder;
+mod formatted;
 mod loader;
 mod recovery;
 mod replay;
@@ -15,6 +16,7 @@ pub use self::carried::{
     check_formatted_records,
 };
 pub use self::encoder::RecordEncoder;
+pub use self::formatted::formatted_carried_records;
 pub use self::loader::Loader;
 
 /// The first byte of every record.

@@ -11,6 +11,7 @@ use super::encoder::{framed, try_framed};
 use super::replay::FramedRecord;
 use super::{Loader, record_type};
 use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource, Acls};
+use crate::metadata::redaction::is_secret_setting;
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_records as wire;
 use crate::record::crc32c;
@@ -206,17 +207,35 @@ pub struct WithheldRecord {
 }
 
 impl WithheldRecord {
-    /// Returns `None` if the record may be printed: its type is known, and is not carried.
+    /// Returns `None` if the record may be printed: its type is known, it is not carried, and it
+    /// does not set a sensitive setting.
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        let found = FramedRecord::split(bytes).ok().map(|record| record.record_type);
-        if found.is_some_and(|it| record_type::ALL.contains(&it)) {
-            return None;
+        let framed = FramedRecord::split(bytes).ok();
+        match framed {
+            Some(record) if record.record_type == record_type::CONFIG => Self::of_setting(record),
+            Some(record) if record_type::ALL.contains(&record.record_type) => None,
+            _ => Some(Self {
+                record_type: framed.map(|record| record.record_type),
+                kind: Self::carried_kind(bytes),
+                key: CarriedRecord::parse(bytes).ok().map(|record| record.key_text()),
+            }),
         }
-        Some(Self {
-            record_type: found,
-            kind: found.and_then(kind_of).map(|kind| KINDS[kind].name),
-            key: CarriedRecord::parse(bytes).ok().map(|record| record.key_text()),
-        })
+    }
+
+    fn of_setting(record: FramedRecord<'_>) -> Option<Self> {
+        let key = match decode::<wire::ConfigRecord<'_>>(record) {
+            Ok(it) if it.value.is_none() || !is_secret_setting(it.name) => return None,
+            Ok(wire::ConfigRecord { resource_type, resource_name, name, .. }) => Some(format!(
+                "resource_type={resource_type} resource_name={resource_name} name={name}"
+            )),
+            Err(_) => None,
+        };
+        Some(Self { record_type: Some(record.record_type), kind: Some("setting"), key })
+    }
+
+    /// The name of the carried kind that a record belongs to, in any version.
+    pub(super) fn carried_kind(bytes: &[u8]) -> Option<&'static str> {
+        kind_of(FramedRecord::split(bytes).ok()?.record_type).map(|kind| KINDS[kind].name)
     }
 }
 
@@ -227,7 +246,7 @@ impl WithheldRecord {
 ///
 /// The records cannot be applied, and at least one has a carried type, in any version.
 pub fn check_formatted_records(records: &[Vec<u8>]) -> Result<(), String> {
-    let Some(kind) = records.iter().find_map(|bytes| WithheldRecord::of(bytes)?.kind) else {
+    let Some(kind) = records.iter().find_map(|bytes| WithheldRecord::carried_kind(bytes)) else {
         return Ok(());
     };
     Loader::new(ClusterId::default()).load_snapshot(Offset::ZERO, 0, records).map_err(|problem| {

@@ -1,5 +1,7 @@
 //! Acquires the data directory lock and the listening sockets before the broker starts.
 
+pub(super) mod private_files;
+
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
@@ -75,6 +77,7 @@ impl Claim {
         network: &NetworkSettings,
     ) -> Result<Self, StartError> {
         let lock = lock(root)?;
+        private_files::restrict_existing(Path::new(root));
         let mut all: Vec<Vec<ListeningSocket>> = (0..cores).map(|_| Vec::new()).collect();
         let mut bound = Vec::new();
         for &Opening { ref name, ref addresses, is_for_controller } in listeners {
