@@ -119,15 +119,23 @@ impl Membership {
         let features = supported_features().into_iter();
         let features: FeatureRanges =
             features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
+        let security = &node.settings.security;
+        let security_protocols = security.protocol_codes(&broker.endpoints);
         let controller = settings.is_controller.then(|| ControllerNode {
             id,
             incarnation,
             endpoints: node.identity.controller_endpoints.clone(),
+            security_protocols: security.protocol_codes(&node.identity.controller_endpoints),
             features: features.clone(),
             ..ControllerNode::default()
         });
-        let broker =
-            settings.is_broker.then_some(Broker { incarnation, epoch, features, ..broker });
+        let broker = settings.is_broker.then_some(Broker {
+            incarnation,
+            epoch,
+            features,
+            security_protocols,
+            ..broker
+        });
         let (interval, timeout) = (settings.heartbeat_interval, settings.session_timeout);
         Self {
             lifecycle: Lifecycle::new(broker, controller, interval, timeout),

@@ -52,3 +52,45 @@ impl EnforcementGap {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::AclPolicy;
+    use crate::metadata::{CarriedRecord, Loader};
+    use crate::protocol::messages::metadata_records::RemoveAccessControlEntryRecord;
+    use crate::types::{Offset, Uuid};
+
+    #[test]
+    fn an_acl_with_an_unknown_code_is_reported_until_it_is_removed() {
+        use EnforcementGap::{UnknownGrants, UnknownRestrictions};
+        let id = Uuid::from_halves(1, 1);
+        for ((resource_type, pattern_type, permission_type), allows_without_acl, expected) in [
+            ((2, 3, 2), false, None),
+            ((2, 9, 2), false, Some(UnknownRestrictions)),
+            ((2, 3, 9), false, Some(UnknownRestrictions)),
+            ((2, 9, 3), true, Some(UnknownRestrictions)),
+            ((2, 9, 3), false, Some(UnknownGrants)),
+            ((99, 3, 2), true, Some(UnknownGrants)),
+        ] {
+            let policy = AclPolicy { allows_without_acl, ..AclPolicy::default() };
+            let (authorizer, mut loader) =
+                (AuthorizerSettings { policy, enforces: true }, Loader::new(Uuid::ZERO));
+            let mut gap_after = |end, record: CarriedRecord| {
+                loader.apply(Offset::new(end), 1, &[record.bytes().to_vec()]).unwrap();
+                EnforcementGap::of(loader.image(), Some(&authorizer))
+            };
+            let acl = AccessControlEntryRecord {
+                id,
+                resource_type,
+                pattern_type,
+                permission_type,
+                operation: 2,
+                ..Default::default()
+            };
+            assert_eq!(gap_after(1, CarriedRecord::new(0, &acl).unwrap()), expected, "{acl:?}");
+            let removal = RemoveAccessControlEntryRecord { id };
+            assert_eq!(gap_after(2, CarriedRecord::new(0, &removal).unwrap()), None);
+        }
+    }
+}

@@ -63,3 +63,65 @@ impl CarriedStage {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::{AclOperation, AclPolicy, AclResource};
+    use crate::metadata::{JournalEntry, LogIndex};
+    use crate::protocol::messages::metadata_records::AccessControlEntryRecord;
+    use crate::types::{Principal, Requester, Uuid};
+
+    const TOPICS: u64 = 300;
+
+    fn applied(image: &Image, records: Vec<MetadataRecord>) -> Image {
+        let at = LogIndex { term: 1, index: image.at.index + 1 };
+        image.apply(&JournalEntry { at, records }).unwrap()
+    }
+
+    /// An image in which every topic is allowed to all users, but denied to the user `eve`.
+    fn image_with_rules(generation: u64) -> Image {
+        let names = Vec::from_iter((0..TOPICS).map(topic_name));
+        let rules = names.iter().flat_map(|name| [(name, "User:*", 3), (name, "User:eve", 2)]);
+        let records = (0..).zip(rules).map(|(index, (name, principal, permission_type))| {
+            let record = AccessControlEntryRecord {
+                id: Uuid::from_halves(generation, index),
+                resource_type: 2,
+                resource_name: name,
+                pattern_type: 3,
+                principal,
+                host: "*",
+                operation: 2,
+                permission_type,
+            };
+            MetadataRecord::Carried(CarriedRecord::new(0, &record).unwrap())
+        });
+        applied(&Image::new(Uuid::ZERO), records.collect())
+    }
+
+    fn topic_name(index: u64) -> String {
+        format!("{index:030000}")
+    }
+
+    #[test]
+    fn no_entry_of_a_large_update_opens_a_denied_topic() {
+        let (mut local, cluster) = (image_with_rules(1), image_with_rules(2));
+        let changes = cluster.carried.changes_from(&local.carried).into_iter();
+        let records = changes.map(MetadataRecord::Carried).chain([MetadataRecord::Joined]);
+        let entries = journal_entries(&local, records.collect());
+        assert_eq!((entries.len(), &entries[0]), (4, &vec![MetadataRecord::Joined]));
+        let eve = Requester { principal: Principal::user("eve"), host: [10, 0, 0, 1].into() };
+        let policy = AclPolicy { allows_without_acl: true, ..AclPolicy::default() };
+        for entry in entries {
+            assert!(
+                entry.iter().map(MetadataRecord::bytes_max).sum::<usize>() <= CARRIED_BYTES_MAX
+            );
+            local = applied(&local, entry);
+            for name in (0..TOPICS).map(topic_name) {
+                let (acls, topic) = (local.carried.acls(), (AclResource::Topic, name.as_str()));
+                assert!(!acls.decide(&policy, &eve, AclOperation::Read, topic).is_allowed());
+            }
+        }
+        assert!(local.carried == cluster.carried);
+    }
+}

@@ -12,6 +12,7 @@ use crate::protocol::messages::broker_heartbeat::{
 };
 use crate::protocol::messages::broker_registration::BrokerRegistrationResponse;
 use crate::protocol::messages::controller_registration::ControllerRegistrationResponse;
+use crate::protocol::messages::describe_quorum::DescribeQuorumResponse;
 use crate::protocol::{
     ApiKey, Array, Call, CallFailure, CallResponse, CallResult, DecodeError, ErrorCode,
 };
@@ -312,9 +313,12 @@ impl Lifecycle {
                 response.error_code
             }
             ApiKey::DescribeQuorum => {
+                let code = response.decode::<DescribeQuorumResponse<'_>>().map(|it| it.error_code);
                 let end = requests::high_watermark(response);
                 self.catch_up = end.map_or(CatchUp::Ask, CatchUp::Until);
-                end.map_or(ErrorCode::NotController.code(), |_| 0)
+                let denial =
+                    code.ok().filter(|it| *it == ErrorCode::ClusterAuthorizationFailed.code());
+                end.map_or(denial.unwrap_or(ErrorCode::NotController.code()), |_| 0)
             }
             _ => response.decode::<AssignReplicasToDirsResponse<'_>>()?.error_code,
         })

@@ -6,7 +6,7 @@ use super::MetadataRecord;
 use crate::config;
 
 /// Whether a setting's value may be a secret. Unknown names count, as in DescribeConfigs.
-pub fn is_secret_setting(name: &str) -> bool {
+pub(super) fn is_secret_setting(name: &str) -> bool {
     let of_metrics = || config::client_metrics_settings().iter().find(|it| it.name == name);
     let known = config::broker_setting(name)
         .or_else(|| config::topic_setting(name))
@@ -43,6 +43,34 @@ impl fmt::Debug for MetadataRecord {
             Self::BrokerRemoval { id } => write("BrokerRemoval", id),
             Self::Controllers(all) => write("Controllers", all),
             Self::Carried(record) => write("Carried", record),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{Image, JournalEntry, LogIndex, resource_type};
+    use crate::types::Uuid;
+
+    #[test]
+    fn debug_texts_hide_passwords_and_unknown_settings() {
+        let settings = [
+            ("listener.name.a.ssl.keystore.password", "hunter2"),
+            ("listener.name.a.plain.sasl.jaas.config", "hunter2"),
+            ("plugin.key", "hunter2"),
+            ("log.retention.ms", "987654321"),
+        ];
+        let records = Vec::from_iter(settings.map(|(name, value)| MetadataRecord::Setting {
+            resource_type: resource_type::BROKER,
+            resource: "1".to_owned(),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        }));
+        let entry = JournalEntry { at: LogIndex { term: 1, index: 1 }, records };
+        let image = Image::new(Uuid::ZERO).apply(&entry).unwrap();
+        for text in [format!("{entry:?}"), format!("{image:?}")] {
+            assert!(text.contains("987654321") && !text.contains("hunter2"), "{text}");
         }
     }
 }

@@ -83,7 +83,7 @@ def expect_end(cluster, node, pattern):
 
 @case("peer")
 def kafka_defaults_and_acls(cluster):
-    """Under a Kafka controller with default features a broker names the cure, and it ends while there are ACLs."""
+    """Under a Kafka controller with default features a broker names the cure, and warns of ACLs that it ignores."""
     cluster.settings |= PATIENT
     kafka, node = cluster.add(4, "controller", [4], KafkaNode), cluster.add(1, "broker", [4])
     kafka.settings |= {
@@ -101,11 +101,6 @@ def kafka_defaults_and_acls(cluster):
     admin.write(cluster, "closed", "hidden")
     rule = ("--deny-principal", "User:*", "--operation", "Read", "--topic", "closed")
     kafka_tool("AclCommand", *controller, "--add", *rule)
-    expect_end(cluster, node, "has ACLs")
-    node.start()
-    expect_end(cluster, node, "has ACLs")
-    expect("a start with ACLs", node.says("started in"), None)
-    kafka_tool("AclCommand", *controller, "--remove", "--force", *rule)
-    cluster.start(node)
+    cluster.wait(f"{node} to warn", lambda: node.says("has ACLs, but this node has no authorizer"))
     expect("the records", admin.read(cluster, "closed"), ["hidden"])
-    return "refused for share.version and for an ACL, and admitted after each cure"
+    return "refused for share.version, admitted after the cure, and warned of an ACL"

@@ -58,8 +58,9 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 fn unpredictable_id(ctx: &mut Context<'_>) -> Uuid {
-    // SEAM: take the id from `ctx.secrets`.
-    Uuid::from_random(|| ctx.prng.next_u64())
+    Uuid::from_random(|| {
+        u64::from_le_bytes(*ctx.secrets.next_bytes().first_chunk().expect("it has 32 bytes"))
+    })
 }
 
 impl CreateToken {
