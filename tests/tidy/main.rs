@@ -30,7 +30,7 @@ fn the_core_has_no_clock_io_locks_or_random_order() {
 }
 
 #[test]
-fn unsafe_code_stands_in_two_places_only() {
+fn unsafe_code_stands_in_three_places_only() {
     check(purity::unsafe_blocks);
 }
 

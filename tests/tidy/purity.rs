@@ -151,6 +151,7 @@ impl<'ast> Visit<'ast> for Unsafe<'_> {
 pub fn unsafe_blocks(source: &Source) -> Vec<String> {
     let allowed = source.module() == Some("runtime")
         || source.path == "src/base/io/memory.rs"
+        || source.path == "src/security/sasl/kerberos/gss.rs"
         || !source.is_production();
     if allowed {
         return Vec::new();

@@ -9,6 +9,7 @@ use super::table::{self, ListenerKind, Route};
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::{is_from_broker, refuses_brokers};
 use crate::config::BrokerSettings;
+use crate::handlers::delegation_tokens::is_refused_by_broker;
 use crate::metadata::Image;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
@@ -192,7 +193,11 @@ impl Gate<'_> {
             .filter(|it| it.versions.contains(&asked.version) || asked.api == ApiKey::ApiVersions)
             .filter(|_| !is_enveloped || table::is_forwarded(asked.api));
         match service.map(|it| it.route) {
-            Some(Route::Forwarded(handler)) if !is_member => Ok(Route::Local(handler)),
+            Some(Route::Forwarded(handler))
+                if !is_member || is_refused_by_broker(asked.api, &session.requester) =>
+            {
+                Ok(Route::Local(handler))
+            }
             Some(route) => Ok(route),
             None => Err((ClientFault::Unsupported, unsupported(listener))),
         }

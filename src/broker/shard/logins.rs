@@ -11,7 +11,7 @@ use super::{Effect, Effects, Parts};
 use crate::audit::{AuditEvent, bounded};
 use crate::connection::{Response, Turn};
 use crate::gate::{Asked, LoginFailure, LoginReply, Refusal};
-use crate::metadata::CarriedRecords;
+use crate::metadata::{CarriedRecords, Image};
 use crate::metrics::Mark;
 use crate::protocol::messages::sasl_authenticate::{
     SaslAuthenticateRequest, SaslAuthenticateResponse,
@@ -19,7 +19,7 @@ use crate::protocol::messages::sasl_authenticate::{
 use crate::protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::types::{
-    ClientFault, ConnectionId, Instant, LoginStep, Now, Principal, Requester, SaslToken,
+    ClientFault, ClusterId, ConnectionId, Instant, LoginStep, Now, Principal, Requester, SaslToken,
 };
 
 /// Time for the TLS handshake and the SASL login together.
@@ -43,6 +43,7 @@ pub struct LoginCheck {
     pub token: SaslToken,
     /// The SCRAM credentials and delegation tokens.
     pub credentials: CarriedRecords,
+    pub cluster_id: ClusterId,
 }
 
 /// A request whose token is being checked.
@@ -139,8 +140,8 @@ pub(super) struct LoginHost<'a> {
     pub(super) connections: &'a mut Connections,
     pub(super) parts: &'a mut Parts,
     pub(super) effects: &'a mut Effects,
-    /// The committed credentials on a cluster node's first shard, which has the controller listener.
-    pub(super) of_quorum: Option<&'a CarriedRecords>,
+    /// The image with the controller listener's credentials; only on a cluster node's first shard.
+    pub(super) of_quorum: Option<&'a Image>,
 }
 
 fn queue(open: &mut Connection, turn: Turn, response: Option<Response>) {
@@ -250,13 +251,15 @@ impl LoginHost<'_> {
         open.paused.login = true;
         self.logins.checks.insert(connection, request);
         let of_quorum = self.of_quorum.filter(|_| open.session.is_on_controller_listener());
+        let image = of_quorum.unwrap_or(&self.parts.image);
         self.effects.push(Effect::CheckLogin(Box::new(LoginCheck {
             connection,
             listener: Arc::clone(&open.session.listener),
             mechanism,
             is_first,
             token: SaslToken(token.to_vec()),
-            credentials: of_quorum.unwrap_or(&self.parts.image.carried).clone(),
+            credentials: image.carried.clone(),
+            cluster_id: image.cluster_id,
         })));
     }
 

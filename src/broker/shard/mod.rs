@@ -342,10 +342,14 @@ impl Shard {
 
     #[inline]
     fn security_deadline(&self) -> Option<Instant> {
-        match (self.logins.deadline(), self.parts.authorizer.audit.deadline()) {
-            (Some(one), Some(other)) => Some(one.min(other)),
-            (one, other) => one.or(other),
+        if !self.parts.settings.security.is_used {
+            return None;
         }
+        let tokens = self.director.as_ref().and_then(Director::deadline);
+        [self.logins.deadline(), self.parts.authorizer.audit.deadline(), tokens]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// When [`Input::TurnEnded`] is due even without other input.

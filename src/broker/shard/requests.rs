@@ -215,7 +215,7 @@ impl Shard {
 
     pub(super) fn login_host(&mut self, now: Now) -> LoginHost<'_> {
         let Self { logins, connections, parts, effects, node, .. } = self;
-        let of_quorum = node.as_ref().map(|node| &node.image().carried);
+        let of_quorum = node.as_ref().map(|node| &**node.authenticating_image());
         LoginHost { now, logins, connections, parts, effects, of_quorum }
     }
 

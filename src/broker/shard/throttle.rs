@@ -34,25 +34,6 @@ fn user_of(who: &Requester) -> &str {
 }
 
 impl Throttle {
-    // SEAM
-    pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
-        self.allowance_for(
-            now,
-            &Requester { principal: Principal::anonymous(), host: [0; 4].into() },
-            asked,
-        )
-    }
-
-    // SEAM
-    pub(super) fn charge_mutations(&mut self, now: Now, asked: &Asked<'_>, parts: &mut Parts) {
-        self.charge_mutations_of(
-            now,
-            &Requester { principal: Principal::anonymous(), host: [0; 4].into() },
-            asked,
-            parts,
-        );
-    }
-
     pub(super) fn new(windows: Windows, mutation_windows: Windows) -> Self {
         let quotas = Quotas::new(windows, mutation_windows);
         Self { quotas, muted: BTreeSet::new(), work: Vec::new() }

@@ -11,8 +11,8 @@ use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
 use crate::config::{
-    BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved, SettingError,
-    SettingErrors, Sources,
+    BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved,
+    SecurityProtocol, SettingError, SettingErrors, Sources,
 };
 use crate::consensus::METADATA_DIRECTORY;
 use crate::types::{ClusterId, Timestamp};
@@ -129,6 +129,12 @@ fn keep_standalone(
     resolved: &Result<Resolved, SettingErrors>,
 ) -> Option<(Resolved, String)> {
     let reason = match resolved {
+        Ok(it)
+            if it.settings.cluster.is_some()
+                && it.settings.security.to_controllers.protocol != SecurityProtocol::Plaintext =>
+        {
+            return keep_without_controller(it);
+        }
         Ok(it) if it.settings.cluster.as_ref()?.is_controller => return None,
         Ok(_) => "its data can only found a cluster, which takes the controller role".to_owned(),
         Err(errors) => errors.to_string(),
@@ -144,6 +150,16 @@ fn keep_standalone(
     let (root, _) = split(&kept.settings.log_directories);
     is_standalone(Path::new(&root))
         .then(|| (kept, format!("this broker stays standalone: {reason}")))
+}
+
+/// Earlier releases ran a single node standalone if its controller listener had TLS or SASL.
+fn keep_without_controller(resolved: &Resolved) -> Option<(Resolved, String)> {
+    let mut kept = resolved.clone();
+    kept.settings.cluster = None;
+    let (root, _) = split(&kept.settings.log_directories);
+    let reason = "this broker stays standalone: start it once with --cluster to open its controller listener";
+    (!kept.settings.needs_other_nodes && is_standalone(Path::new(&root)))
+        .then(|| (kept, reason.to_owned()))
 }
 
 fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {

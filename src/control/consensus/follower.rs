@@ -181,7 +181,11 @@ impl Quorum {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch => "it runs, but does not lead",
-            ErrorCode::UnknownTopicId | ErrorCode::ClusterAuthorizationFailed => {
+            ErrorCode::ClusterAuthorizationFailed => {
+                "it denies this node the metadata log: name a controller listener, and add this \
+                 node's principal to super.users there or allow it CLUSTER_ACTION on the cluster"
+            }
+            ErrorCode::UnknownTopicId => {
                 "it does not serve the metadata log: is this a controller listener?"
             }
             other => other.name(),

@@ -10,7 +10,7 @@ use millstream_security::tls::{self, TlsServer};
 use super::Pump;
 use crate::config::BrokerSettings;
 use crate::metadata::Image;
-use crate::security::StoredCredentials;
+use crate::security::LoginCredentials;
 use crate::shard::{Input, LoginCheck};
 use crate::socket::{Socket, Transport};
 use crate::tls_stream::{HandshakeState, TlsStream};
@@ -62,7 +62,7 @@ impl LoginWork {
         let done = match self.task {
             LoginTask::Sasl(mut exchange, check) => {
                 drop(socket);
-                let step = exchange.step(&check.token.0, &StoredCredentials(&check.credentials));
+                let step = exchange.step(&check.token.0, &LoginCredentials(&check));
                 LoginDone::Checked(exchange, step)
             }
             LoginTask::Tls(mut handshake) => match handshake.stream.shake_hands(socket.as_fd()) {

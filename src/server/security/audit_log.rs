@@ -51,7 +51,7 @@ pub(crate) struct AuditLog {
 impl AuditLog {
     pub(super) fn start(settings: &SecuritySettings) -> Result<Self, SecurityError> {
         let (counts, audit) = (Arc::<AuditCounts>::default(), &settings.audit);
-        if audit.file.is_none() && settings.authorizer.is_none() && settings.listeners.is_empty() {
+        if !settings.is_used {
             return Ok(Self { orders: None, counts });
         }
         let file =

@@ -7,6 +7,7 @@ use crate::protocol::messages::metadata_records::{
     DelegationTokenRecord, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord,
     UserScramCredentialRecord,
 };
+use crate::shard::LoginCheck;
 use crate::types::{Principal, Timestamp};
 
 pub(crate) struct StoredCredentials<'a>(pub(crate) &'a CarriedRecords);
@@ -28,5 +29,22 @@ impl Credentials for StoredCredentials<'_> {
         let record: DelegationTokenRecord<'_> = stored.decode()?;
         let expires = record.expiration_timestamp.min(record.max_timestamp);
         Some((Principal::parse(record.owner)?, Timestamp::new(expires)))
+    }
+}
+
+/// The credentials of a SASL login, which also has a key for the salts of unknown users.
+pub(crate) struct LoginCredentials<'a>(pub(crate) &'a LoginCheck);
+
+impl Credentials for LoginCredentials<'_> {
+    fn scram(&self, mechanism: i8, name: &str) -> Option<ScramCredential> {
+        StoredCredentials(&self.0.credentials).scram(mechanism, name)
+    }
+
+    fn token(&self, id: &str) -> Option<(Principal, Timestamp)> {
+        StoredCredentials(&self.0.credentials).token(id)
+    }
+
+    fn cluster_id(&self) -> Option<String> {
+        Some(self.0.cluster_id.to_string())
     }
 }

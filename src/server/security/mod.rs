@@ -16,7 +16,7 @@ use millstream_security::sasl::SaslServer;
 use millstream_security::tls::TlsServer;
 
 pub(crate) use self::audit_log::AuditLog;
-pub(crate) use self::credentials::StoredCredentials;
+pub(crate) use self::credentials::{LoginCredentials, StoredCredentials};
 use self::renewable::Renewable;
 use crate::config::{BrokerSettings, Outgoing};
 use crate::metadata::CarriedRecords;

@@ -52,7 +52,6 @@ fn a_mistake_stops_a_node_of_several_and_leaves_a_single_node_standalone() {
         ("inter.broker.listener.name=CONTROLLER", "expected an advertised listener: PLAINTEXT"),
         ("listeners=PLAINTEXT://:9092", "needs CONTROLLER://HOST:PORT in listeners"),
         ("process.roles=broker", "node 1 is listed, but process.roles lacks controller"),
-        ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "use PLAINTEXT"),
         (
             "broker.heartbeat.interval.ms=9000\nbroker.session.timeout.ms=9000",
             "expected less than broker.session.timeout.ms",

@@ -83,7 +83,7 @@ fn everything_is_described_as_by_kafka() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let rest: Vec<_> = ours.keys().map(|(_, name)| name.as_str()).collect();
-    assert_eq!(rest.len(), 22, "only our own settings are left: {rest:?}");
+    assert_eq!(rest.len(), 33, "only our own settings are left: {rest:?}");
 }
 
 /// A row in the format of `described.tsv`: value, source, read-only, sensitive, type, synonyms.

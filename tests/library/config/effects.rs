@@ -43,6 +43,17 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("group.streams.heartbeat.interval.ms", "6000", &[]),
     ("group.streams.session.timeout.ms", "50000", &[]),
     ("group.streams.max.standby.replicas", "0", &["group.streams.num.standby.replicas=1"]),
+    ("super.users", "User:a", &[AUTHORIZER]),
+    ("allow.everyone.if.no.acl.found", "true", &[AUTHORIZER]),
+    ("authorizer.mode", "log", &[AUTHORIZER]),
+    ("audit.log.allowed", "true", &["audit.log.file=a"]),
+    ("sasl.enabled.mechanisms", "PLAIN", &[SASL_NODE]),
+    ("connections.max.reauth.ms", "5", &[SASL_NODE]),
+    (
+        "security.inter.broker.protocol",
+        "SSL",
+        &["listeners=PLAINTEXT://:1,SSL://:2,CONTROLLER://:3"],
+    ),
     ("memory.bytes", "100000000", &[]),
     ("wal.commit.bytes.max", "4096", &[]),
     ("internal.segment.bytes", "100", &[]),
@@ -61,6 +72,9 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("leader.replication.throttled.replicas", "0:1", &[]),
     ("follower.replication.throttled.replicas", "*", &[]),
 ];
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const SASL_NODE: &str = "listeners=SASL_SSL://:9092,CONTROLLER://:9093";
 /// Some settings take effect only on a cluster node.
 const NODE: &str = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093";
 
@@ -93,7 +107,11 @@ fn sampled(definition: &Definition) -> (String, &'static [&'static str]) {
 /// A broker's resolved settings as text, without the list of explicitly given settings.
 fn amount(overrides: &[&str]) -> String {
     match given(overrides) {
-        Ok(settings) => format!("{settings:?}").split(" layers: ").next().unwrap().to_owned(),
+        Ok(settings) => {
+            // TLS and SASL settings reach their users by name; `security::` tests their effects.
+            let options = settings.security_options("SASL_SSL", None);
+            format!("{options:?} {settings:?}").split(" layers: ").next().unwrap().to_owned()
+        }
         Err(errors) => errors.to_string(),
     }
 }

@@ -56,14 +56,9 @@ fn every_setting_that_was_released_is_there_with_its_verdict() {
 }
 
 /// A value other than the harmless ones.
-fn harmful(name: &str, harmless: &[&str]) -> &'static str {
+fn harmful(harmless: &[&str]) -> &'static str {
     match harmless {
-        ["none"] => "required",
-        ["0"] => "5000",
         ["false"] => "true",
-        ["true"] => "false",
-        ["PLAINTEXT"] => "SASL_SSL",
-        _ if name == "super.users" => "User:admin",
         _ => "com.example.Class",
     }
 }
@@ -75,7 +70,7 @@ fn what_would_protect_is_refused_with_the_way_out() {
     for (name, effect) in of_brokers.chain(undeclared_broker_settings()) {
         let Effect::Refused { harmless, way_out } = effect else { continue };
         refused += 1;
-        let value = harmful(name, harmless);
+        let value = harmful(harmless);
         let error = start(&format!("{name}={value}\n")).unwrap_err().to_string();
         assert_eq!(error, format!("server.properties:1: {name}={value}: {way_out}"));
         assert!(way_out.contains("to start") || way_out.contains("remove"), "{name}: {way_out}");
@@ -85,9 +80,8 @@ fn what_would_protect_is_refused_with_the_way_out() {
             assert!(resolved.notices.is_empty(), "{:?}", resolved.notices);
         }
     }
-    assert_eq!(refused, 11);
+    assert_eq!(refused, 6);
     for setting in [
-        "listener.name.external.ssl.client.auth=required",
         "listener.name.external.principal.builder.class=com.example.Class",
         "listener.name.external.max.connections=100",
         "listener.name.external.max.connection.creation.rate=5",

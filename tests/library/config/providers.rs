@@ -125,7 +125,8 @@ fn a_variable_without_a_value_ends_the_start_and_says_why() {
         assert_eq!(error, format!("server.properties:{expected}"));
     }
     let harmless = "ssl.keystore.password=${env:NOPE}\nno.such.setting=${vault:secret/x:y}\n";
-    assert_eq!(start(harmless).unwrap().notices.len(), 2, "what has no effect does no harm");
+    assert_eq!(start(harmless).unwrap().notices.len(), 1, "an unused setting does no harm");
+    assert!(start(&format!("{harmless}listeners=SSL://:1\n")).is_err());
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn what_providers_give_is_shown_to_nobody() {
         "max.connections.per.ip.overrides=${env:SECRET}",
         "cordoned.log.dirs=${env:SECRET}",
         "authorizer.class.name=${env:SECRET}",
-        "super.users=User:${env:SECRET}",
+        "authorizer.mode=${env:SECRET}",
         "create.topic.policy.class.name=${env:SECRET}",
         "admin.listen=${env:SECRET}",
     ] {

@@ -197,7 +197,6 @@ fn no_default_contradicts_a_single_number() {
 fn listeners_that_cannot_be_are_explained() {
     let map = "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:SSL\n";
     for (listeners, expected) in [
-        ("C://:9093", "C speaks SSL: only PLAINTEXT is served yet"),
         ("D://:9093", "D: expected a name from listener.security.protocol.map"),
         ("A:9092", "A:9092: expected name://host:port"),
         ("A://:70000", "A://:70000: expected name://host:port"),
@@ -323,7 +322,7 @@ fn unknown_names_get_a_suggestion_or_are_refused() {
             "server.properties:4: num.io.threads: accepted, no effect: \
              one thread for each core does all of its work; see cores",
             "server.properties:5: listener.name.internal.fetch.max.bytes: accepted, no effect: \
-             listeners have no settings of their own yet",
+             only TLS and SASL can be set for one listener",
             "server.properties:6: num.partitions: given again on line 7, which counts",
         ]
     );

@@ -24,7 +24,6 @@ const DEFAULTS_FOLLOW: &str = "the defaults of other settings follow it";
 /// Cases in which we differ from Kafka, with the reason.
 const OTHERWISE: &[(&str, &str)] = &[
     // Stricter: Kafka accepts these, but they cannot work, or do not work here.
-    ("listeners=PLAINTEXT://:9092,SSL://:9094,CONTROLLER://:9093", "there is no TLS yet"),
     ("listeners=PLAINTEXT://:65536,CONTROLLER://:9093", "Kafka fails later"),
     ("listeners=PLAINTEXT://:-1,CONTROLLER://:9093", "Kafka fails later"),
     ("advertised.listeners=PLAINTEXT://[::]:9092", "no more an address than 0.0.0.0"),

@@ -21,6 +21,8 @@ const CLEAR_PASSWORDS: &str = "without TLS, PLAIN and OAUTHBEARER send their sec
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SecuritySettings {
+    /// False if there is no secured listener, no authorizer and no audit log.
+    pub is_used: bool,
     /// `None` if every client may do everything.
     pub authorizer: Option<AuthorizerSettings>,
     pub audit: AuditSettings,
@@ -165,6 +167,7 @@ pub(super) fn read(
     let file = Some(reader.text("audit.log.file")?).filter(|file| !file.is_empty());
     let only_logs = authorizer.as_ref().is_some_and(|it| !it.enforces);
     Ok(SecuritySettings {
+        is_used: !secured.is_empty() || authorizer.is_some() || file.is_some(),
         audit: AuditSettings {
             has_grants: file.is_some() && (only_logs || reader.boolean("audit.log.allowed")?),
             bytes_max: reader.whole("audit.log.bytes")?,

@@ -210,7 +210,25 @@ impl Sources<'_> {
 }
 
 fn is_of_security(name: &str) -> bool {
-    name.starts_with("ssl.") || name.starts_with("sasl.") || name == "connections.max.reauth.ms"
+    let prefixes = ["ssl.", "sasl.", "delegation.token.", "connections.max.reauth.ms"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Whether the unresolved settings show that nothing uses TLS or SASL.
+fn is_plaintext(given: &BTreeMap<String, Given>) -> bool {
+    let text = |name: &str| given.get(name).map(|it| it.text.to_uppercase()).unwrap_or_default();
+    let used = ["listeners", "controller.listener.names", "inter.broker.listener.name"]
+        .map(text)
+        .join(",");
+    let map = text("listener.security.protocol.map");
+    let entries = map.split(',').filter_map(|entry| entry.split_once(':'));
+    let mut secured =
+        entries.filter(|(_, protocol)| protocol.trim() != "PLAINTEXT").map(|(name, _)| name.trim());
+    let is_used = |name: &str| used.contains(name) || name == "CONTROLLER";
+    !["SSL", "SASL", "${"].into_iter().any(is_used)
+        && !map.contains("${")
+        && !secured.any(is_used)
+        && text("admin.ssl.enable").trim() != "TRUE"
 }
 
 fn no_effect(name: &str, place: &Place, reason: &'static str) -> Option<Notice> {
@@ -218,7 +236,7 @@ fn no_effect(name: &str, place: &Place, reason: &'static str) -> Option<Notice> 
 }
 
 /// Substitutes config provider variables. An unresolved variable is an error, unless its setting is
-/// unknown or has no effect.
+/// unknown, has no effect, or is for TLS or SASL on a plaintext node.
 fn provide(
     given: &mut BTreeMap<String, Given>,
     surroundings: &dyn Surroundings,
@@ -226,6 +244,7 @@ fn provide(
 ) -> Result<Provided, SettingError> {
     let providers = Providers::new(given, surroundings)?;
     let mut provided = Provided::default();
+    let is_plaintext = is_plaintext(given);
     given.retain(|name, Given { text, place }| {
         // As in Kafka, the providers' own settings are not substituted.
         if !text.contains("${") || name.starts_with("config.providers") {
@@ -241,7 +260,9 @@ fn provide(
                 let definition = definitions::broker_setting(name);
                 let effect = definition.map(|definition| definition.effect);
                 let effect = effect.or_else(|| definitions::undeclared_effect(name));
-                let is_harmless = matches!(effect, None | Some(Effect::NoEffect(_)));
+                let is_unused =
+                    is_plaintext && definition.is_some_and(|it| is_of_security(it.name));
+                let is_harmless = is_unused || matches!(effect, None | Some(Effect::NoEffect(_)));
                 if !is_harmless {
                     let shown = definition.is_none_or(|definition| !definition.is_sensitive());
                     let shown = shown.then_some(text.as_str());

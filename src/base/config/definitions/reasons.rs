@@ -9,7 +9,8 @@ use crate::config::definition::Effect::{self, NoEffect, Refused};
 pub(super) const AUTHORIZER: Effect = Refused {
     harmless: &["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"],
     way_out: "Java classes cannot be loaded: set \
-              org.apache.kafka.metadata.authorizer.StandardAuthorizer, whose rules are built in",
+              org.apache.kafka.metadata.authorizer.StandardAuthorizer, whose rules are built in, \
+              or remove this setting",
 };
 pub(super) const PRINCIPALS: Effect = Refused {
     harmless: &["", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],

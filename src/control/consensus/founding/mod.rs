@@ -130,6 +130,7 @@ impl Quorum {
     ) -> Result<Introduction, String> {
         let response: DescribeClusterResponse<'_> = match result {
             Ok(_) => decoded(result).map_err(|failure| failure.to_string())?,
+            Err(failure @ CallFailure::NotAdmitted) => return Err(failure.to_string()),
             Err(failure) => return Ok(Introduction::Absent(failure)),
         };
         let key = only(response.brokers)
@@ -141,6 +142,12 @@ impl Quorum {
             }
             ErrorCode::MismatchedEndpointType | ErrorCode::UnsupportedEndpointType => {
                 return Err("this is a listener for clients; name the controller listener".into());
+            }
+            ErrorCode::ClusterAuthorizationFailed => {
+                return Err(
+                    "it denies this node's principal: add that to super.users on all controllers"
+                        .into(),
+                );
             }
             other => return Err(other.name().to_owned()),
         }
