@@ -6,10 +6,13 @@ import pathlib
 import shutil
 import signal
 import socket
+import ssl
 import struct
 import subprocess
 import tempfile
 import time
+
+from logins import Login, login_at
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
@@ -18,15 +21,16 @@ BINARY = pathlib.Path(os.environ.get("MILLSTREAM", TARGET / "install" / "bin" / 
 
 def command(directory, port, settings):
     """How the binary is started: the only place that knows its command line."""
-    listen = f"127.0.0.1:{port}"
+    has_listeners = any(setting.startswith("listeners=") for setting in settings)
+    listen = [] if has_listeners else ["--listen", f"127.0.0.1:{port}"]
     options = [part for setting in settings for part in ("--set", setting)]
-    return [BINARY, "serve", "--data", directory, "--listen", listen, "--cores", "2", *options]
+    return [BINARY, "serve", "--data", directory, *listen, "--cores", "2", *options]
 
 
-def millstream(bootstrap, *arguments):
+def millstream(bootstrap, *arguments, text=None):
     """What a command prints."""
-    command = [BINARY, *arguments, "--bootstrap", bootstrap]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    command = [BINARY, *arguments, "--bootstrap", bootstrap, *login_at(bootstrap).options()]
+    ran = subprocess.run(command, input=text, capture_output=True, text=True, timeout=300, check=False)
     if ran.returncode:
         raise RuntimeError(f"millstream {' '.join(arguments)}: {(ran.stdout + ran.stderr)[-1500:]}")
     return ran.stdout
@@ -39,8 +43,8 @@ def free_port():
 
 
 class Broker:
-    def __init__(self, settings=(), port=0):
-        self.settings = settings
+    def __init__(self, settings=(), port=0, login=Login()):
+        self.settings, self.login = settings, login
         self.directory = tempfile.mkdtemp(prefix="millstream-clients-")
         self.port = port or free_port()
         self.bootstrap = f"127.0.0.1:{self.port}"
@@ -64,10 +68,19 @@ class Broker:
                 time.sleep(0.02)
         raise RuntimeError("the broker does not answer after 60 s")
 
+    def connect(self):
+        stream = socket.create_connection(("127.0.0.1", self.port), 60)
+        if not self.login.authority:
+            return stream
+        context = ssl.create_default_context(cafile=self.login.authority)
+        if self.login.certificate:
+            context.load_cert_chain(self.login.certificate, self.login.key)
+        return context.wrap_socket(stream, server_hostname="localhost")
+
     def ask_versions(self):
         """ApiVersions version 0. The port takes connections before the broker has started."""
         request = struct.pack(">hhih", 18, 0, 1, -1)
-        with socket.create_connection(("127.0.0.1", self.port), 60) as stream:
+        with self.connect() as stream:
             stream.sendall(struct.pack(">i", len(request)) + request)
             if not stream.recv(1):
                 raise OSError("closed before it answered")
@@ -99,10 +112,13 @@ class Broker:
     def run(self, *arguments):
         return millstream(self.bootstrap, *arguments)
 
+    def allow(self, role, *options):
+        """Without an authorizer no ACL is needed."""
+
     def committed(self, group):
         """What a group has committed, by partition; none when the broker does not say."""
         asked = subprocess.run(
-            [BINARY, "groups", "describe", group, "--json", "--bootstrap", self.bootstrap],
+            [BINARY, "groups", "describe", group, "--json", "--bootstrap", self.bootstrap, *self.login.options()],
             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=False,
         )
         if asked.returncode:

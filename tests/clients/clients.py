@@ -5,6 +5,8 @@ import pathlib
 import subprocess
 import threading
 
+from logins import login_at
+
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = HERE.parent.parent / ".cache" / "clients"
 PYTHON = CACHE / "python" / "bin" / "python"
@@ -84,12 +86,16 @@ def command_of(name):
     return CLIENTS.get(name) or GENERATIONS[name]
 
 
+def environment_of(bootstrap, role):
+    return {**ENVIRONMENT, **login_at(bootstrap, role).environment()}
+
+
 def produce(name, bootstrap, topic, compression, path, told=lambda count: None):
     """Runs a producer to its end; `told` hears the number of acknowledged records as it grows."""
     command = [*command_of(name), "produce", bootstrap, topic, compression, path]
-    said = []
+    said, environment = [], environment_of(bootstrap, "producer")
     with subprocess.Popen(
-        command, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, env=ENVIRONMENT, text=True
+        command, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, env=environment, text=True
     ) as child:
         watchdog = threading.Timer(TIMEOUT_SECONDS, child.kill)
         watchdog.start()
@@ -110,7 +116,7 @@ def produce(name, bootstrap, topic, compression, path, told=lambda count: None):
 def consume(name, bootstrap, topic, count, output, isolation="read_uncommitted"):
     """Runs a consumer to its end, with what it reads in a file."""
     command = [*command_of(name), "consume", bootstrap, topic, str(count)]
-    environment = {**ENVIRONMENT, "ISOLATION": isolation}
+    environment = {**environment_of(bootstrap, "consumer"), "ISOLATION": isolation}
     with open(output, "wb") as out:
         try:
             ran = subprocess.run(

@@ -11,7 +11,7 @@ import urllib.request
 
 from broker import free_port
 from clients import CACHE, JAVA, Failed
-from pipelines import TIMEOUT_SECONDS, Program
+from pipelines import TIMEOUT_SECONDS, Program, kcat, worker_login
 
 # So that a killed application is missed soon.
 BROKER = (
@@ -187,13 +187,16 @@ def growing(path):
 def connect(broker, directory):
     """A growing file into a topic, by a distributed worker (KIP-618)."""
     broker.create_topic("lines", 1)
+    broker.allow("application", "--producer --consumer --topic config --topic offset --topic status --group workers")
+    broker.allow("application", "--operation write --topic lines")
+    transactional_ids = "--transactional-id connect-cluster-workers --transactional-id workers-source-0"
+    broker.allow("application", "--operation write,describe", transactional_ids)
     port, source = free_port(), directory / "from"
 
     def read(isolation):
-        command = ["kcat", "-Ceq", "-b", broker.bootstrap, "-t", "lines", "-X", f"isolation.level={isolation}"]
-        return subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT_SECONDS, check=True).stdout
+        return kcat(broker, "-Ceq", "-t", "lines", "-X", f"isolation.level={isolation}")
 
-    with Programs(directory, WORKER.format(bootstrap=broker.bootstrap, port=port)) as programs:
+    with Programs(directory, WORKER.format(bootstrap=broker.bootstrap, port=port) + worker_login(broker)) as programs:
         source.touch()
         worker = ("org.apache.kafka.connect.cli.ConnectDistributed", programs.properties)
         first = programs.start("first", *worker)

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from clients import ENVIRONMENT, JAVA, NOT_FROZEN, Failed, command_of, produce
+from clients import JAVA, NOT_FROZEN, Failed, command_of, environment_of, produce
 from data import PARTITIONS
 
 TIMEOUT_SECONDS = 90
@@ -31,7 +31,7 @@ class Member:
         self.output, self.errors = output, output.with_suffix(".errors")
         self.parsed_places, self.parsed_bytes = [], 0
         command = [*command_of(name), "join", broker.bootstrap, topic, topic]
-        environment = {**ENVIRONMENT, "GROUP_PROTOCOL": protocol}
+        environment = {**environment_of(broker.bootstrap, "consumer"), "GROUP_PROTOCOL": protocol}
         with open(output, "wb") as out, open(self.errors, "wb") as errors:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=out, stderr=errors, env=environment

@@ -7,8 +7,9 @@ import signal
 import subprocess
 import time
 
-from clients import ENVIRONMENT, JAVA, Failed, produce
+from clients import ENVIRONMENT, JAVA, Failed, environment_of, produce
 from data import PARTITIONS
+from logins import login_at
 
 TIMEOUT_SECONDS = 120
 
@@ -36,11 +37,11 @@ topics=lines
 class Program:
     """A Java program, and what it says."""
 
-    def __init__(self, directory, *command):
+    def __init__(self, directory, *command, environment=ENVIRONMENT):
         self.errors = directory / "errors"
         with open(self.errors, "wb") as errors:
             self.process = subprocess.Popen(
-                [*JAVA, *command], stdin=subprocess.PIPE, stdout=errors, stderr=errors, env=ENVIRONMENT
+                [*JAVA, *command], stdin=subprocess.PIPE, stdout=errors, stderr=errors, env=environment
             )
 
     def wait_until(self, done, what):
@@ -74,6 +75,18 @@ class Program:
         self.process.wait()
 
 
+def worker_login(broker):
+    """A Connect worker does not pass its own login on to the clients of its connectors."""
+    login = login_at(broker.bootstrap, "application")
+    return "".join(login.properties(prefix) for prefix in ("", "producer.", "consumer.", "admin."))
+
+
+def kcat(broker, *arguments):
+    login = login_at(broker.bootstrap, "consumer")
+    command = ["kcat", "-b", broker.bootstrap, *login.kcat_options(), *arguments]
+    return subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT_SECONDS, check=True).stdout
+
+
 def connect(broker, records, directory):
     """A file into a topic, and the topic into another file."""
     directory.mkdir()
@@ -81,7 +94,8 @@ def connect(broker, records, directory):
     source.write_bytes(b"".join(value.replace(b"\n", b"\x1d") + b"\n" for _, value in records))
     sink.touch()
     files = []
-    for name, text in (("worker", WORKER), ("source", SOURCE), ("sink", SINK)):
+    broker.allow("application", "--producer --consumer --topic lines --group connect-sink")
+    for name, text in (("worker", WORKER + worker_login(broker)), ("source", SOURCE), ("sink", SINK)):
         files.append(directory / name)
         files[-1].write_text(text.format(bootstrap=broker.bootstrap, directory=directory))
     program = Program(directory, "org.apache.kafka.connect.cli.ConnectStandalone", *files)
@@ -104,9 +118,8 @@ def connect(broker, records, directory):
 
 def counted(broker):
     """The last count of each word, as it stands in the topic now."""
-    command = ["kcat", "-C", "-e", "-q", "-b", broker.bootstrap, "-t", "words", "-o", "beginning", "-f", "%s %k\n"]
-    ran = subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT_SECONDS, check=True)
-    updates = (line.split(b" ", 1) for line in ran.stdout.split(b"\n") if line)
+    printed = kcat(broker, "-C", "-e", "-q", "-t", "words", "-o", "beginning", "-f", "%s %k\n")
+    updates = (line.split(b" ", 1) for line in printed.split(b"\n") if line)
     return {word: int(count) for count, word in updates}
 
 
@@ -131,10 +144,11 @@ ENDED = [
 ]
 
 
-def administer(broker, steps):
+def administer(broker, steps, directory):
+    (directory / "login").write_text(login_at(broker.bootstrap).properties())
     for words, pattern in steps:
         group = [] if "--list" in words else ["--group", "word-count"]
-        tool = [*JAVA, "org.apache.kafka.tools.streams.StreamsGroupCommand"]
+        tool = [*JAVA, "org.apache.kafka.tools.streams.StreamsGroupCommand", "--command-config", directory / "login"]
         ran = subprocess.run(
             [*tool, "--bootstrap-server", broker.bootstrap, *words.split(), *group],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_SECONDS, check=False,
@@ -148,13 +162,16 @@ def streams(broker, data, records, directory, protocol):
     directory.mkdir()
     for topic in ("packages", "words"):
         broker.create_topic(topic, PARTITIONS)
+    broker.allow("application", "--operation read --topic packages --group word-count")
+    broker.allow("application", "--operation write --topic words")
+    broker.allow("application", "--operation all --prefix --topic word-count-")
     expected = collections.Counter(words(records))
     produce("confluent", broker.bootstrap, "packages", "lz4", data.path)
-    programs = []
+    programs, environment = [], environment_of(broker.bootstrap, "application")
     for name in ("first", "second"):
         (directory / name).mkdir()
         arguments = (broker.bootstrap, "packages", "words", directory / name / "state", protocol)
-        programs.append(Program(directory / name, "WordCount", *arguments))
+        programs.append(Program(directory / name, "WordCount", *arguments, environment=environment))
     program, leaving = programs
     try:
         program.wait_until(lambda: counted(broker), "the first word")
@@ -173,10 +190,10 @@ def streams(broker, data, records, directory, protocol):
 
         program.wait_until(done, "the last word")
         if protocol == "streams":
-            administer(broker, LIVING)
+            administer(broker, LIVING, directory)
         program.end()
         if protocol == "streams":
-            administer(broker, ENDED)
+            administer(broker, ENDED, directory)
     finally:
         for program in programs:
             program.kill()

@@ -7,7 +7,7 @@ import subprocess
 import threading
 import time
 
-from clients import CANNOT_CONSUME, ENVIRONMENT, TIMEOUT_SECONDS, Failed, command_of, consume
+from clients import CANNOT_CONSUME, TIMEOUT_SECONDS, Failed, command_of, consume, environment_of
 from data import PARTITIONS
 
 # Java 4 and franz-go speak the protocol of KIP-890, the others the older one.
@@ -26,7 +26,8 @@ class Producer:
         self.name, self.errors = name, errors
         with open(errors, "wb") as out:
             self.process = subprocess.Popen(
-                [*command_of(name), "transact", broker.bootstrap, topic], env=ENVIRONMENT, text=True,
+                [*command_of(name), "transact", broker.bootstrap, topic], text=True,
+                env=environment_of(broker.bootstrap, "transactor"),
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=out,
             )
         self.watchdog = threading.Timer(TIMEOUT_SECONDS, self.process.kill)

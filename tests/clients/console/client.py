@@ -5,9 +5,11 @@ the partitions that Kafka's default partitioner chooses. The consumer reads one 
 run; how many records each has is asked first.
 """
 
+import os
 import pathlib
 import subprocess
 import sys
+import tempfile
 
 HERE = pathlib.Path(__file__).parent.parent
 sys.path += [str(HERE), str(HERE / "python")]
@@ -15,10 +17,12 @@ import lines  # noqa: E402
 from clients import JAVA  # noqa: E402
 
 SEPARATOR = "\x1e"
+LOGIN = tempfile.NamedTemporaryFile("w")
+print(os.environ.get("LOGIN_PROPERTIES", ""), file=LOGIN, flush=True)
 
 
 def java(tool, *arguments):
-    return [*JAVA, f"org.apache.kafka.tools.{tool}", *arguments]
+    return [*JAVA, f"org.apache.kafka.tools.{tool}", "--command-config", LOGIN.name, *arguments]
 
 
 def produce(bootstrap, topic, compression, path):

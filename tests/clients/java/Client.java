@@ -59,7 +59,7 @@ public class Client {
         });
         untilStdinEnds.setDaemon(true);
         untilStdinEnds.start();
-        try (var consumer = new KafkaConsumer<>(settings, bytes, bytes);
+        try (var consumer = new KafkaConsumer<>(Login.addedTo(settings), bytes, bytes);
                 var out = new BufferedWriter(new OutputStreamWriter(System.out, StandardCharsets.US_ASCII))) {
             consumer.subscribe(List.of(topic));
             while (!ended.get()) {
@@ -99,7 +99,7 @@ public class Client {
         AtomicReference<Exception> failure = new AtomicReference<>();
         Base64.Decoder decoder = Base64.getDecoder();
         var bytes = new ByteArraySerializer();
-        try (var producer = new KafkaProducer<>(settings, bytes, bytes);
+        try (var producer = new KafkaProducer<>(Login.addedTo(settings), bytes, bytes);
                 BufferedReader lines = Files.newBufferedReader(Path.of(file))) {
             for (String line; (line = lines.readLine()) != null;) {
                 // {"p":0,"k":"...","v":"..."}: base64 needs no escapes.
@@ -131,7 +131,7 @@ public class Client {
         var bytes = new ByteArrayDeserializer();
         long end = System.nanoTime() + Duration.ofSeconds(60).toNanos();
         int read = 0;
-        try (var consumer = new KafkaConsumer<>(settings, bytes, bytes);
+        try (var consumer = new KafkaConsumer<>(Login.addedTo(settings), bytes, bytes);
                 var out = new BufferedWriter(new OutputStreamWriter(System.out, StandardCharsets.US_ASCII))) {
             List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
                 .map(info -> new TopicPartition(topic, info.partition())).toList();

@@ -14,7 +14,7 @@ class Transact {
     static void run(String bootstrap, String topic) throws Exception {
         Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", topic);
         var text = new StringSerializer();
-        try (var producer = new KafkaProducer<>(settings, text, text)) {
+        try (var producer = new KafkaProducer<>(Login.addedTo(settings), text, text)) {
             producer.initTransactions();
             var steps = new BufferedReader(new InputStreamReader(System.in));
             for (String line; (line = steps.readLine()) != null;) {

@@ -1,6 +1,7 @@
 import java.io.OutputStream;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Map;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.CloseOptions;
@@ -28,6 +29,7 @@ public class WordCount {
         settings.put("num.stream.threads", 2);
         settings.put("group.protocol", args[4]);
         settings.put("reconnect.backoff.max.ms", 500);
+        settings.putAll(Login.addedTo(Map.of()));
         var text = Serdes.String();
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(args[1], Consumed.with(text, text))

@@ -35,7 +35,17 @@ const STEP = 500
 
 function client(bootstrap) {
   const retry = { initialRetryTime: 50, maxRetryTime: 500, retries: 200 }
-  return new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING, retry })
+  const { LOGIN_MECHANISM, LOGIN_USER, LOGIN_PASSWORD, LOGIN_AUTHORITY, LOGIN_CERTIFICATE, LOGIN_KEY } = process.env
+  const read = path => (path ? fs.readFileSync(path) : undefined)
+  return new Kafka({
+    brokers: [bootstrap],
+    logLevel: logLevel.NOTHING,
+    retry,
+    ssl: LOGIN_AUTHORITY ? { ca: read(LOGIN_AUTHORITY), cert: read(LOGIN_CERTIFICATE), key: read(LOGIN_KEY) } : false,
+    sasl: LOGIN_MECHANISM ? { mechanism: LOGIN_MECHANISM, username: LOGIN_USER, password: LOGIN_PASSWORD } : undefined,
+    // The default of 10 s exceeds the tests' sessions, so kafkajs would log in again before each request.
+    reauthenticationThreshold: 1000,
+  })
 }
 
 async function produce(bootstrap, topic, compression, file) {

@@ -8,9 +8,11 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "python"))
 import lines  # noqa: E402
+import login  # noqa: E402
 
 # Neither occurs in a package index.
 KEY_END, RECORD_END = "\x1e", "\x1f"
+LOGIN = [f"-X{name}={value}" for name, value in login.librdkafka().items()]
 
 
 def produce(bootstrap, topic, compression, path):
@@ -25,7 +27,7 @@ def produce(bootstrap, topic, compression, path):
         command = [
             "kcat", "-P", "-b", bootstrap, "-t", topic, "-p", str(partition), "-z", compression,
             "-K", KEY_END, "-D", RECORD_END, "-X", "enable.idempotence=true", "-X", "linger.ms=5",
-            "-X", "reconnect.backoff.max.ms=500", "-X", "message.timeout.ms=120000", "-E",
+            "-X", "reconnect.backoff.max.ms=500", "-X", "message.timeout.ms=120000", "-E", *LOGIN,
         ]
         children.append(subprocess.Popen(command, stdin=subprocess.PIPE, stderr=words))
 
@@ -54,7 +56,7 @@ def consume(bootstrap, topic, count):
     # Partition, offset, length of the key, length of the value, key, value.
     command = [
         "kcat", "-C", "-q", "-b", bootstrap, "-t", topic, "-o", "beginning", "-c", str(count),
-        "-f", "%p %o %K %S\n%k%s",
+        "-f", "%p %o %K %S\n%k%s", *LOGIN,
     ]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as child:
         for head in iter(child.stdout.readline, b""):

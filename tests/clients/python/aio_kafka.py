@@ -8,6 +8,7 @@ import time
 import aiokafka
 
 import lines
+import login
 import member
 
 
@@ -19,6 +20,7 @@ async def produce(bootstrap, topic, compression, path):
     acknowledged, failures = lines.Acknowledged(), []
     producer = aiokafka.AIOKafkaProducer(
         bootstrap_servers=bootstrap,
+        **login.aiokafka(),
         compression_type=None if compression == "none" else compression,
         enable_idempotence=True,
         linger_ms=5,
@@ -40,7 +42,7 @@ async def produce(bootstrap, topic, compression, path):
 async def consume(bootstrap, topic, count):
     consumer = aiokafka.AIOKafkaConsumer(
         topic, bootstrap_servers=bootstrap, auto_offset_reset="earliest",
-        isolation_level=os.environ["ISOLATION"],
+        isolation_level=os.environ["ISOLATION"], **login.aiokafka(),
     )
     await consumer.start()
     end, read = time.monotonic() + 60, 0
@@ -57,6 +59,7 @@ async def join(bootstrap, topic, group):
     consumer = aiokafka.AIOKafkaConsumer(
         topic,
         bootstrap_servers=bootstrap,
+        **login.aiokafka(),
         group_id=group,
         enable_auto_commit=False,
         auto_offset_reset="earliest",
@@ -79,7 +82,7 @@ async def join(bootstrap, topic, group):
 
 
 async def transact(bootstrap, topic):
-    producer = aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic)
+    producer = aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic, **login.aiokafka())
     await producer.start()
 
     def send(partition, value):

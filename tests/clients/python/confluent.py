@@ -7,6 +7,7 @@ import time
 import confluent_kafka as kafka
 
 import lines
+import login
 import member
 
 
@@ -17,6 +18,7 @@ def produce(bootstrap, topic, compression, path):
         failures.append(error) if error else acknowledged.one()
 
     producer = kafka.Producer({
+        **login.librdkafka(),
         "bootstrap.servers": bootstrap,
         "compression.type": compression,
         "enable.idempotence": True,
@@ -36,6 +38,7 @@ def produce(bootstrap, topic, compression, path):
 
 def consume(bootstrap, topic, count):
     consumer = kafka.Consumer({
+        **login.librdkafka(),
         "bootstrap.servers": bootstrap,
         "group.id": "unused: partitions are assigned",
         "enable.auto.commit": False,
@@ -61,6 +64,7 @@ def join(bootstrap, topic, group):
     protocol = os.environ["GROUP_PROTOCOL"]
     sessions = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
     consumer = kafka.Consumer({
+        **login.librdkafka(),
         "bootstrap.servers": bootstrap,
         "group.id": group,
         "group.protocol": protocol,
@@ -88,7 +92,7 @@ def join(bootstrap, topic, group):
 
 
 def transact(bootstrap, topic):
-    settings = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
+    settings = {**login.librdkafka(), "bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
     # After a re-bootstrap librdkafka 2.16 waits for its discarded connection to the group's coordinator, and
     # never sends TxnOffsetCommit, also with Apache Kafka.
     producer = kafka.Producer({**settings, "transactional.id": topic, "metadata.recovery.strategy": "none"})

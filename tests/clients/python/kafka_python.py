@@ -7,6 +7,7 @@ import time
 import kafka
 
 import lines
+import login
 import member
 
 
@@ -17,6 +18,7 @@ def produce(bootstrap, topic, compression, path):
     known = kafka.KafkaProducer.DEFAULT_CONFIG
     producer = kafka.KafkaProducer(
         bootstrap_servers=bootstrap,
+        **login.kafka_python(),
         compression_type=None if compression == "none" else compression,
         acks="all",
         linger_ms=5,
@@ -37,7 +39,7 @@ def produce(bootstrap, topic, compression, path):
 def consume(bootstrap, topic, count):
     is_known = "isolation_level" in kafka.KafkaConsumer.DEFAULT_CONFIG
     consumer = kafka.KafkaConsumer(
-        bootstrap_servers=bootstrap, enable_auto_commit=False, auto_offset_reset="earliest",
+        bootstrap_servers=bootstrap, enable_auto_commit=False, auto_offset_reset="earliest", **login.kafka_python(),
         **({"isolation_level": os.environ["ISOLATION"]} if is_known else {}),
     )
     partitions = [kafka.TopicPartition(topic, p) for p in consumer.partitions_for_topic(topic)]
@@ -69,6 +71,7 @@ class Rebalances(kafka.ConsumerRebalanceListener):
 def join(bootstrap, topic, group):
     consumer = kafka.KafkaConsumer(
         bootstrap_servers=bootstrap,
+        **login.kafka_python(),
         group_id=group,
         enable_auto_commit=False,
         auto_offset_reset="earliest",
@@ -106,7 +109,7 @@ def join(bootstrap, topic, group):
 
 
 def transact(bootstrap, topic):
-    producer = kafka.KafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic)
+    producer = kafka.KafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic, **login.kafka_python())
     producer.init_transactions()
 
     def send(partition, value):

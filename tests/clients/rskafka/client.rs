@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rskafka::chrono::DateTime;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
-use rskafka::client::{Client, ClientBuilder};
+use rskafka::client::{Client, ClientBuilder, Credentials, SaslConfig};
 use rskafka::record::Record;
 use serde_json::{Value, json};
 
@@ -87,8 +87,22 @@ async fn consume(client: &Client, topic: &str, count: usize) -> Outcome<()> {
     if left == 0 { Ok(()) } else { Err(format!("{left} of {count} records are missing").into()) }
 }
 
+/// Connects with the login of ../README.md. This program is built without TLS.
+async fn client(bootstrap: &str) -> Outcome<Client> {
+    let variable = |name: &str| std::env::var(name).unwrap_or_default();
+    let builder = ClientBuilder::new(vec![bootstrap.to_owned()]);
+    let credentials = Credentials::new(variable("LOGIN_USER"), variable("LOGIN_PASSWORD"));
+    let builder = match variable("LOGIN_MECHANISM").as_str() {
+        "" => builder,
+        "PLAIN" => builder.sasl_config(SaslConfig::Plain(credentials)),
+        "SCRAM-SHA-256" => builder.sasl_config(SaslConfig::ScramSha256(credentials)),
+        "SCRAM-SHA-512" => builder.sasl_config(SaslConfig::ScramSha512(credentials)),
+        other => return Err(format!("no mechanism: {other}").into()),
+    };
+    Ok(builder.build().await?)
+}
+
 async fn run(words: &[&str]) -> Outcome<()> {
-    let client = |bootstrap: &str| ClientBuilder::new(vec![bootstrap.to_owned()]).build();
     match words {
         ["produce", bootstrap, topic, codec, path] => {
             produce(&client(bootstrap).await?, topic, codec, path).await

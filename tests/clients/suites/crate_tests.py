@@ -15,7 +15,7 @@ class CrateTests:
     CAN_REPEAT = True
 
     def __init__(self, name, settings=(), **environment):
-        self.name, self.SETTINGS, self.environment = name, settings, environment
+        self.name, self.settings, self.environment = name, lambda: settings, environment
 
     def run(self, _bootstrap, scratch, left_out, only):
         output = scratch / "output"

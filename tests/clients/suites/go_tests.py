@@ -18,8 +18,12 @@ class GoTests:
 
     CAN_REPEAT = True
 
-    def __init__(self, name, tests=None, **environment):
+    def __init__(self, name, tests=None, settings=tuple, prepare=lambda bootstrap: {}, **environment):
         self.name, self.tests, self.environment = name, tests, environment
+        self.settings, self.preparation = settings, prepare
+
+    def prepare(self, bootstrap):
+        self.environment.update(self.preparation(bootstrap))
 
     def run(self, _bootstrap, scratch, left_out, only):
         output = scratch / "output"

@@ -38,7 +38,11 @@ class Kafka:
         self.bootstrap = f"127.0.0.1:{port}"
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="millstream-kafka-"))
         file = self.directory / "server.properties"
-        text = PROPERTIES.format(port=port, controller=free_port(), directory=self.directory)
+        controller = free_port()
+        text = PROPERTIES.format(port=port, controller=controller, directory=self.directory)
+        # The last line for a name wins, so a suite's values need the controller's listener and its user too.
+        more = {"listeners": f",CONTROLLER://localhost:{controller}", "super.users": ";User:ANONYMOUS"}
+        settings = [line + more.get(line.partition("=")[0], "") for line in settings]
         file.write_text(text + "\n".join(settings) + "\n")
         (self.directory / "log4j2.properties").write_text(LOG)
         java = [*JAVA, f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties"]

@@ -6,6 +6,7 @@ import re
 import subprocess
 
 from clients import JAVA
+from suites import security
 
 CAN_REPEAT = False
 SECONDS_MAX = 60
@@ -40,6 +41,7 @@ CHECKS = [
     ("config-quota", "Completed updating", f"{CONFIG} --alter --entity-type clients --entity-name q1 --add-config producer_byte_rate=1000000000"),
     ("config-quota-described", "producer_byte_rate", f"{CONFIG} --describe --entity-type clients --entity-name q1"),
     ("config-scram", "Completed updating", f"{CONFIG} --alter --entity-type users --entity-name u1 --add-config SCRAM-SHA-256=[iterations=4096,password=pw]"),
+    ("config-scram-described", "SCRAM-SHA-256=iterations=4096", f"{CONFIG} --describe --entity-type users --entity-name u1"),
     ("config-group", "Completed updating", f"{CONFIG} --alter --entity-type groups --entity-name readers --add-config consumer.session.timeout.ms=50000"),
     ("client-metrics", "Altered|Created", "ClientMetricsCommand --alter --name m1 --metrics org.apache.kafka.producer. --interval 60000"),
     ("console-producer", "", f"300 {PRODUCE} --topic things"),
@@ -82,7 +84,8 @@ CHECKS = [
     ("share-config", "Completed updating", f"{CONFIG} --alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest"),
     ("share-consumer", "Processed a total of 100", "consumer.ConsoleShareConsumer --topic verified --group sharers --max-messages 100 --timeout-ms 20000"),
     ("share-group-describe", "verified", "consumer.group.ShareGroupCommand --describe --group sharers"),
-    ("acls-add", "ACLs|No Authorizer", "refused AclCommand --add --allow-principal User:zz --operation Read --topic things"),
+    ("acls-add", "Adding ACLs", "AclCommand --add --allow-principal User:zz --operation Read --topic closed"),
+    ("acls-list", r"name=closed.*\s+\(principal=User:zz, host=\*, operation=READ", "AclCommand --list"),
     ("delegation-tokens", "not (supported|enabled|allowed)|TOKENID|disabled", "refused DelegationTokenCommand --describe --command-config /dev/null"),
     ("topic-delete", "^$", "TopicCommand --delete --topic things|verified"),
 ]
@@ -91,6 +94,10 @@ FILES = {
     "topics.json": {"topics": [{"topic": "things"}], "version": 1},
     "replicas.json": {"version": 1, "partitions": [{"topic": "things", "partition": 0, "replicas": [1]}]},
 }
+
+
+def settings():
+    return security.OPEN
 
 
 def check(bootstrap, scratch, name, pattern, words):

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"millstream/clients/lines"
 )
@@ -21,8 +23,24 @@ var codecs = map[string]kgo.CompressionCodec{
 	"zstd":   kgo.ZstdCompression(),
 }
 
+func newClient(options ...kgo.Opt) (*kgo.Client, error) {
+	if config := lines.TLS(); config != nil {
+		options = append(options, kgo.DialTLSConfig(config))
+	}
+	login := scram.Auth{User: lines.User, Pass: lines.Password}
+	switch lines.Mechanism {
+	case "PLAIN":
+		options = append(options, kgo.SASL(plain.Auth{User: lines.User, Pass: lines.Password}.AsMechanism()))
+	case "SCRAM-SHA-256":
+		options = append(options, kgo.SASL(login.AsSha256Mechanism()))
+	case "SCRAM-SHA-512":
+		options = append(options, kgo.SASL(login.AsSha512Mechanism()))
+	}
+	return kgo.NewClient(options...)
+}
+
 func produce(bootstrap, topic, compression string, records []lines.Line, told *lines.Acknowledged) error {
-	client, err := kgo.NewClient(
+	client, err := newClient(
 		kgo.SeedBrokers(bootstrap),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(codecs[compression]),
@@ -66,7 +84,7 @@ func consume(limit context.Context, bootstrap, topic string, count int, out *lin
 	if lines.ReadsCommitted() {
 		isolation = kgo.ReadCommitted()
 	}
-	client, err := kgo.NewClient(
+	client, err := newClient(
 		kgo.FetchIsolationLevel(isolation),
 		kgo.SeedBrokers(bootstrap),
 		kgo.ConsumeTopics(topic),
@@ -101,7 +119,7 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 	if os.Getenv("GROUP_PROTOCOL") == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}
-	client, err := kgo.NewClient(options...)
+	client, err := newClient(options...)
 	if err != nil {
 		return err
 	}
@@ -121,7 +139,7 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 }
 
 func transact(bootstrap, topic string) (lines.Steps, error) {
-	client, err := kgo.NewClient(
+	client, err := newClient(
 		kgo.SeedBrokers(bootstrap),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionalID(topic),

@@ -4,10 +4,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"log"
 	"os"
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl"
+	"github.com/segmentio/kafka-go/sasl/plain"
+	"github.com/segmentio/kafka-go/sasl/scram"
 
 	"millstream/clients/lines"
 )
@@ -17,6 +21,21 @@ var codecs = map[string]kafka.Compression{
 	"snappy": kafka.Snappy,
 	"lz4":    kafka.Lz4,
 	"zstd":   kafka.Zstd,
+}
+
+func mechanism() sasl.Mechanism {
+	switch lines.Mechanism {
+	case "":
+		return nil
+	case "PLAIN":
+		return plain.Mechanism{Username: lines.User, Password: lines.Password}
+	}
+	algorithms := map[string]scram.Algorithm{"SCRAM-SHA-256": scram.SHA256, "SCRAM-SHA-512": scram.SHA512}
+	login, err := scram.Mechanism(algorithms[lines.Mechanism], lines.User, lines.Password)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return login
 }
 
 // The partition that the line names, by way of a header that is not sent.
@@ -126,5 +145,9 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 }
 
 func main() {
+	// Readers connect with the default dialer, and writers with the default transport.
+	kafka.DefaultDialer.TLS, kafka.DefaultDialer.SASLMechanism = lines.TLS(), mechanism()
+	transport := kafka.DefaultTransport.(*kafka.Transport)
+	transport.TLS, transport.SASL = lines.TLS(), mechanism()
 	lines.Client{Produce: produce, Consume: consume, Join: join}.Main()
 }

@@ -12,13 +12,30 @@ import (
 	"millstream/clients/lines"
 )
 
+func withLogin(settings kafka.ConfigMap) *kafka.ConfigMap {
+	for name, variable := range map[string]string{
+		"security.protocol":        "LOGIN_PROTOCOL",
+		"sasl.mechanism":           "LOGIN_MECHANISM",
+		"sasl.username":            "LOGIN_USER",
+		"sasl.password":            "LOGIN_PASSWORD",
+		"ssl.ca.location":          "LOGIN_AUTHORITY",
+		"ssl.certificate.location": "LOGIN_CERTIFICATE",
+		"ssl.key.location":         "LOGIN_KEY",
+	} {
+		if value := os.Getenv(variable); value != "" {
+			settings[name] = value
+		}
+	}
+	return &settings
+}
+
 func produce(bootstrap, topic, compression string, records []lines.Line, told *lines.Acknowledged) error {
-	producer, err := kafka.NewProducer(&kafka.ConfigMap{
+	producer, err := kafka.NewProducer(withLogin(kafka.ConfigMap{
 		"bootstrap.servers":  bootstrap,
 		"compression.type":   compression,
 		"enable.idempotence": true,
 		"linger.ms":          5,
-	})
+	}))
 	if err != nil {
 		return err
 	}
@@ -45,12 +62,12 @@ func produce(bootstrap, topic, compression string, records []lines.Line, told *l
 }
 
 func open(bootstrap, group string) (*kafka.Consumer, error) {
-	return kafka.NewConsumer(&kafka.ConfigMap{
+	return kafka.NewConsumer(withLogin(kafka.ConfigMap{
 		"bootstrap.servers":  bootstrap,
 		"group.id":           group,
 		"enable.auto.commit": false,
 		"auto.offset.reset":  "earliest",
-	})
+	}))
 }
 
 // read writes what comes within some time.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/IBM/sarama"
+	"github.com/xdg-go/scram"
 
 	"millstream/clients/lines"
 )
@@ -20,10 +21,29 @@ var codecs = map[string]sarama.CompressionCodec{
 	"zstd":   sarama.CompressionZSTD,
 }
 
+// conversation is the SCRAM client that sarama leaves to its users.
+type conversation struct{ *scram.ClientConversation }
+
+func (c *conversation) Begin(user, password, authorizationID string) error {
+	hashes := map[string]scram.HashGeneratorFcn{"SCRAM-SHA-256": scram.SHA256, "SCRAM-SHA-512": scram.SHA512}
+	client, err := hashes[lines.Mechanism].NewClient(user, password, authorizationID)
+	if err == nil {
+		c.ClientConversation = client.NewConversation()
+	}
+	return err
+}
+
 func settings() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = sarama.V4_0_0_0
 	config.Metadata.Retry.Max, config.Metadata.Retry.Backoff = 200, 100*time.Millisecond
+	config.Net.TLS.Config = lines.TLS()
+	config.Net.TLS.Enable = config.Net.TLS.Config != nil
+	if login := &config.Net.SASL; lines.Mechanism != "" {
+		login.Enable, login.Mechanism = true, sarama.SASLMechanism(lines.Mechanism)
+		login.User, login.Password = lines.User, lines.Password
+		login.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &conversation{} }
+	}
 	if lines.ReadsCommitted() {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
