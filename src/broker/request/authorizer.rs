@@ -282,8 +282,3 @@ impl Context<'_> {
         outcome != AccessOutcome::Denied
     }
 }
-
-// SEAM: remove once no handler uses these.
-pub(crate) fn cluster_operations(is_requested: bool) -> i32 {
-    if is_requested { AclResource::Cluster.operation_bits() } else { NO_OPERATIONS }
-}
