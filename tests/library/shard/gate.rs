@@ -98,7 +98,10 @@ fn a_request_in_an_envelope_passes_the_gate_too() {
     let (mut node, rows) = (Node::member(), rows(ListenerKind::Controller));
     for (api, version) in apis_and_versions() {
         let request_data = &header(api, version);
-        let envelope = frame(0, &EnvelopeRequest { request_data, ..Default::default() });
+        let request_principal = Some(&b"\0\0\x05User\x04bob\0\0"[..]);
+        let client_host_address = &[127, 0, 0, 1];
+        let envelope =
+            frame(0, &EnvelopeRequest { request_data, request_principal, client_host_address });
         let client = node.client_at("CONTROLLER", &envelope);
         node.pass_until(1000, |node| !node.responses(client).is_empty());
         let response: EnvelopeResponse<'_> = decode(node.responses(client)[0], 0);
@@ -110,7 +113,9 @@ fn a_request_in_an_envelope_passes_the_gate_too() {
 
 #[test]
 fn each_row_has_a_permission_that_exists_in_kafka_or_is_known_to_be_open() {
-    const OPEN: [ApiKey; 6] = [
+    const OPEN: [ApiKey; 8] = [
+        ApiKey::SaslHandshake,
+        ApiKey::SaslAuthenticate,
         ApiKey::ApiVersions,
         ApiKey::CreateDelegationToken,
         ApiKey::RenewDelegationToken,

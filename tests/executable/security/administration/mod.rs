@@ -1,1 +1,6 @@
 //! Authorization of administration, forwarding and the controller listener.
+
+mod cluster;
+mod forwarding;
+mod listener;
+mod loading;
