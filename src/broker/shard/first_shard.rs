@@ -41,8 +41,15 @@ impl Shard {
         }
     }
 
-    /// Retries commands that found no room in the write-ahead log.
+    /// Proposes the removal of expired tokens when it is due, and retries commands that found no
+    /// room in the write-ahead log.
     pub(super) fn propose_waiting(&mut self, now: Now) {
+        let settings = &self.parts.settings;
+        if settings.security.is_used
+            && let Some(sweep) = self.director.as_mut().and_then(|it| it.due_command(now, settings))
+        {
+            self.propose(now, None, sweep);
+        }
         let Some(waiting) = self.director.as_mut().and_then(Director::take_waiting) else { return };
         for (reply, command) in waiting {
             self.propose(now, reply, command);
