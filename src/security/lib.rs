@@ -2,6 +2,7 @@
 //! clocks and the system's randomness, and some of it blocks, so no shard calls it.
 
 pub mod connector;
+pub mod http;
 pub mod sasl;
 pub mod tls;
 

@@ -108,8 +108,9 @@ fn greeting(
         "127.0.0.1:9092" => String::new(),
         address => format!(" --bootstrap {address}"),
     };
+    let scheme = if start.settings.operation.admin_has_tls { "https" } else { "http" };
     let watched = match admin {
-        Some(admin) => format!("at http://{admin} with /metrics, /health and /ready"),
+        Some(admin) => format!("at {scheme}://{admin} with /metrics, /health and /ready"),
         None => "none".to_owned(),
     };
     let lines = [

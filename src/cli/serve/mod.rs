@@ -174,6 +174,15 @@ fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), Serv
 /// not need the port.
 fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Option<SocketAddr> {
     let wanted = settings.admin_address?;
+    if settings.admin_needs_login && !settings.admin_has_tls && !wanted.ip().is_loopback() {
+        voice.notice(
+            "admin.login.enable: passwords and tokens cross the network as clear text: set \
+             admin.ssl.enable=true",
+        );
+    }
+    if settings.admin_token.is_some() && !settings.admin_needs_login {
+        voice.notice("admin.login.token has no effect: set admin.login.enable=true");
+    }
     let served = Admin::bind(wanted, !settings.admin_is_chosen).and_then(|admin| {
         let address = admin.address()?;
         admin.serve(observer, leaders::ask)?;

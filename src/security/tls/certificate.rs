@@ -125,12 +125,3 @@ pub(super) fn now() -> Timestamp {
 pub(super) fn from_seconds(seconds: u64) -> Timestamp {
     Timestamp::new(i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(1000))
 }
-
-/// Formats a time as `2027-01-31T12:00:00Z`.
-pub fn format_time(time: Timestamp) -> String {
-    let Ok(parsed) = ASN1Time::from_timestamp(time.get() / 1000) else {
-        return time.get().to_string();
-    };
-    let time = parsed.to_datetime();
-    format!("{}T{:02}:{:02}:{:02}Z", time.date(), time.hour(), time.minute(), time.second())
-}

@@ -3,7 +3,7 @@
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
-use super::certificate::{format_time, from_seconds};
+use super::certificate::from_seconds;
 
 pub(super) const REISSUE_AS_VERSION_3: &str = "sign it again with an extension, as in `openssl \
     x509 -req -in REQUEST -CA ca.pem -CAkey ca.key -extfile <(echo subjectAltName=DNS:HOST)`";
@@ -49,7 +49,7 @@ pub fn explain(error: &Error, is_server: bool) -> String {
 }
 
 fn certificate_problem(error: &CertificateError, is_server: bool) -> String {
-    let date = |time: &UnixTime| format_time(from_seconds(time.as_secs()));
+    let date = |time: &UnixTime| from_seconds(time.as_secs()).to_rfc3339();
     match error {
         CertificateError::ExpiredContext { not_after, .. } => {
             format!("expired on {}: renew it, or the expired issuer in its chain", date(not_after))

@@ -8,7 +8,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::certificate::{self, CertificateFacts, format_time};
+use super::certificate::{self, CertificateFacts};
 use super::explain::REISSUE_AS_VERSION_3;
 use super::store::{self, StoredCertificate, StoredKey};
 use crate::SecurityError;
@@ -67,6 +67,10 @@ impl Identities {
         Ok(Some(Self { all, expires }))
     }
 
+    pub(super) fn leaf(&self) -> &CertificateFacts {
+        &self.all[0].chain[0]
+    }
+
     /// The first key that can sign and `fits`, or else the first that can sign.
     fn choose(
         &self,
@@ -110,10 +114,10 @@ impl Identity {
         let mut doubts = Vec::new();
         for CertificateFacts { subject, valid_from, expires, .. } in &self.chain {
             if *expires < certificate::now() {
-                let time = format_time(*expires);
+                let time = expires.to_rfc3339();
                 doubts.push(format!("the certificate {subject:?} expired on {time}: renew it"));
             } else if *valid_from > certificate::now() {
-                let time = format_time(*valid_from);
+                let time = valid_from.to_rfc3339();
                 doubts.push(format!(
                     "the certificate {subject:?} is not valid before {time}: check the clock"
                 ));

@@ -18,7 +18,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ClientConnection, ServerConfig};
 
-pub use self::certificate::{CertificateFacts, format_time};
+pub use self::certificate::CertificateFacts;
 pub use self::explain::explain;
 use self::identity::Identities;
 pub use self::mapping::MappingRules;
@@ -50,6 +50,8 @@ pub struct TlsServer {
     pub expires: Timestamp,
     /// Problems that do not stop the start, such as an expired certificate.
     pub warnings: Vec<String>,
+    /// The certificate of the preferred key.
+    leaf: CertificateFacts,
     rules: MappingRules,
     rules_setting: String,
 }
@@ -92,7 +94,7 @@ impl TlsServer {
             }
             _ => return Err(refuse(options, CLIENT_AUTH, "expected required, requested or none")),
         };
-        let expires = identities.expires;
+        let (expires, leaf) = (identities.expires, identities.leaf().clone());
         let mut config = builder.with_cert_resolver(Arc::new(identities));
         config.ignore_client_order = true;
         // A ticket carries the client's chain, so the server stores nothing for a session. Each
@@ -101,7 +103,12 @@ impl TlsServer {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 1;
         let rules_setting = options.written(MAPPING_RULES).to_owned();
-        Ok(Self { config: Arc::new(config), expires, warnings, rules, rules_setting })
+        Ok(Self { config: Arc::new(config), expires, warnings, leaf, rules, rules_setting })
+    }
+
+    /// Whether the listener's certificate is for the DNS name `host`.
+    pub fn covers(&self, host: &str) -> bool {
+        self.leaf.covers(host)
     }
 
     /// Maps a client's verified chain to its principal. Without a chain the client is anonymous.
@@ -119,7 +126,7 @@ impl TlsServer {
         if expires < certificate::now() {
             return Err(SecurityError(format!(
                 "the client's certificate {subject:?} expired on {}: renew it",
-                format_time(expires)
+                expires.to_rfc3339()
             )));
         }
         self.rules.apply(&subject).map(|name| Principal::user(&name)).ok_or_else(|| {

@@ -24,6 +24,8 @@ use crate::types::Timestamp;
 
 /// The `tracing` target of this module's lines.
 const TARGET: &str = "millstream::security";
+/// The name of the admin port in the settings `listener.name.admin.*`, in logs and in metrics.
+pub(crate) const ADMIN_LISTENER: &str = "admin";
 /// How often the key and trust stores are checked for changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -33,6 +35,7 @@ struct Configurations {
     sasl: BTreeMap<String, Renewable<SaslServer>>,
     to_brokers: Option<Renewable<Connector>>,
     to_controllers: Option<Renewable<Connector>>,
+    admin_port: Option<Renewable<TlsServer>>,
 }
 
 /// The security state of a broker.
@@ -63,6 +66,25 @@ fn tls_server(
         warn(&name, &server.warnings);
         Ok(server)
     })
+}
+
+fn admin_port_tls(settings: &BrokerSettings) -> Result<Renewable<TlsServer>, SecurityError> {
+    let options = |settings: &BrokerSettings| {
+        let (mut options, name) =
+            (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
+        // Health checks have no certificate, so only the port's own setting can require one.
+        if options.written(name) == name && options.get(name) != Some("none") {
+            options
+                .set(name, if settings.operation.admin_needs_login { "requested" } else { "none" });
+        }
+        options
+    };
+    let load = move |settings: &BrokerSettings| {
+        let server = TlsServer::load(&options(settings))?;
+        warn(ADMIN_LISTENER, &server.warnings);
+        Ok(server)
+    };
+    Renewable::new(settings, "admin.ssl.enable".to_owned(), move |it| vec![options(it)], load)
 }
 
 fn sasl_server(
@@ -118,13 +140,16 @@ impl Configurations {
             all.to_brokers = load(security.to_brokers.as_ref().filter(|_| cluster.is_broker))?;
             all.to_controllers = load(Some(&security.to_controllers))?;
         }
+        if settings.operation.admin_has_tls && settings.operation.admin_address.is_some() {
+            all.admin_port = Some(admin_port_tls(settings)?);
+        }
         Ok(all)
     }
 
     /// Returns the number of configurations that have changed but cannot be loaded.
     fn renew(&self, settings: &BrokerSettings) -> usize {
         let connectors = self.to_brokers.iter().chain(&self.to_controllers);
-        let tls = self.tls.values().map(|it| it.renew(settings));
+        let tls = self.tls.values().chain(&self.admin_port).map(|it| it.renew(settings));
         let sasl = self.sasl.values().map(|it| it.renew(settings));
         let all = tls.chain(sasl).chain(connectors.map(|it| it.renew(settings)));
         all.filter(|is_in_order| !is_in_order).count()
@@ -146,7 +171,8 @@ impl Security {
             failed_renewals: AtomicU64::new(0),
         });
         let all = &security.configurations;
-        if security.has_logins() || all.to_brokers.is_some() || all.to_controllers.is_some() {
+        let has_connectors = all.to_brokers.is_some() || all.to_controllers.is_some();
+        if security.has_logins() || has_connectors || all.admin_port.is_some() {
             let watched = Arc::downgrade(&security);
             let thread = std::thread::Builder::new().name("renewal".to_owned());
             let started = thread.spawn(move || watch(&watched, &woken));
@@ -169,6 +195,15 @@ impl Security {
         self.configurations.sasl.get(listener).map(Renewable::get)
     }
 
+    pub(crate) fn all_sasl(&self) -> impl Iterator<Item = Arc<SaslServer>> {
+        self.configurations.sasl.values().map(Renewable::get)
+    }
+
+    /// `None` if the admin port has no TLS.
+    pub(crate) fn admin_tls(&self) -> Option<Arc<TlsServer>> {
+        self.configurations.admin_port.as_ref().map(Renewable::get)
+    }
+
     /// `None` if those connections are plaintext.
     pub(crate) fn connector(&self, is_for_controllers: bool) -> Option<Arc<Connector>> {
         let all = &self.configurations;
@@ -177,7 +212,10 @@ impl Security {
     }
 
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (&str, Timestamp)> {
-        self.configurations.tls.iter().map(|(name, it)| (name.as_str(), it.get().expires))
+        let all = &self.configurations;
+        let listeners = all.tls.iter().map(|(name, it)| (name.as_str(), it));
+        let admin_port = all.admin_port.iter().map(|it| (ADMIN_LISTENER, it));
+        listeners.chain(admin_port).map(|(name, it)| (name, it.get().expires))
     }
 
     /// The current settings, and the ACLs and credentials once they are loaded.

@@ -82,7 +82,8 @@ fn open_parts(
                 archive.keys.extend(opened.keys);
                 archive.certs.extend(opened.certs);
             }
-            Err(_) if part.is_key => return Err(passwords.key_refused()),
+            // Without any password, the store's is the one to ask for.
+            Err(_) if part.is_key && !password.is_empty() => return Err(passwords.key_refused()),
             Err(_) => return Err(passwords.store.refused("this PKCS12 store")),
         }
     }

@@ -1,0 +1,48 @@
+//! The check of the header `Host`. A web page can point its own domain at a broker's address (DNS
+//! rebinding) and then read the port through the operator's browser, which still sends that domain.
+
+use core::net::IpAddr;
+
+use millstream_security::tls::TlsServer;
+
+use crate::config::BrokerSettings;
+
+pub(super) fn is_allowed(header: &str, settings: &BrokerSettings, tls: Option<&TlsServer>) -> bool {
+    let operation = &settings.operation;
+    // Scrapers reach a configured address under names that the broker cannot know.
+    if operation.admin_is_chosen && !operation.admin_needs_login && operation.admin_hosts.is_empty()
+    {
+        return true;
+    }
+    let header = header.to_ascii_lowercase();
+    let host = without_port(&header);
+    // Nobody can register an address or a name without a dot as a domain.
+    if host.parse::<IpAddr>().is_ok() || !host.contains('.') {
+        return true;
+    }
+    let host = host.trim_end_matches('.');
+    let controllers = settings.cluster.iter().flat_map(|it| &it.controller_listeners);
+    let listeners = settings.listeners.iter().chain(controllers);
+    let own =
+        listeners.flat_map(|it| it.advertised.iter().chain([&it.endpoint])).map(|it| &*it.host);
+    let listed = operation.admin_hosts.iter().map(|it| without_port(it));
+    let mut known = own.chain(listed).chain(["localhost", "*.localhost"]);
+    known.any(|pattern| matches(&pattern.to_ascii_lowercase(), host))
+        || tls.is_some_and(|tls| tls.covers(host))
+}
+
+fn without_port(authority: &str) -> &str {
+    match authority.strip_prefix('[') {
+        Some(bracketed) => bracketed.split_once(']').map_or(authority, |(host, _)| host),
+        None => authority.split_once(':').map_or(authority, |(host, _)| host),
+    }
+}
+
+/// `pattern` is a name, `*.DOMAIN` or `*`.
+fn matches(pattern: &str, host: &str) -> bool {
+    match pattern.strip_prefix('*') {
+        Some("") => true,
+        Some(domain) => domain.starts_with('.') && host.ends_with(domain),
+        None => pattern.trim_end_matches('.') == host,
+    }
+}

@@ -1,0 +1,248 @@
+//! The admin HTTP port: metrics, liveness and readiness. It runs on its own thread, which queries
+//! the cores and shares no state with them.
+
+mod hosts;
+mod login;
+mod pages;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{AUTHORIZATION, HOST};
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use millstream_security::tls::{self, TlsServer};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
+use tokio_rustls::TlsAcceptor;
+
+use self::login::{AdminLogins, CERTIFICATE};
+use self::pages::words;
+use super::lag::AskLeaders;
+use super::observer::Observer;
+use crate::types::Principal;
+
+const TARGET: &str = "millstream::runtime::admin";
+/// Time limit for a client to send its request and read the response. The connection is then
+/// closed, so that it stops counting towards `CONNECTIONS_MAX`.
+const CONNECTION_MAX: Duration = Duration::from_secs(15);
+/// Limit on concurrent admin connections.
+const CONNECTIONS_MAX: usize = 64;
+/// Number of consecutive ports to try if no port was configured.
+const PORTS_TRIED: u16 = 100;
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 22;
+
+/// The admin port, bound but not serving yet.
+#[derive(Debug)]
+pub struct Admin(TcpListener);
+
+impl Admin {
+    /// Binds `address`. If `or_next` is set and the port is in use, tries the following ports.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no port can be bound.
+    pub fn bind(address: SocketAddr, or_next: bool) -> io::Result<Self> {
+        let ports = if or_next && address.port() > 0 { PORTS_TRIED } else { 1 };
+        let mut address = address;
+        for _ in 1..ports {
+            match TcpListener::bind(address) {
+                Ok(listener) => return Ok(Self(listener)),
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                Err(error) => return Err(error),
+            }
+            address.set_port(address.port().wrapping_add(1));
+        }
+        TcpListener::bind(address).map(Self)
+    }
+
+    /// The bound address.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `getsockname` fails.
+    pub fn address(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    /// Serves requests on a new thread until the process exits.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the thread or its runtime cannot be started.
+    pub fn serve(self, observer: Observer, leaders: AskLeaders) -> io::Result<()> {
+        self.0.set_nonblocking(true)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let logins = AdminLogins::new(Arc::clone(&observer.security));
+        let port = Arc::new(AdminService { observer: Arc::new(observer), leaders, logins });
+        let serve = move || {
+            let ended = runtime.block_on(accept(self.0, port));
+            tracing::error!(target: TARGET, error = %ended, "admin port closed");
+        };
+        std::thread::Builder::new().name("admin".to_owned()).spawn(serve).map(drop)
+    }
+}
+
+/// The state that all connections of the port share.
+struct AdminService {
+    observer: Arc<Observer>,
+    leaders: AskLeaders,
+    logins: AdminLogins,
+}
+
+/// The other end of a connection.
+struct AdminClient {
+    host: IpAddr,
+    /// The principal of the client's certificate.
+    certified: Option<Principal>,
+}
+
+/// Accepts connections. Returns only on a fatal error.
+async fn accept(listener: TcpListener, port: Arc<AdminService>) -> io::Error {
+    let listener = match tokio::net::TcpListener::from_std(listener) {
+        Ok(listener) => listener,
+        Err(error) => return error,
+    };
+    let places = Arc::new(());
+    loop {
+        let Ok((stream, peer)) = listener.accept().await else {
+            // File descriptors may have run out. Pause, so that the retries do not spin.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            continue;
+        };
+        if Arc::strong_count(&places) > CONNECTIONS_MAX {
+            continue;
+        }
+        let (port, place) = (Arc::clone(&port), Arc::clone(&places));
+        tokio::spawn(async move {
+            let (host, until) = (peer.ip().to_canonical(), Instant::now() + CONNECTION_MAX);
+            match port.observer.security.admin_tls() {
+                Some(tls) => port.serve_tls(stream, host, &tls, until).await,
+                None => {
+                    let client = AdminClient { host, certified: None };
+                    converse(stream, until, |request| port.answer(request, &client)).await;
+                }
+            }
+            drop(place);
+        });
+    }
+}
+
+/// Serves one request, and gives up at `until`.
+async fn converse<F: Future<Output = Response<Full<Bytes>>>>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    until: Instant,
+    answer: impl Fn(Request<Incoming>) -> F,
+) {
+    let answer = service_fn(|request| {
+        let response = answer(request);
+        async { Ok::<_, Infallible>(response.await) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    // No keep-alive, so that idle clients do not use up the connection limit.
+    let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
+    // Ignore timeouts and I/O errors: they affect only this client.
+    let _ = timeout_at(until, http).await;
+}
+
+impl AdminService {
+    async fn serve_tls(&self, stream: TcpStream, host: IpAddr, tls: &TlsServer, until: Instant) {
+        let mut first = [0];
+        let Ok(Ok(1)) = timeout_at(until, stream.peek(&mut first)).await else { return };
+        if first != [TLS_HANDSHAKE] {
+            let advice =
+                "this admin port speaks TLS: use https://, or --tls with Millstream's commands";
+            return converse(stream, until, |_| async { words(StatusCode::BAD_REQUEST, advice) })
+                .await;
+        }
+        let handshake = TlsAcceptor::from(Arc::clone(&tls.config)).accept(stream);
+        let stream = match timeout_at(until, handshake).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => {
+                if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                    self.logins.report_failure(host, None, CERTIFICATE, &tls::explain(error, true));
+                }
+                return;
+            }
+            Err(_) => return,
+        };
+        let chain = stream.get_ref().1.peer_certificates();
+        let certified = chain.and_then(|chain| {
+            let report = |error: &_| self.logins.report_failure(host, None, CERTIFICATE, error);
+            tls.principal(Some(chain)).map_err(|error| report(&error.0)).ok()
+        });
+        let client = AdminClient { host, certified };
+        converse(stream, until, |request| self.answer(request, &client)).await;
+    }
+
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        client: &AdminClient,
+    ) -> Response<Full<Bytes>> {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            return words(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here");
+        }
+        let security = &self.observer.security;
+        let (settings, _) = security.latest();
+        let is_health_check = pages::is_health_check(request.uri().path());
+        let has_known_host = request.headers().get_all(HOST).iter().all(|host| {
+            let host = String::from_utf8_lossy(host.as_bytes());
+            hosts::is_allowed(&host, &settings, security.admin_tls().as_deref())
+        });
+        // A load balancer probes a configured address under any name.
+        let is_probe = is_health_check && settings.operation.admin_is_chosen;
+        if !has_known_host && !is_probe {
+            let advice =
+                "this host name is unknown to the admin port: add it to admin.allowed.hosts";
+            return words(StatusCode::FORBIDDEN, advice);
+        }
+        let authorization = request.headers().get(AUTHORIZATION).map(|it| it.as_bytes());
+        let admitted = match settings.operation.admin_needs_login {
+            // The frequent probes must not wait for a login that would change nothing.
+            true if matches!(request.uri().path(), "/health" | "/ready") => Ok(()),
+            true => self.logins.admit(client, authorization).await,
+            false => Ok(()),
+        };
+        match admitted {
+            Err(refusal) if !is_health_check => refusal.response(),
+            _ => {
+                let (observer, has_details) = (Arc::clone(&self.observer), admitted.is_ok());
+                pages::answer(request.uri(), observer, self.leaders, has_details).await
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    /// Otherwise a client that never reads, or never sends a request, would count towards the
+    /// connection limit forever.
+    #[test]
+    fn a_client_that_takes_no_answer_loses_its_place() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        for request in ["GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n", "GET /", ""] {
+            let ended = async {
+                // The pipe is too small for a response.
+                let (mut client, server) = tokio::io::duplex(64);
+                client.write_all(request.as_bytes()).await.unwrap();
+                let until = Instant::now() + Duration::from_millis(50);
+                let talk = converse(server, until, |_| async { words(StatusCode::OK, "a page") });
+                tokio::time::timeout(Duration::from_secs(60), talk).await
+            };
+            assert!(runtime.block_on(ended).is_ok(), "{request}");
+        }
+    }
+}
