@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Instant;
 use std::{env, io, thread};
 
@@ -13,11 +14,13 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cli::output::print;
+use crate::cli::secure::{self, CLIENTS, INTERNAL, SecureDirectory};
 use crate::cli::serve::PORT_STEP;
 use crate::cli::signals::Signals;
 use crate::cli::table::Table;
 use crate::cli::{CliError, units};
 use crate::client::{ClientError, Cluster, quorum};
+use crate::security::connector::Connector;
 
 const PAUSE: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,6 +29,11 @@ const SLOW_START: Duration = Duration::from_secs(10);
 /// Number of nodes that are also controllers. Any further nodes are brokers only.
 const VOTERS_MAX: usize = 3;
 const LOG_LINES_SHOWN: usize = 5;
+/// Validity of the nodes' certificate, which is issued at each start.
+const CERTIFICATE_DAYS: u32 = 365;
+const KEY_STORE: &str = "node.pem";
+const ADMIN_PROPERTIES: &str = "admin.properties";
+const CLIENT_PROPERTIES: &str = "client.properties";
 
 /// Run a cluster on this machine, for development and tests
 ///
@@ -35,6 +43,7 @@ const LOG_LINES_SHOWN: usize = 5;
 #[command(after_help = "\
 Examples:
   millstream cluster dev
+  millstream cluster dev --secure
   millstream cluster dev --nodes 5 --data /tmp/five --set num.partitions=6")]
 pub(super) struct DevArgs {
     /// Number of nodes; the first three are also controllers
@@ -52,6 +61,14 @@ pub(super) struct DevArgs {
     /// A setting of all nodes; may be given several times
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = units::setting)]
     set: Vec<(String, String)>,
+    /// Run with TLS, logins and ACLs, as `millstream secure init` sets them up. Each node then uses a
+    /// fourth port, for replication
+    #[arg(long)]
+    secure: bool,
+    /// Take the authority and the admin's password from this directory of `millstream secure init`
+    /// [default: secure in --data, created if it is missing]
+    #[arg(long, value_name = "DIR", requires = "secure")]
+    secure_dir: Option<PathBuf>,
 }
 
 /// The ports of a node. The discriminant is the offset from the node's first port.
@@ -60,6 +77,15 @@ enum DevPort {
     Clients,
     Controller,
     Admin,
+    /// Only with `--secure`.
+    Internal,
+}
+
+/// The credentials of a cluster with `--secure`.
+struct DevSecurity {
+    directory: SecureDirectory,
+    /// Logs in as the admin.
+    connector: Arc<Connector>,
 }
 
 /// The running node processes with their ids. Dropping this value stops them.
@@ -87,9 +113,13 @@ impl Drop for DevNodes {
 pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
     let (signals, begun) = (Signals::register()?, Instant::now());
     args.check()?;
+    let security = args.secure.then(|| args.write_credentials()).transpose()?;
+    let security = security.as_ref();
     let mut nodes = DevNodes(Vec::new());
     for node in 1..=args.nodes {
-        let child = args.spawn(node).map_err(|error| CliError::io(args.data.display(), &error))?;
+        let child = args
+            .spawn(node, security)
+            .map_err(|error| CliError::io(args.data.display(), &error))?;
         nodes.0.push((node, child));
     }
     let (mut is_ready, mut is_slow) = (false, false);
@@ -106,7 +136,7 @@ pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
             None if is_ready => {}
             // After `SLOW_START`, require only the brokers and not a full set of voters: a voter
             // that the user has removed never rejoins.
-            None if args.is_ready(!is_slow).unwrap_or(false) => {
+            None if args.is_ready(!is_slow, security).unwrap_or(false) => {
                 is_ready = true;
                 print(args.greeting(&nodes, begun.elapsed()))?;
             }
@@ -154,8 +184,9 @@ impl DevArgs {
             )));
         }
         // Check that the ports are free: another broker there would pass for one of our nodes.
-        for address in [DevPort::Clients, DevPort::Controller].map(|it| self.addresses(it)).concat()
-        {
+        let ports = [DevPort::Clients, DevPort::Controller].into_iter();
+        let ports = ports.chain(self.secure.then_some(DevPort::Internal));
+        for address in ports.flat_map(|it| self.addresses(it)) {
             TcpListener::bind(&address).map_err(|error| {
                 CliError::Message(format!(
                     "cannot listen on {address}: {error}; choose other ports with --port"
@@ -165,9 +196,34 @@ impl DevArgs {
         Ok(())
     }
 
-    fn properties(&self, node: u16) -> io::Result<String> {
+    /// Writes the nodes' key store and the clients' properties.
+    fn write_credentials(&self) -> Result<DevSecurity, CliError> {
+        fs::create_dir_all(&self.data)
+            .map_err(|error| CliError::io(self.data.display(), &error))?;
+        let directory = match &self.secure_dir {
+            Some(path) => SecureDirectory::open(path)?,
+            None => SecureDirectory::open_or_create(&self.data.join("secure"))?,
+        };
+        let [clients, admin_ports] =
+            [DevPort::Clients, DevPort::Admin].map(|it| self.addresses(it));
+        for (name, text) in [
+            (KEY_STORE, directory.issue_node("localhost", CERTIFICATE_DAYS)?),
+            (ADMIN_PROPERTIES, directory.admin_profile(&clients, &admin_ports)),
+            (CLIENT_PROPERTIES, directory.user_properties(&clients)),
+        ] {
+            secure::replace_secret(&self.data.join(name), &text)?;
+        }
+        Ok(DevSecurity { connector: Arc::new(directory.admin_connector()?), directory })
+    }
+
+    fn properties(&self, node: u16, security: Option<&DevSecurity>) -> io::Result<String> {
         let (voters, mut roles) = (self.voters(), "broker");
-        let mut listeners = format!("PLAINTEXT://{}", self.address(node, DevPort::Clients));
+        let [clients, internal] =
+            [DevPort::Clients, DevPort::Internal].map(|it| self.address(node, it));
+        let mut listeners = match security {
+            Some(_) => format!("{CLIENTS}://{clients},{INTERNAL}://{internal}"),
+            None => format!("PLAINTEXT://{clients}"),
+        };
         if usize::from(node) <= voters {
             roles = "broker,controller";
             listeners += &format!(",CONTROLLER://{}", self.address(node, DevPort::Controller));
@@ -186,14 +242,24 @@ impl DevArgs {
             "cores=1".to_owned(),
             format!("memory.bytes={}", 256 << 20),
         ];
+        if let Some(DevSecurity { directory, .. }) = security {
+            let key_store = std::path::absolute(self.data.join(KEY_STORE))?;
+            let audit_log = std::path::absolute(self.path(node, ".audit.log"))?;
+            let (trust_store, password) = (directory.trust_store(), &directory.admin_password);
+            lines.extend(secure::node_security(&key_store, &trust_store, &audit_log, password));
+        }
         lines.extend(self.set.iter().map(|(name, value)| format!("{name}={value}")));
-        Ok(lines.join("\n").replace('\\', "\\\\") + "\n")
+        Ok(secure::properties_text(&lines))
     }
 
-    fn spawn(&self, node: u16) -> io::Result<Child> {
+    fn spawn(&self, node: u16, security: Option<&DevSecurity>) -> io::Result<Child> {
         fs::create_dir_all(&self.data)?;
         let file = self.path(node, ".properties");
-        fs::write(&file, self.properties(node)?)?;
+        let text = self.properties(node, security)?;
+        match security {
+            Some(_) => secure::replace_secret(&file, &text).map_err(io::Error::other)?,
+            None => fs::write(&file, text)?,
+        }
         let log = File::options().create(true).append(true).open(self.path(node, ".log"))?;
         let mut command = Command::new(env::current_exe()?);
         command.args(["serve", "--strict", "--stop-with-parent", "--config"]).arg(file);
@@ -204,9 +270,16 @@ impl DevArgs {
 
     /// Returns true if every node sees all brokers. If `awaits_voters` is set, all controllers must
     /// also have become voters.
-    fn is_ready(&self, awaits_voters: bool) -> Result<bool, ClientError> {
+    fn is_ready(
+        &self,
+        awaits_voters: bool,
+        security: Option<&DevSecurity>,
+    ) -> Result<bool, ClientError> {
         for address in self.addresses(DevPort::Clients) {
-            let mut cluster = Cluster::new(&address)?;
+            let mut cluster = match security {
+                Some(security) => Cluster::secured(&address, Arc::clone(&security.connector))?,
+                None => Cluster::new(&address)?,
+            };
             cluster.set_timeout(PROBE_TIMEOUT);
             if cluster.brokers()?.len() < self.nodes.into() {
                 return Ok(false);
@@ -226,6 +299,20 @@ impl DevArgs {
             let log = self.path(*node, ".log").display().to_string();
             table.row(vec![node.to_string(), clients, admin, child.id().to_string(), log]);
         }
+        let (export, top) = if self.secure {
+            let profile = self.data.join(ADMIN_PROPERTIES);
+            let profile = secure::quoted(&std::path::absolute(&profile).unwrap_or(profile));
+            let clients = self.data.join(CLIENT_PROPERTIES);
+            let users = format!(
+                "  millstream users create alice       who connects with {}",
+                clients.display()
+            );
+            (format!("MILLSTREAM_COMMAND_CONFIG={profile}"), format!("  millstream top\n{users}"))
+        } else {
+            let [clients, admin] =
+                [DevPort::Clients, DevPort::Admin].map(|it| self.addresses(it).join(","));
+            (format!("MILLSTREAM_BOOTSTRAP={clients}"), format!("  millstream top --admin {admin}"))
+        };
         let lines = [
             format!(
                 "Millstream {}, a cluster of {}: started in {} ms",
@@ -234,10 +321,10 @@ impl DevArgs {
                 took.as_millis()
             ),
             table.render(2) + "Try next, in another terminal:",
-            format!("  export MILLSTREAM_BOOTSTRAP={}", self.addresses(DevPort::Clients).join(",")),
+            format!("  export {export}"),
             "  millstream cluster status --watch".to_owned(),
             "  millstream verify --duration 30     and kill a node meanwhile".to_owned(),
-            format!("  millstream top --admin {}", self.addresses(DevPort::Admin).join(",")),
+            top,
             "Ctrl-C or SIGTERM stops it.\n".to_owned(),
         ];
         lines.join("\n")
