@@ -1,0 +1,162 @@
+//! TLS, the login and the check of `Host` on the admin port.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use millstream::security::rustls::StreamOwned;
+use millstream::security::tls::TlsClient;
+use millstream_testing::broker::{Broker, free_address, serve_command, with_defaults};
+use millstream_testing::command::{PATIENCE, failure};
+use millstream_testing::folder::Folder;
+
+use super::{client, fixture, has};
+
+const TRUST: &str = "truststore.location=ca.pem";
+
+fn serve(folder: &Folder, settings: &[String]) -> std::process::Command {
+    let data = folder.path().join("data").display().to_string();
+    let mut options = vec!["--data", &data, "--strict"];
+    options.extend(settings.iter().flat_map(|setting| ["--set", setting]));
+    serve_command(None, &with_defaults(&options))
+}
+
+fn start(folder: &Folder, settings: &[String]) -> Broker {
+    Broker::launch(&mut serve(folder, settings), None).unwrap().greeted().unwrap()
+}
+
+/// Returns the status and the whole response.
+fn get(
+    address: SocketAddr,
+    tls: Option<&TlsClient>,
+    path: &str,
+    header: &str,
+) -> io::Result<(u16, String)> {
+    let exchange = |stream: &mut dyn ReadWrite| {
+        stream.write_all(format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n").as_bytes())?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text)?;
+        Ok((text[9..12].parse().unwrap(), text))
+    };
+    let mut stream = TcpStream::connect(address)?;
+    match tls {
+        Some(tls) => exchange(&mut StreamOwned::new(tls.connect("localhost").unwrap(), stream)),
+        None => exchange(&mut stream),
+    }
+}
+
+trait ReadWrite: Read + Write {}
+impl<T: Read + Write> ReadWrite for T {}
+
+fn basic(user_and_password: &str) -> String {
+    format!("authorization: Basic {}", STANDARD.encode(user_and_password))
+}
+
+fn wait_for(mut condition: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < PATIENCE);
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn foreign_host_names_are_refused_unless_a_configured_port_is_open_anyway() {
+    let listen = || format!("admin.listen={}", free_address());
+    let listed = "admin.allowed.hosts=*.svc.example".to_owned();
+    for (settings, foreign, probe, own) in [
+        (vec![], 403, 403, 403),
+        (vec![listen()], 200, 200, 200),
+        (vec![listen(), listed], 403, 200, 200),
+        (vec![listen(), "admin.login.enable=true".to_owned()], 403, 200, 403),
+    ] {
+        let folder = Folder::temporary();
+        let broker = start(&folder, &settings);
+        let status = |path, host| {
+            get(broker.admin_address(), None, path, &format!("host: {host}")).unwrap().0
+        };
+        assert_eq!(status("/status", "localhost.other.example:9644"), foreign, "{settings:?}");
+        assert_eq!(status("/health", "other.example"), probe, "{settings:?}");
+        assert_eq!(status("/status", "Node.svc.example:1"), own, "{settings:?}");
+        for host in ["localhost:9644", "127.0.0.1:1", "[::1]:9644", "broker"] {
+            assert_ne!(status("/status", host), 403, "{host} with {settings:?}");
+        }
+    }
+}
+
+#[test]
+fn the_login_takes_a_token_a_password_or_a_certificate() {
+    let (folder, address) = (Folder::temporary(), free_address());
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let settings = [
+        format!("listeners=SASL_PLAINTEXT://{}", free_address()),
+        "sasl.enabled.mechanisms=PLAIN".to_owned(),
+        format!(
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config={module} user_root=\"r:1\" user_ann=\"a\";"
+        ),
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+        "super.users=User:root;User:CN=broker,O=Example".to_owned(),
+        format!("audit.log.file={}/audit.log", folder.path().display()),
+        format!("admin.listen={address}"),
+        "admin.ssl.enable=true".to_owned(),
+        "admin.login.enable=true".to_owned(),
+        "admin.login.token=the-token".to_owned(),
+        "ssl.client.auth=required".to_owned(),
+        format!("ssl.truststore.location={}", fixture("trust.jks")),
+        format!("listener.name.admin.ssl.keystore.location={}", fixture("sec1.pem")),
+    ];
+    let broker = start(&folder, &settings);
+    has(&broker.greeting, &format!("at https://{address}"));
+    let ask = |tls: &str, path, header: &str| get(address, Some(&client(tls)), path, header);
+    let none = "host: localhost";
+    for (header, status) in [
+        (none, 401),
+        ("authorization: Bearer the-token", 200),
+        ("authorization: Bearer the-toke", 401),
+        ("authorization: Basic !", 401),
+        (&basic("root:r:1"), 200),
+        (&basic("ann:a"), 403),
+    ] {
+        assert_eq!(ask(TRUST, "/status", header).unwrap().0, status, "{header}");
+    }
+    let [wrong, unknown] =
+        ["root:not-it", "nobody:not-it"].map(|it| ask(TRUST, "/metrics", &basic(it)).unwrap());
+    assert_eq!((wrong.0, wrong.1.lines().last()), (401, unknown.1.lines().last()));
+    has(&wrong.1, "www-authenticate: Basic");
+    for path in ["/health", "/ready", "/in-sync"] {
+        assert_eq!(ask(TRUST, path, none).unwrap().0, 200);
+    }
+    let with = |store| ask(&format!("{TRUST} keystore.location={store}"), "/metrics", none);
+    has(&with("bag-attributes.pem").unwrap().1, "{listener=\"admin\"}");
+    assert_eq!(with("common-name.pem").unwrap().0, 403);
+    assert!(with("self-signed.pem").is_err());
+    has(&get(address, None, "/status", none).unwrap().1, "use https://");
+    wait_for(|| folder.read("audit.log").contains("issuer is unknown"));
+    let logs = folder.read("audit.log") + &broker.stop_cleanly();
+    has(&logs, "User:nobody");
+    assert!(!logs.contains("not-it") && !logs.contains("the-toke"), "{logs}");
+}
+
+#[test]
+fn a_renewed_certificate_is_taken_and_a_bad_one_stops_only_a_start() {
+    let (folder, address) = (Folder::temporary(), free_address());
+    let store = folder.path().join("admin.pem");
+    let settings = [
+        format!("admin.listen={address}"),
+        "admin.ssl.enable=true".to_owned(),
+        format!("ssl.keystore.location={}", store.display()),
+    ];
+    has(&failure(serve(&folder, &settings)), "admin.ssl.enable: ssl.keystore.location");
+    fs::copy(fixture("self-signed.pem"), &store).unwrap();
+    let broker = start(&folder, &settings);
+    let answers = |trust| get(address, Some(&client(trust)), "/status", "host: localhost").is_ok();
+    assert!(!answers(TRUST));
+    fs::write(&store, "damaged").unwrap();
+    wait_for(|| broker.last_words().contains("keeps its previous"));
+    assert!(answers("truststore.location=self-signed.pem"));
+    fs::copy(fixture("sec1.pem"), &store).unwrap();
+    wait_for(|| answers(TRUST));
+}
