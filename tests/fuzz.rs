@@ -5,6 +5,8 @@
 
 #[path = "../fuzz/src/cluster.rs"]
 mod cluster;
+#[path = "../fuzz/src/security.rs"]
+mod security;
 #[path = "../fuzz/src/storage.rs"]
 mod storage;
 #[path = "../fuzz/src/wire.rs"]
@@ -50,7 +52,12 @@ fn mutate(seed: &[u8], prng: &mut Prng) -> Vec<u8> {
 }
 
 /// Runs a target over its corpus, its seeds, and mutations of both.
-fn run(name: &str, mut inputs: Vec<Vec<u8>>, mut target: impl FnMut(&[u8])) {
+fn run(name: &str, inputs: Vec<Vec<u8>>, target: impl FnMut(&[u8])) {
+    run_share(name, 1, inputs, target);
+}
+
+/// Runs one in `share` of the rounds, for a target with expensive rounds.
+fn run_share(name: &str, share: u64, mut inputs: Vec<Vec<u8>>, mut target: impl FnMut(&[u8])) {
     let folder = format!("{}/fuzz/corpus/{name}", env!("CARGO_MANIFEST_DIR"));
     let kept = std::fs::read_dir(&folder).into_iter().flatten();
     let mut paths: Vec<_> = kept.map(|entry| entry.expect("readable").path()).collect();
@@ -58,7 +65,7 @@ fn run(name: &str, mut inputs: Vec<Vec<u8>>, mut target: impl FnMut(&[u8])) {
     inputs.extend(paths.iter().map(|path| std::fs::read(path).expect("readable")));
     let rounds = std::env::var("FUZZ_ROUNDS").ok().and_then(|text| text.parse().ok());
     let mut prng = Prng::new(1);
-    for round in 0..inputs.len() as u64 + rounds.unwrap_or(ROUNDS) {
+    for round in 0..inputs.len() as u64 + rounds.unwrap_or(ROUNDS) / share {
         let input = match inputs.get(round as usize) {
             Some(input) => input.clone(),
             None => {
@@ -237,4 +244,54 @@ fn partition_directories() {
     };
     let whole = u16::try_from(log.len()).expect("short");
     run("log_recovery", vec![seed(whole, 1), seed(0, 1), seed(0, 0)], storage::log_recovery);
+}
+
+/// Runs a parser that returns whether it has accepted its input, as it must for each seed.
+fn run_parser(name: &str, share: u64, seeds: &[&[u8]], parser: fn(&[u8]) -> bool) {
+    for seed in seeds {
+        assert!(parser(seed), "{name} refuses the seed {}", seed.escape_ascii());
+    }
+    let seeds = seeds.iter().map(|seed| seed.to_vec()).collect();
+    run_share(name, share, seeds, |data| _ = parser(data));
+}
+
+#[test]
+fn key_stores() {
+    let seeds: [&[u8]; 4] = [
+        include_bytes!("security/stores/self-signed.jks"),
+        include_bytes!("security/stores/trust.jks"),
+        include_bytes!("security/stores/trust-open.p12"),
+        include_bytes!("security/stores/odd-subject.pem"),
+    ];
+    run_parser("key_stores", 10, &seeds, security::key_stores);
+}
+
+#[test]
+fn mapping_rules() {
+    let seeds: [&[u8]; 3] = [
+        b"CN=a,OU=b\nRULE:^CN=(.*?),OU=(\\w+)$/$1@$2$7/L, DEFAULT",
+        "CN=Zoë/1\nRULE:(?<n>.*)\\/\\Q1\\E|/${n}\\$/U".as_bytes(),
+        b"O=x\nRULE:O=\\p{Alpha}*//,,DEFAULT",
+    ];
+    run_parser("mapping_rules", 20, &seeds, security::mapping_rules);
+}
+
+#[test]
+fn jaas() {
+    let seeds: [&[u8]; 2] = [
+        br#"a.b.PlainLoginModule required username="a\"\101\n" user_b=c /* d */ e="";"#,
+        b"// a\nKafkaServer {\n a.Module required useKeyTab=true keyTab=\"/k\";\n};\n",
+    ];
+    run_parser("jaas", 1, &seeds, security::jaas);
+}
+
+#[test]
+fn scram_messages() {
+    let seeds: [&[u8]; 4] = [
+        b"n,a=u=2Cs=3D,n=u=2Cs=3D,r=abc,tokenauth=true",
+        b"r=abcdef,s=c2FsdA==,i=4096",
+        b"c=biws,r=abcdef,p=cHJvb2Y=",
+        b"v=c2lnbmF0dXJl",
+    ];
+    run_parser("scram", 1, &seeds, security::scram);
 }

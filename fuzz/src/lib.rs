@@ -2,6 +2,7 @@
 //! them over the corpus and over mutations of known seeds; cargo-fuzz runs them for hours.
 
 pub mod cluster;
+pub mod security;
 pub mod storage;
 pub mod wire;
 #[path = "../../tests/library/shard/world.rs"]
