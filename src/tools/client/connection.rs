@@ -138,6 +138,15 @@ impl Connection {
     }
 
     pub(super) fn open_with(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
+        let mut connection = Self::establish(address, setup)?;
+        if !connection.ask_versions(API_VERSIONS_FIRST)? {
+            connection.ask_versions(0)?;
+        }
+        Ok(connection)
+    }
+
+    /// Connects and logs in, without learning the broker's API versions.
+    pub(super) fn establish(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
         let ConnectionSetup { connector, brokers, response_timeout, lookup_timeout } = setup;
         // A socket timeout must not be zero, which would mean no timeout.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
@@ -161,7 +170,7 @@ impl Connection {
         let timeout = Some(response_timeout.min(SILENCE_MAX));
         stream.set_read_timeout(timeout).map_err(unreachable)?;
         stream.set_write_timeout(timeout).map_err(unreachable)?;
-        let mut connection = Self {
+        Ok(Self {
             stream,
             tls: secured.tls.map(TlsSession::new),
             decrypted: Vec::new(),
@@ -177,11 +186,7 @@ impl Connection {
             brokers,
             link: Link::new(-1),
             spare: Writer::new(),
-        };
-        if !connection.ask_versions(API_VERSIONS_FIRST)? {
-            connection.ask_versions(0)?;
-        }
-        Ok(connection)
+        })
     }
 
     /// Returns the broker's address as `host:port`.
@@ -372,7 +377,9 @@ impl Connection {
         let cause = match api {
             _ if self.is_admitted || !is_closed => None,
             ApiKey::ApiVersions if self.tls.is_none() => mismatch::missing_tls(&self.address),
-            ApiKey::ApiVersions | ApiKey::SaslHandshake => None,
+            ApiKey::SaslHandshake => None,
+            // This includes ApiVersions over TLS: the connector has sent the only one that a SASL
+            // listener allows before a login.
             _ => mismatch::missing_login(&self.address, &self.connector),
         };
         cause.unwrap_or(error)
