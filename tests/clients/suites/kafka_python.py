@@ -27,7 +27,7 @@ def run(bootstrap, scratch, left_out, only):
         command += ["test/integration", *(["-k", only] if only else [])]
     command += [f"--deselect=test/integration/{check.replace('::', '.py::', 1)}" for check in left_out]
     environment = {"KAFKA_URI": f"kafka://{bootstrap}", "KAFKA_ROOT": str(SOURCE), "KAFKA_VERSION": "4.3.0"}
-    environment["PYTHONPATH"] = str(HERE)
+    environment |= {"PYTHONPATH": str(HERE), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
     with open(output, "w", encoding="utf-8") as out:
         subprocess.run(
             command, stdout=out, stderr=out, cwd=SOURCE, env={**ENVIRONMENT, **environment}, check=False

@@ -5,10 +5,18 @@ Their source package lacks the scripts for that. The key stores are still the on
 
 import os
 
+import pytest
 from broker import Broker
 from logins import Login
 from suites.kafka import Kafka
 from test.integration.fixtures import KafkaFixture
+
+
+def pytest_collection_modifyitems(items):
+    """The first test's time includes five runs of keytool."""
+    for item in items:
+        if "ssl_kafka" in item.fixturenames:
+            item.add_marker(pytest.mark.timeout(300))
 
 
 def start(fixture):
