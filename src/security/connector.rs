@@ -115,7 +115,8 @@ impl Connector {
         let name = options.get("security.protocol").unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             SecurityError(format!(
-                "{}: unknown protocol {name:?}; expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
+                "{}: unknown protocol {name:?}; expected PLAINTEXT, SSL, SASL_PLAINTEXT or \
+                 SASL_SSL",
                 options.written("security.protocol")
             ))
         })?;
@@ -167,36 +168,12 @@ impl Connector {
         let login = self.begin_login(host)?;
         let mut channel = self.open(stream, host, timeout)?;
         // TLS 1.3 reports a rejected client certificate only at the first read.
-        let versions = channel.first_call(0, &ApiVersionsRequest::default())?;
+        let versions = channel.ask_versions()?;
         let session_lifetime = match login {
             Some(login) => channel.log_in(login, &versions)?,
             None => None,
         };
         Ok(Secured { tls: channel.tls, session_lifetime })
-    }
-
-    /// Finds out on a new connection why a listener closes the connections of a client without
-    /// SASL. `None` if the protocol is not the cause.
-    pub fn diagnose(&self, stream: &TcpStream, host: &str, timeout: Duration) -> Option<String> {
-        if self.sasl.is_some() {
-            return None;
-        }
-        // No listener offers this mechanism, so one with SASL lists its own.
-        let request = SaslHandshakeRequest { mechanism: "NONE" };
-        let body = self.open(stream, host, timeout).and_then(|mut it| it.first_call(1, &request));
-        let body = match body {
-            Ok(body) => body,
-            Err(error) => return Some(error.to_string()),
-        };
-        let response = SaslHandshakeResponse::decode(&body, 1).ok()?;
-        (response.error_code == ErrorCode::UnsupportedSaslMechanism.code()).then(|| {
-            format!(
-                "the listener requires a login: set security.protocol={}, and sasl.mechanism to \
-                 one of {}",
-                protocol_name(self.tls.is_some(), true),
-                offered(&response)
-            )
-        })
     }
 
     fn open<'a>(
@@ -207,18 +184,17 @@ impl Connector {
     ) -> Result<LoginChannel<'a>, ConnectError> {
         let mut socket = TimedSocket { stream, started: Instant::now(), timeout };
         let mut tls = self.tls.as_ref().map(|tls| tls.connect(host).map(Box::new)).transpose()?;
-        let has_sasl = self.sasl.is_some();
         if let Some(tls) = &mut tls {
             let hint = format!(
                 "during the TLS handshake; if the listener has no TLS, set security.protocol={}",
-                protocol_name(false, has_sasl)
+                protocol_name(false, self.sasl.is_some())
             );
             while tls.is_handshaking() {
                 let result = tls.complete_io(&mut socket);
                 result.map_err(|error| ConnectError::from(error).with_hint(&hint))?;
             }
         }
-        Ok(LoginChannel { socket, tls, has_sasl, correlation_id: 0 })
+        Ok(LoginChannel { socket, tls, correlation_id: 0 })
     }
 }
 
@@ -274,7 +250,6 @@ impl Write for TimedSocket<'_> {
 struct LoginChannel<'a> {
     socket: TimedSocket<'a>,
     tls: Option<Box<ClientConnection>>,
-    has_sasl: bool,
     correlation_id: i32,
 }
 
@@ -297,19 +272,14 @@ impl LoginChannel<'_> {
         body.map(<[u8]>::to_vec).ok_or_else(not_kafka)
     }
 
-    fn first_call<'m>(
-        &mut self,
-        version: i16,
-        request: &impl Request<'m>,
-    ) -> Result<Vec<u8>, ConnectError> {
+    fn ask_versions(&mut self) -> Result<Vec<u8>, ConnectError> {
         let hint = match self.tls {
-            Some(_) => "after the TLS handshake; it may not accept the client's certificate".into(),
-            None => format!(
-                "at the first request; if the listener uses TLS, set security.protocol={}",
-                if self.has_sasl { "SASL_SSL" } else { "SSL or SASL_SSL" }
-            ),
+            Some(_) => "after the TLS handshake; it may not accept the client's certificate",
+            None => {
+                "at the first request; if the listener uses TLS, set security.protocol=SASL_SSL"
+            }
         };
-        self.call(version, request).map_err(|error| error.with_hint(&hint))
+        self.call(0, &ApiVersionsRequest::default()).map_err(|error| error.with_hint(hint))
     }
 
     /// Returns the lifetime of the session. `versions` is the response to ApiVersions.
@@ -373,7 +343,7 @@ fn exchange(mut stream: impl Read + Write, request: &[u8]) -> Result<Vec<u8>, Co
     stream.read_exact(&mut prefix)?;
     // The first bytes of a TLS alert or handshake record.
     if matches!(prefix, [0x15 | 0x16, 3, ..]) {
-        let problem = "the listener uses TLS: set security.protocol=SSL, or SASL_SSL for a login";
+        let problem = "the listener uses TLS: set security.protocol=SASL_SSL";
         return Err(refused(problem.to_owned()));
     }
     let length = u32::from_be_bytes(prefix);

@@ -300,7 +300,7 @@ def mismatches(site):
         ("INTERNAL", {**sam, "security.protocol": "SASL_PLAINTEXT"}, "security.protocol=PLAINTEXT"),
         ("CLEAR", {**sam, "security.protocol": "SASL_SSL"}, "SASL_PLAINTEXT"),
         ("SECURE", {**sam, "security.protocol": "SASL_PLAINTEXT"}, "SASL_SSL"),
-        ("CLEAR", {"security.protocol": "PLAINTEXT"}, "security.protocol=SASL_PLAINTEXT"),
+        ("CLEAR", {"security.protocol": "PLAINTEXT"}, "asks for a SASL login"),
         ("CLEAR", password("paula", "PLAIN"), "SCRAM-SHA-256"),
         ("SECURE", {**sam, "ssl.truststore.location": site.directory / "forged.jks"}, "certificate"),
         ("SECURE", site.oauth("olga", "wrong"), "invalid_client"),

@@ -1,4 +1,4 @@
-//! GSSAPI (RFC 4752) with Kerberos 5. As in Kafka, it only authenticates: no security layer is used.
+//! GSSAPI (RFC 4752) with Kerberos 5. As in Kafka, it only authenticates, with no security layer.
 
 pub(super) mod client;
 mod gss;

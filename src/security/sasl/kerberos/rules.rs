@@ -69,7 +69,7 @@ impl NameRules {
                 shown(&name)
             )),
             None => Err(format!(
-                "no rule of sasl.kerberos.principal.to.local.rules applies (the default realm is {})",
+                "no rule of sasl.kerberos.principal.to.local.rules applies (default realm {})",
                 self.default_realm
             )),
         }
