@@ -83,8 +83,7 @@ impl Quorum {
         &mut self,
         controllers: impl Iterator<Item = (NodeId, &'a [Endpoint])>,
     ) {
-        let located = controllers.filter_map(|(node, at)| Some((node, self.address_among(at)?)));
-        self.registered_controllers = located.collect();
+        self.registered_controllers = controllers.map(|(node, at)| (node, at.to_vec())).collect();
     }
 
     /// Serves `DescribeCluster`.
@@ -110,10 +109,11 @@ impl Quorum {
                 .respond(to, &DescribeClusterResponse { error_code, error_message, ..empty });
         }
         let entries = self.voters().iter().filter(|_| !is_new).chain([&self.own]);
+        let registered = self.registered_controllers.iter();
         let mut nodes: Vec<_> = entries
-            .filter_map(|voter| Some((voter.key.node, self.address_among(&voter.endpoints)?)))
-            .chain(self.leader())
-            .chain(self.registered_controllers.iter().cloned())
+            .filter_map(|voter| Some((voter.key.node, self.address_for(to, &voter.endpoints)?)))
+            .chain(self.leader_for(to))
+            .chain(registered.filter_map(|(node, at)| Some((*node, self.address_for(to, at)?))))
             .collect();
         nodes.sort_by_key(|(node, _)| *node);
         nodes.dedup_by_key(|(node, _)| *node);

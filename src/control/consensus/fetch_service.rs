@@ -130,7 +130,7 @@ impl Quorum {
     }
 
     pub(super) fn answer_fetch(&mut self, fetch: &ReplicaFetch) {
-        let (leader, leader_id) = (self.leader(), self.leader_id());
+        let (leader, leader_id) = (self.leader_for(fetch.request), self.leader_id());
         let verdict = self.check_leads(fetch.epoch).map(|()| self.judge_fetch(fetch.from));
         let leadership = self.leadership().filter(|_| verdict.is_ok());
         let mut records = Vec::new();
@@ -204,7 +204,7 @@ impl Quorum {
         let part = self.snapshot_part(request, &asked);
         let error_code = part.as_ref().err().map_or(0, |error| error.code());
         let (size, bytes) = part.unwrap_or_default();
-        let (leader, node_id) = (self.leader(), self.leader_id());
+        let (leader, node_id) = (self.leader_for(to), self.leader_id());
         let partitions = [PartitionResult {
             index: 0,
             error_code,

@@ -95,7 +95,7 @@ pub struct Quorum {
     /// `controller.quorum.voters`, used if the log has no voter set (`kraft.version` 0).
     static_voters: VoterSet,
     /// The controllers in the metadata, voters or not.
-    registered_controllers: Vec<(NodeId, Address)>,
+    registered_controllers: Vec<(NodeId, Vec<Endpoint>)>,
     storage: storage::QuorumStorage,
     commits: commits::CommitProgress,
     calls: calls::QuorumCalls,

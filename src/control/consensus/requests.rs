@@ -6,9 +6,10 @@ use core::ops::RangeInclusive;
 
 use super::voters::ReplicaKey;
 use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
+use crate::config::Endpoint;
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Response};
 use crate::protocol::{Writer, write_response};
-use crate::types::{ClusterId, Now};
+use crate::types::{Address, ClusterId, NodeId, Now};
 
 /// Maximum epoch increase that a request may cause, so that a bogus request cannot exhaust the
 /// epochs. A node that lags further learns the epoch from a response.
@@ -21,6 +22,8 @@ pub(super) struct QuorumRequest {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     correlation_id: i32,
+    /// The index in `controller.listener.names` of the listener that received the request.
+    listener: usize,
 }
 
 /// Returns an array's element if it has exactly one. Quorum messages have arrays of topics and
@@ -39,7 +42,7 @@ macro_rules! election_response {
             result: Result<ErrorCode, ErrorCode>,
             $($flag: bool,)?
         ) {
-            let leader = self.leader();
+            let leader = self.leader_for(request);
             let leader_id = self.leader_id();
             let partitions = [$module::PartitionResult {
                 partition_index: 0,
@@ -93,8 +96,7 @@ impl Quorum {
         (ApiKey::UpdateRaftVoter, 0..=0),
     ];
 
-    /// Handles a request. Exactly one `Respond` or `Malformed` event follows, unless the request is
-    /// abandoned.
+    /// Handles a request that arrived on the first controller listener.
     pub fn request(
         &mut self,
         now: Now,
@@ -104,8 +106,25 @@ impl Quorum {
         correlation_id: i32,
         body: &[u8],
     ) {
+        self.request_on(now, (request, ""), api, version, correlation_id, body);
+    }
+
+    /// Handles a request that arrived on `listener`. Exactly one `Respond` or `Malformed` event
+    /// follows, unless the request is abandoned.
+    pub fn request_on(
+        &mut self,
+        now: Now,
+        (request, listener): (u64, &str),
+        api: ApiKey,
+        version: i16,
+        correlation_id: i32,
+        body: &[u8],
+    ) {
         self.begin_input(now);
-        if self.serve(QuorumRequest { id: request, api, version, correlation_id }, body).is_err() {
+        let mut names = self.settings.controller_listener_names.iter();
+        let listener = names.position(|name| name == listener).unwrap_or(0);
+        let to = QuorumRequest { id: request, api, version, correlation_id, listener };
+        if self.serve(to, body).is_err() {
             self.events.push_back(QuorumEvent::Malformed { request });
         }
     }
@@ -146,6 +165,28 @@ impl Quorum {
             Ok(()) => QuorumEvent::Respond { request: to.id, frame: writer.into_bytes() },
             Err(_) => QuorumEvent::Malformed { request: to.id },
         });
+    }
+
+    /// A node's address for the sender of a request. The sender speaks the security protocol of the
+    /// listener that it has used, so it could not connect to another one.
+    pub(super) fn address_for(&self, to: QuorumRequest, endpoints: &[Endpoint]) -> Option<Address> {
+        if to.listener == 0 {
+            return self.address_among(endpoints);
+        }
+        let name = &self.settings.controller_listener_names[to.listener];
+        let at = endpoints.iter().find(|at| at.name == *name)?;
+        Some(Address { host: at.host.clone(), port: at.port })
+    }
+
+    /// The leader with its address for the sender of a request, if this node knows that address.
+    pub(super) fn leader_for(&self, to: QuorumRequest) -> Option<(NodeId, Address)> {
+        let (leader, address) = self.leader()?;
+        if to.listener == 0 {
+            return Some((leader, address));
+        }
+        let entry =
+            if leader == self.own.key.node { &self.own } else { self.voters().get(leader)? };
+        Some((leader, self.address_for(to, &entry.endpoints)?))
     }
 
     /// The leader to name in a response, or -1.

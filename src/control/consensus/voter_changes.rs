@@ -179,7 +179,7 @@ impl Quorum {
             let response = RemoveRaftVoterResponse { throttle_time_ms, error_code, error_message };
             self.respond(to, &response);
         } else {
-            let leader = self.leader();
+            let leader = self.leader_for(to);
             let (host, port) =
                 leader.as_ref().map_or(("", 0), |(_, at)| (&at.host, at.port.into()));
             let (leader_id, leader_epoch) = (self.leader_id(), self.election.epoch);
