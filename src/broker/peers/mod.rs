@@ -16,7 +16,7 @@ use self::channel::Channel;
 pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;
 pub use self::names::NameLookup;
-use crate::config::SecurityProtocol;
+use crate::config::{ClusterSettings, SecurityProtocol};
 use crate::connection::Outbox;
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
 use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
@@ -134,6 +134,8 @@ impl Completion {
 pub struct Peers {
     channels: BTreeMap<ConnectionId, Channel>,
     names: NameCache,
+    /// `controller.quorum.bootstrap.servers`.
+    servers: Vec<Address>,
     opened: u64,
     completions: VecDeque<Completion>,
     /// When the shard next calls [`Peers::watch`] for its host names.
@@ -144,6 +146,11 @@ pub struct Peers {
 }
 
 impl Peers {
+    pub fn new(settings: Option<&ClusterSettings>) -> Self {
+        let servers = settings.map(|it| it.bootstrap_servers.clone()).unwrap_or_default();
+        Self { servers, ..Self::default() }
+    }
+
     /// Sends a call, connecting first if necessary. If a sent call times out, the connection is
     /// closed.
     pub fn call(
@@ -197,8 +204,16 @@ impl Peers {
             (Lane::Probe(_), None | Some(SecurityProtocol::Plaintext)) => DialTarget::Plaintext,
             (Lane::Probe(_), Some(protocol)) => DialTarget::Probe { has_tls: protocol.has_tls() },
             (lane, _) if lane.needs_inter_broker_listener() => DialTarget::Broker { host },
-            _ => DialTarget::Controller { host },
+            _ => DialTarget::Controller { host: self.controller_name(&channel.dialing.via) },
         }
+    }
+
+    /// The quorum calls each address of a bootstrap server that has several. Certificates and
+    /// Kerberos principals have the server's name, not those addresses.
+    fn controller_name(&self, to: &Address) -> String {
+        let is_source =
+            |it: &&Address| it.port == to.port && self.names.is_one_of_several(&it.host, &to.host);
+        self.servers.iter().find(is_source).unwrap_or(to).host.clone()
     }
 
     /// Replaces the connection between two calls, once half of its SASL session has passed.

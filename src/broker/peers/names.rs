@@ -100,6 +100,12 @@ impl NameCache {
         self.names.get(host).is_some_and(|name| !name.found.contains(&with_port(address, 0)))
     }
 
+    /// Whether `host` has several addresses, and the text `ip` is one of them.
+    pub(super) fn is_one_of_several(&self, host: &str, ip: &str) -> bool {
+        let found = self.names.get(host).map_or(&[][..], |name| &name.found);
+        found.len() > 1 && found.iter().any(|it| ip.parse() == Ok(it.ip()))
+    }
+
     /// Makes `address` the first to try, after a successful connection. If the peer's identity is
     /// unverified and the name no longer resolves to `address`, makes it the last instead.
     pub(super) fn promote(&mut self, to: &Address, address: SocketAddr, is_verified: bool) {

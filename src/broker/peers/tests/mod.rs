@@ -93,6 +93,22 @@ fn a_peer_that_breaks_the_protocol_is_disconnected() {
 }
 
 #[test]
+fn an_address_of_a_shared_name_is_secured_by_that_name() {
+    let mut peers = Peers { servers: vec![address("one"), address("all")], ..Peers::default() };
+    for (host, numbers) in [("one", &[1][..]), ("all", &[2, 3]), ("other", &[3, 4])] {
+        let found = numbers.iter().map(|last| ([10, 0, 0, *last], 0).into()).collect();
+        peers.resolved(NOW, &NameLookup { host: host.to_owned(), result: Ok(found) });
+    }
+    for (ip, name) in [("10.0.0.1", "10.0.0.1"), ("10.0.0.3", "all"), ("10.0.0.4", "10.0.0.4")] {
+        let call = Call::new(0..=0, &HeartbeatRequest::default());
+        let to = Peer { address: address(ip), ..Peer::default() };
+        peers.call(NOW, Lane::Quorum(0), to, call, SECOND, 0);
+        let Some(PeerEffect::Connect(connection, _)) = peers.effects.pop() else { panic!("{ip}") };
+        assert_eq!(peers.target(connection), DialTarget::Controller { host: name.to_owned() });
+    }
+}
+
+#[test]
 fn an_announced_length_allocates_nothing() {
     let mut peers = calling(&[0..=4]);
     receive(&mut peers, &(100_i32 << 20).to_be_bytes(), usize::MAX);
