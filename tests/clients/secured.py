@@ -69,7 +69,7 @@ CASES = {
         "java": MUTUAL, "kafka-clients-3.9.2": BRIEF_PLAIN, "kafka-clients-2.8.2": BRIEF_SCRAM,
         "confluent": TLS_SCRAM, "franz_go": BRIEF_SCRAM,
     },
-    "pipelines": {"connect": MUTUAL, "streams": BRIEF_SCRAM},
+    "pipelines": {"connect": MUTUAL, "streams": TLS_SCRAM},
     "exactly_once": {"connect": TLS_PLAIN},
 }
 WHOLE_PARTS = {"compaction": MUTUAL}
