@@ -13,7 +13,9 @@ use crate::io::{DiskRequest, FileName};
 use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::request::Identity;
-use crate::shard::{Effect, Exit, Input, Message, Shard, ShardConfig, TransferredConnection};
+use crate::shard::{
+    Effect, Exit, Input, LoginCheck, Message, Shard, ShardConfig, TransferredConnection,
+};
 use crate::store::{CompactionLimits, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
 use crate::wal::WalLimits;
@@ -42,6 +44,11 @@ pub(super) enum Wish {
     Job {
         shard: u16,
         job: Box<Job>,
+    },
+    /// A SASL token to check.
+    Login {
+        shard: u16,
+        check: Box<LoginCheck>,
     },
     /// Bytes for a client.
     Bytes {
@@ -267,6 +274,7 @@ impl SimBroker {
                 wishes.push(Wish::Message { from: shard, to: to.get(), message });
             }
             Effect::Compute(job) => wishes.push(Wish::Job { shard, job }),
+            Effect::CheckLogin(check) => wishes.push(Wish::Login { shard, check }),
             Effect::Listen => wishes.push(Wish::Listen { shard }),
             Effect::Exit(exit) => wishes.push(Wish::Exit { shard, exit }),
             other => wishes.push(Wish::Other(other)),

@@ -12,13 +12,14 @@ mod disks;
 mod faults;
 mod model;
 mod report;
+mod security;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod transactions;
 mod world;
 
-use millstream_base::{config, io, planted, record, trace};
+use millstream_base::{acl, config, io, planted, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, request, shard};
 use millstream_control::{consensus, metadata};
 use millstream_storage::{log, partition, store, wal};
@@ -31,6 +32,7 @@ pub use cluster::{
 };
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
+pub use security::{SecurityCounts, is_secured};
 pub use settings::has_transactions;
 pub use transactions::TransactionCounts;
 pub use world::{FIRST_REPLICATED_SEED, RunConfig};

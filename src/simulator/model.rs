@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::report::Violation;
+use super::security::AccessHistory;
 use super::transactions::TransactionModel;
 use crate::metadata::Image;
 use crate::record::Record;
@@ -151,6 +152,8 @@ pub(super) struct Model {
     pub(super) transactions: TransactionModel,
     /// `None` in single-node runs.
     pub(super) cluster: Option<ClusterModel>,
+    /// `None` unless the run is secured.
+    pub(super) access: Option<AccessHistory>,
     pub(super) cleanup: Cleanup,
     /// Set if topics have a `compression.type`, so that the broker recompresses large batches on
     /// worker threads. Producers then also check with ListOffsets that their writes are visible.

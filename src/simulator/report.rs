@@ -5,6 +5,7 @@ use core::fmt;
 use super::cluster::ClusterCounts;
 use super::faults::Fault;
 use super::model::Model;
+use super::security::SecurityCounts;
 use super::transactions::TransactionCounts;
 use crate::io::simulated::DiskCounts;
 
@@ -67,6 +68,7 @@ pub struct RunReport {
     pub removed: u64,
     pub transactions: TransactionCounts,
     pub cluster: ClusterCounts,
+    pub security: SecurityCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
     pub disk: DiskCounts,
@@ -86,6 +88,7 @@ impl RunReport {
         self.absences = model.absences;
         self.resets = model.resets;
         self.transactions = model.transactions.counts;
+        self.security = model.access.as_ref().map(|it| it.counts).unwrap_or_default();
         self.cluster.voter_changes = model.cluster.as_ref().map_or(0, |it| it.voter_changes);
     }
 
@@ -137,6 +140,7 @@ impl RunReport {
             }
         }
         counters.extend(self.cluster.named());
+        counters.extend(self.security.named());
         counters
     }
 
@@ -170,6 +174,7 @@ impl RunReport {
         }
         self.transactions.add(&other.transactions);
         self.cluster.add(&other.cluster);
+        self.security.add(&other.security);
         self.disk.add(&other.disk);
         self.trace = self.trace.wrapping_add(other.trace);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Contents;
 use super::kept::Starts;
 use crate::broker::{SimBroker, Wish, shard_configs};
-use crate::client::TOPICS;
+use crate::client::is_of_clients;
 use crate::config::BrokerSettings;
 use crate::disks::Disks;
 use crate::log::{Part, ReadLimits};
@@ -71,7 +71,7 @@ fn contents(
     let shard = broker.shard(0).ok_or("the shard is gone")?;
     let image = Arc::clone(shard.image());
     let (mut contents, mut starts) = (Contents::new(), Starts::new());
-    for topic in image.topics().filter(|topic| TOPICS.contains(&&*topic.name)) {
+    for topic in image.topics().filter(|topic| is_of_clients(&topic.name)) {
         for index in 0..topic.partitions.len() as i32 {
             let id = crate::types::TopicPartition {
                 topic: topic.id,

@@ -41,7 +41,7 @@ pub(crate) fn check_shard(node: NodeId, shard: &Shard, image: &Image) -> Result<
         partitions_in(image)
             .map(|(id, it)| (id, it.leader, it.partition_epoch, &it.in_sync_replicas))
     });
-    if !own.eq(newest) {
+    if !own.eq(newest) || shard.image().carried != image.carried {
         return Err(format!("shard {} of node {node} works with an outdated image", shard.id()));
     }
     if partitions_in(shard.image()).any(|(_, state)| state.next_log_directory.is_some()) {

@@ -28,6 +28,7 @@ pub(super) mod processed;
 pub(super) mod producer_ids;
 pub(super) mod read_back;
 pub(super) mod recovery;
+pub(super) mod refused;
 pub(super) mod repaired;
 pub(super) mod replicated;
 pub(super) mod retriable;

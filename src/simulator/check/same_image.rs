@@ -25,6 +25,7 @@ pub(super) fn difference(one: &Image, other: &Image) -> Option<&'static str> {
         ("controllers", one.controllers == other.controllers),
         ("topics", one.topics().eq(other.topics())),
         ("settings", one.all_settings() == other.all_settings()),
+        ("ACLs and credentials", one.carried == other.carried),
         ("producer ids", one.next_producer_id == other.next_producer_id),
         ("features", features.eq(other_features)),
     ];

@@ -9,6 +9,7 @@ mod operator;
 mod prober;
 mod producer;
 mod scripted;
+mod secured;
 mod transactional;
 
 use crate::prng::Prng;
@@ -16,6 +17,7 @@ use crate::protocol::{Request, Response, ResponseHeader, Writer, write_request};
 use crate::types::Timestamp;
 
 use super::model::Model;
+use super::security::{Entrance, VAULT};
 
 pub(super) use self::admin::Admin;
 pub(super) use self::consumer::Consumer;
@@ -26,14 +28,20 @@ pub(super) use self::operator::{Operator, OperatorRules};
 pub(super) use self::prober::Prober;
 pub(super) use self::producer::Producer;
 pub(super) use self::scripted::{Script, ScriptedClient};
+pub(super) use self::secured::{FIRST_PROBE, Visit, secured_clients};
 pub(super) use self::transactional::{INPUT, TIMEOUT_MILLIS_MAX, transactional_clients};
 
-/// All topics that clients may create.
+/// All topics that clients may create, except the probes of secured runs.
 pub(super) const TOPICS: [&str; 3] = ["one", "two", "fleeting"];
 /// The topic that is repeatedly deleted and recreated.
 pub(super) const FLEETING: &str = "fleeting";
 /// A client reconnects if it receives nothing for this long.
 const PATIENCE_NANOS: u64 = 3_000_000_000;
+
+/// Whether clients write a topic, rather than brokers.
+pub(super) fn is_of_clients(topic: &str) -> bool {
+    TOPICS.contains(&topic) || topic == VAULT
+}
 
 /// The parts of the simulation that a client can access.
 pub(super) struct View<'a> {
@@ -138,6 +146,19 @@ impl Client {
     /// Whether the client may still open a transaction.
     pub(super) fn may_transact(&self) -> bool {
         matches!(self, Self::Scripted(client) if client.may_write())
+    }
+
+    /// See [`Script::credentials`].
+    pub(super) fn credentials(&self) -> Option<(Entrance, &'static str)> {
+        let Self::Scripted(client) = self else { return None };
+        client.script.credentials()
+    }
+
+    /// See [`Script::arrived`].
+    pub(super) fn arrived(&mut self, visit: Visit) {
+        if let Self::Scripted(client) = self {
+            client.script.arrived(visit);
+        }
     }
 
     /// Called when the connection is established.

@@ -4,8 +4,9 @@
 use core::fmt::Debug;
 use std::collections::VecDeque;
 
-use super::{Stream, View, Wants, response};
+use super::{Stream, View, Visit, Wants, response};
 use crate::protocol::{Request, Response};
+use crate::security::Entrance;
 
 /// How often a waiting client checks whether its connection is silent.
 const CHECK_NANOS: u64 = 500_000_000;
@@ -24,6 +25,14 @@ pub(crate) trait Script: Debug {
     fn may_write(&self) -> bool {
         !self.is_done()
     }
+
+    /// The listener and the certificate's user of a client that sends all requests to one node.
+    fn credentials(&self) -> Option<(Entrance, &'static str)> {
+        None
+    }
+
+    /// Tells such a client about its new connection, before the first round.
+    fn arrived(&mut self, _visit: Visit) {}
 }
 
 /// A round: requests that a scripted client sends together, and whose responses it awaits before it
@@ -42,6 +51,11 @@ impl Round {
     pub(super) fn send<'a>(&mut self, version: i16, request: &impl Request<'a>) {
         let correlation = self.stream.send(&mut self.wants, version, request);
         self.pending.push_back((self.pending.len(), version, correlation));
+    }
+
+    /// Closes the connection. The round must have no request.
+    pub(super) fn hang_up(&mut self) {
+        self.wants.disconnect = true;
     }
 
     /// Returns the bytes of the single request that `write` sends, so that [`Round::send_recorded`]
@@ -77,7 +91,7 @@ impl<'a> ResponseFrame<'a> {
 
 #[derive(Debug)]
 pub(crate) struct ScriptedClient {
-    script: Box<dyn Script>,
+    pub(super) script: Box<dyn Script>,
     round: Box<Round>,
     began: u64,
 }

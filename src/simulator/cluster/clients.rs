@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::layout::{CLIENT_PORT, CONTROLLER_PORT, endpoint, node_id, node_index};
-use super::network::{SocketId, SocketUser};
+use super::network::{SocketId, SocketUser, source_address};
 use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::client::{
     Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
-    SESSION_MILLIS, View, Wants, transactional_clients,
+    SESSION_MILLIS, View, Visit, Wants, secured_clients, transactional_clients,
 };
 use crate::metadata::{Image, NO_LEADER};
 use crate::model::{CLUSTER_PACE, Cleanup};
@@ -46,6 +46,8 @@ pub(super) struct RoutedClient {
     wave: VecDeque<AwaitedResponse>,
     /// The open socket to each node.
     sockets: BTreeMap<usize, SocketId>,
+    /// The node and port of a client that sends all requests to one node.
+    visited: Option<(usize, u16)>,
     metadata: Option<Arc<Image>>,
     /// The broker to which the last batch of each partition was sent.
     leaders: BTreeMap<TopicPartition, NodeId>,
@@ -128,6 +130,9 @@ impl ClusterWorld<'_> {
         if layout.has_transactions {
             all.extend(transactional_clients(view.model, all.len() as u32, view.prng));
         }
+        if layout.is_secured {
+            all.extend(secured_clients(true));
+        }
         all.into_iter().for_each(|client| self.add_client(client));
     }
 
@@ -164,6 +169,7 @@ impl ClusterWorld<'_> {
             queued: Vec::new(),
             wave: VecDeque::new(),
             sockets: BTreeMap::new(),
+            visited: None,
             metadata: None,
             leaders: BTreeMap::new(),
             refresh_at: 0,
@@ -223,14 +229,35 @@ impl ClusterWorld<'_> {
             return;
         }
         if !std::mem::replace(&mut routed.is_connected, true) {
+            self.begin_visit(index);
             self.with_client(index, Client::connected);
         } else if !routed.wave.is_empty() || self.send_wave(index).is_none() {
             self.disconnect_client(index);
         }
     }
 
+    fn host_of(&self, client: usize) -> usize {
+        self.nodes.len() + client % CLIENT_HOSTS
+    }
+
+    fn begin_visit(&mut self, index: usize) {
+        let Some((entrance, _)) = self.clients[index].client.credentials() else { return };
+        let last = self.clients[index].visited.map(|(node, _)| node);
+        let (node, port) = self.choose_visit(entrance, last);
+        let host = source_address(self.host_of(index));
+        self.clients[index].visited = Some((node, port));
+        self.clients[index].client.arrived(Visit { node, host });
+    }
+
     /// Sends the queued requests. Returns `None` if one of them cannot be routed to a broker.
     fn send_wave(&mut self, index: usize) -> Option<()> {
+        if let Some((node, _)) = self.clients[index].visited {
+            for frame in frames(&std::mem::take(&mut self.clients[index].queued)) {
+                self.send_request(index, node, &FramedRequest::new(frame), frame.to_vec());
+            }
+            self.plan_routing(index, REQUEST_TIMEOUT_NANOS);
+            return Some(());
+        }
         let serving = self.layout.brokers().filter(|node| self.nodes[*node].is_serving());
         let serving: Vec<usize> = serving.collect();
         let any = *serving.get(self.prng.below(serving.len().max(1) as u64) as usize)?;
@@ -289,9 +316,10 @@ impl ClusterWorld<'_> {
     }
 
     fn send_request(&mut self, index: usize, node: usize, of: &FramedRequest<'_>, bytes: Vec<u8>) {
-        let from = (self.nodes.len() + index % CLIENT_HOSTS, SocketUser::Client(index));
+        let from = (self.host_of(index), SocketUser::Client(index));
+        let port = self.clients[index].visited.map_or(CLIENT_PORT, |(_, port)| port);
         let known = self.clients[index].sockets.get(&node).copied();
-        let socket = known.unwrap_or_else(|| self.connect(from, node, CLIENT_PORT));
+        let socket = known.unwrap_or_else(|| self.connect(from, node, port));
         let id = self.model.image().filter(|_| of.is_acks_one()).and_then(|it| of.produced(&it));
         let unreplicated_produce = id.map(|id| (id, of.version, self.now));
         let routed = &mut self.clients[index];
@@ -318,6 +346,8 @@ impl ClusterWorld<'_> {
                     self.seen.duties.check((awaited.node, id), &frame[4..], (version, sent));
                 self.model.judge("session", result);
             }
+            let sent = self.network.sockets[awaited.socket ^ 1].sent_at / CLUSTER_PACE;
+            self.model.access.iter_mut().for_each(|history| history.response_sent = sent);
             self.with_client(index, |client, view| client.received(view, &frame));
         }
         if self.network.sockets[socket].has_ended {

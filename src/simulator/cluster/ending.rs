@@ -8,7 +8,7 @@ use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::check::kept::Starts;
 use crate::check::{self, Contents, contents, equal, gives_way, healed, partitions_in, repaired};
-use crate::client::TOPICS;
+use crate::client::is_of_clients;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
 use crate::report::{RunReport, Violation};
 use crate::types::{NodeId, TopicPartition};
@@ -212,9 +212,11 @@ impl ClusterWorld<'_> {
 
     pub(super) fn finish(&mut self) -> Result<RunReport, Violation> {
         let image = self.model.image().expect("the cluster is healthy");
+        let kept = self.model.access.as_ref().map_or(Ok(()), |it| it.check_last(&image));
+        kept.map_err(Violation::of("applied"))?;
         let mut logs = self.read_replicas(&image).map_err(Violation::of("contents"))?;
         let is_internal = |id: &TopicPartition| {
-            image.topic(id.topic).is_some_and(|topic| !TOPICS.contains(&&*topic.name))
+            image.topic(id.topic).is_some_and(|topic| !is_of_clients(&topic.name))
         };
         for (id, replicas) in &logs {
             equal::check(replicas, is_internal(id) || self.layout.cleanup.compacts())
@@ -241,6 +243,8 @@ impl ClusterWorld<'_> {
             all.insert(key, log.map_err(Violation::of("contents"))?);
             starts.insert(key, *start);
         }
+        check::refused::check_and_remove(&self.model, &mut all)
+            .map_err(Violation::of("refused"))?;
         check::promises(&self.model, &all, &starts)
     }
 }

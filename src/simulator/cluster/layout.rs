@@ -9,6 +9,7 @@ use crate::config::{BrokerSettings, Endpoint};
 use crate::model::{CLUSTER_PACE, Cleanup};
 use crate::prng::Prng;
 use crate::request::Identity;
+use crate::security::{self, SASL_LISTENER, SASL_PORT, is_secured};
 use crate::settings::{cleanup, compression, has_transactions, members, resolve};
 use crate::types::{Address, NodeId};
 
@@ -43,6 +44,7 @@ pub(super) struct ClusterLayout {
     pub(super) cleanup: Cleanup,
     pub(super) members: Vec<(&'static str, bool)>,
     pub(super) has_transactions: bool,
+    pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
     has_broker_listener: bool,
     /// If set, every second broker still uses the client listener for inter-broker traffic, as in
@@ -76,6 +78,7 @@ pub(super) fn listener_name(port: u16) -> &'static str {
     match port {
         CONTROLLER_PORT => "CONTROLLER",
         BROKER_PORT => "BROKERS",
+        SASL_PORT => SASL_LISTENER,
         _ => LISTENER,
     }
 }
@@ -106,6 +109,9 @@ impl ClusterLayout {
             "transaction.state.log.num.partitions=2".to_owned(),
             "transaction.abort.timed.out.transaction.cleanup.interval.ms=200".to_owned(),
         ]);
+        if is_secured(seed) {
+            common_settings.extend(security::settings(seed, CLUSTER_PACE));
+        }
         let directories = &["/data", "/b"][..1 + usize::from(prng.percent(20))];
         let combined = if prng.percent(50) { roles.find('x') } else { roles.rfind('x') };
         let mut of_names = Prng::new(seed ^ 0x9a3e);
@@ -122,6 +128,7 @@ impl ClusterLayout {
             cleanup,
             members,
             has_transactions: has_transactions(seed),
+            is_secured: is_secured(seed),
             balance: balancing::config(seed),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
@@ -221,6 +228,8 @@ impl ClusterLayout {
     pub(super) fn settings(&self, node: usize, is_standalone: bool) -> BrokerSettings {
         let identity = self.identity(node, is_standalone);
         let endpoints = identity.endpoints.iter().chain(&identity.controller_endpoints);
+        let sasl = (self.is_secured && self.is_broker(node)).then(|| endpoint(node, SASL_PORT));
+        let endpoints = endpoints.chain(&sasl);
         let listeners = endpoints.map(|it| format!("{}://{}:{}", it.name, it.host, it.port));
         let mut all = self.common_settings.clone();
         all.extend([
@@ -236,7 +245,9 @@ impl ClusterLayout {
             };
             let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:PLAINTEXT";
             all.push(format!("process.roles={roles}"));
-            all.push(format!("listener.security.protocol.map={protocols}"));
+            if !self.is_secured {
+                all.push(format!("listener.security.protocol.map={protocols}"));
+            }
             let lags = self.changes_broker_listener && node % 2 == 1;
             let endpoints = &identity.endpoints;
             let between_brokers = if lags { endpoints.first() } else { endpoints.last() };

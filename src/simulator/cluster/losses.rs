@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::layout::{node_id, node_index};
 use super::{ClusterWorld, ShardPlace};
 use crate::check::complete::Holding;
-use crate::client::TOPICS;
+use crate::client::is_of_clients;
 use crate::metadata::{NO_LEADER, PartitionState};
 use crate::types::{Offset, TopicPartition};
 
@@ -41,7 +41,7 @@ impl ClusterWorld<'_> {
         let image = self.layout.may_lose_records().then(|| self.model.image()).flatten();
         let topic = image.as_ref().and_then(|image| image.topic(id.topic));
         // Internal topics ignore `ack.durability`.
-        match topic.is_some_and(|topic| TOPICS.contains(&&*topic.name)) {
+        match topic.is_some_and(|topic| is_of_clients(&topic.name)) {
             true => Holding::Memory,
             false => Holding::Disk,
         }

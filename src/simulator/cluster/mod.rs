@@ -10,6 +10,7 @@ mod network;
 mod nodes;
 mod rot;
 mod routes;
+mod security;
 mod story;
 mod watch;
 
@@ -27,7 +28,8 @@ use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
 use crate::partitions::Job;
 use crate::prng::Prng;
-use crate::shard::Input;
+use crate::security::{AccessHistory, allows_everyone, mechanism};
+use crate::shard::{Input, LoginCheck};
 
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::story::{ClusterCounts, Narrator};
@@ -56,6 +58,7 @@ enum ClusterEvent {
         number: u64,
     },
     Job(ShardPlace, Box<Job>),
+    Login(ShardPlace, Box<LoginCheck>),
     /// The oldest packet in flight from this socket arrives.
     Packet(SocketId),
     Name(NameEvent),
@@ -126,6 +129,7 @@ impl<'a> ClusterWorld<'a> {
                 cleanup: layout.cleanup,
                 has_replicas: true,
                 cluster,
+                access: layout.is_secured.then(|| AccessHistory::new(allows_everyone(seed))),
                 ..Model::default()
             },
             layout,
@@ -205,6 +209,7 @@ impl<'a> ClusterWorld<'a> {
                 let (id, reply) = (job.id, job.reply);
                 self.give(place, Input::Computed { id, reply, result: job.run() });
             }
+            ClusterEvent::Login(place, check) => self.give(place, mechanism::answer(&check)),
             ClusterEvent::Packet(from) => self.packet_arrives(from),
             ClusterEvent::Name(event) => self.name_event(event),
             ClusterEvent::WakeClient(client) => self.wake_client(client),

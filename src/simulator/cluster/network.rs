@@ -2,7 +2,7 @@
 //! or breaks. Packets that are blocked by a network partition or a powered-off host are delivered
 //! later, as if they were retransmitted.
 
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use std::collections::{BTreeSet, VecDeque};
 
 use super::layout::{CONTROLLER_PORT, listener_name};
@@ -14,8 +14,9 @@ use crate::broker::Wish;
 use crate::prng::Prng;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::record::crc32c;
+use crate::security::{NODE, user_of};
 use crate::shard::{Input, TransferredConnection};
-use crate::types::ConnectionId;
+use crate::types::{ConnectionId, Principal};
 
 /// Index of a socket. The connecting end has an even index, and its peer has the next one.
 pub(super) type SocketId = usize;
@@ -60,6 +61,10 @@ pub(super) struct SimSocket {
     /// the packet arrives.
     dialed: Option<SocketAddr>,
     pub(super) user: SocketUser,
+    /// In a secured run, the user name in the certificate of the connecting end.
+    certified: Option<&'static str>,
+    /// When bytes were last sent.
+    pub(super) sent_at: u64,
     /// Sent packets, each with its earliest arrival time.
     in_flight: VecDeque<(u64, SimPacket)>,
     /// Set while the next packet's arrival is scheduled, or while that packet is blocked and awaits
@@ -100,6 +105,11 @@ pub(super) struct SimNetwork {
     latency_nanos_max: u64,
     /// Percentage of [`RARE_CALLS`] whose connection breaks, throughout the run.
     broken_calls_percent: u64,
+}
+
+/// The address from which a host's connections come.
+pub(super) fn source_address(host: usize) -> IpAddr {
+    [10, 0, 0, 1 + host as u8].into()
 }
 
 impl SimNetwork {
@@ -143,12 +153,18 @@ impl ClusterWorld<'_> {
         port: u16,
     ) -> SocketId {
         let socket = self.network.sockets.len();
+        let certified = self.model.access.as_ref().map(|history| match user {
+            SocketUser::Client(client) => user_of(&self.clients[client].client, history),
+            _ => NODE,
+        });
         let ends = [(host, user), (node, SocketUser::Nobody)];
         self.network.sockets.extend(ends.map(|(host, user)| SimSocket {
             host,
             port,
             dialed: None,
             user,
+            certified,
+            sent_at: 0,
             in_flight: VecDeque::new(),
             is_sending: false,
             handshake: None,
@@ -175,6 +191,7 @@ impl ClusterWorld<'_> {
         }
         self.report.note(u64::from(crc32c(&bytes)));
         self.tell_frames(from, &bytes);
+        self.network.sockets[from].sent_at = self.now;
         if from.is_multiple_of(2)
             && self.prng.percent(self.network.broken_calls_percent)
             && RARE_CALLS.contains(&FramedRequest::new(&bytes).api)
@@ -325,8 +342,11 @@ impl ClusterWorld<'_> {
         let place = ShardPlace { node, process: self.nodes[node].starts, shard: shard as u16 };
         let socket = &mut self.network.sockets[id];
         (socket.user, socket.is_established) = (SocketUser::Shard(place, connection), true);
-        let peer = ([10, 0, 0, 1 + self.network.sockets[id ^ 1].host as u8], id as u16).into();
+        let peer = SocketAddr::new(source_address(self.network.sockets[id ^ 1].host), id as u16);
         self.give(place, Input::Opened { connection, peer, listener: listener_name(port).into() });
+        if let Some(user) = self.network.sockets[id].certified {
+            self.give(place, Input::Secured { connection, principal: Principal::user(user) });
+        }
         self.notify_user(id);
         true
     }

@@ -13,6 +13,7 @@ use crate::disks::Disks;
 use crate::model::CLUSTER_PACE;
 use crate::partition::Partition;
 use crate::prng::Prng;
+use crate::security::AccessHistory;
 use crate::shard::{Effect, Exit, Input, Shard};
 use crate::types::{Instant, Now, ShardId, Timestamp, TopicPartition};
 use crate::world::{CAPACITY, EPOCH_MILLIS};
@@ -164,6 +165,10 @@ impl ClusterWorld<'_> {
         }
         node.disks.begin_life();
         self.names.starts(index);
+        self.model
+            .access
+            .iter_mut()
+            .for_each(|it| it.process_started(index, self.now / CLUSTER_PACE));
         (node.starts, node.has_power) = (node.starts + 1, true);
         node.process = Some(SimProcess {
             broker: SimBroker::new(configs),
@@ -213,6 +218,10 @@ impl ClusterWorld<'_> {
             self.seen.crashes.crashed_at.insert(index, self.now);
         }
         drop(process);
+        self.model
+            .access
+            .iter_mut()
+            .for_each(|it| it.process_ended(index, self.now / CLUSTER_PACE));
         // Cut the power after a disk failure too. Writes that the disk dropped stay readable from
         // the cache, so their loss would otherwise never show.
         if crash.cuts_power || !node.has_sound_disks() {
@@ -278,6 +287,7 @@ impl ClusterWorld<'_> {
         process.broker.end_turn(clock, place.shard, disks, &mut wishes);
         self.plan_timer(place);
         self.watch(place);
+        self.show_access(place, AccessHistory::observe);
         for wish in wishes {
             self.count_effect(place.node);
             if self.process_at(place).is_none() {
@@ -292,6 +302,7 @@ impl ClusterWorld<'_> {
         let clock = node.clock(self.now);
         let process = node.process.as_mut().expect("it has its turn");
         process.broker.handle(clock, place.shard, input, &node.disks, wishes);
+        self.show_access(place, AccessHistory::observe);
     }
 
     fn plan_timer(&mut self, place: ShardPlace) {
@@ -333,6 +344,9 @@ impl ClusterWorld<'_> {
                 self.give(ShardPlace { shard: to, ..place }, input);
             }
             Wish::Job { job, .. } => self.within(5 * MILLISECOND, ClusterEvent::Job(place, job)),
+            Wish::Login { check, .. } => {
+                self.within(5 * MILLISECOND, ClusterEvent::Login(place, check))
+            }
             Wish::Bytes { connection, bytes } => {
                 let Some(socket) = core.sockets.get(&connection).copied() else { return };
                 self.send(socket, bytes);
@@ -352,26 +366,34 @@ impl ClusterWorld<'_> {
             Wish::CpuTime { times, .. } => self.give(place, Input::CpuTime(times)),
             Wish::Listen { .. } => {
                 core.is_listening = true;
+                self.show_access(place, AccessHistory::listens);
                 self.accept(place.node);
             }
             Wish::Exit { exit, .. } => self.exited(place, exit),
-            Wish::Other(Effect::ListenForNodes) => {
+            Wish::Other(effect) => self.carry_out(place, effect),
+        }
+    }
+
+    fn carry_out(&mut self, place: ShardPlace, effect: Effect) {
+        let process = self.process_at(place).expect("the caller has checked");
+        match effect {
+            Effect::ListenForNodes => {
                 process.listens_for_nodes = true;
                 self.accept(place.node);
             }
-            Wish::Other(Effect::StopListening) => core.is_listening = false,
-            Wish::Other(Effect::Connect { connection, address, .. }) => {
+            Effect::StopListening => process.cores[usize::from(place.shard)].is_listening = false,
+            Effect::Connect { connection, address, .. } => {
                 self.connect_shard(place, connection, address);
             }
-            Wish::Other(Effect::Log(crate::trace::Event::StraySegments { from, .. }))
+            Effect::Log(crate::trace::Event::StraySegments { from, .. })
                 if self.nodes[place.node].disks.counts().syncs_failed == 0 =>
             {
                 self.model
                     .broken("recovery", format!("{place} set its own segments aside: {from}"));
             }
-            Wish::Other(Effect::Resolve(host)) => self.look_up(place, host),
-            Wish::Other(Effect::Log(event)) => self.tell(|_| format!("{place}: {event:?}")),
-            Wish::Other(_) => {}
+            Effect::Resolve(host) => self.look_up(place, host),
+            Effect::Log(event) => self.tell(|_| format!("{place}: {event:?}")),
+            _ => {}
         }
     }
 

@@ -132,6 +132,8 @@ impl ClusterWorld<'_> {
 
     fn image_committed(&mut self, before: &Image, image: &Image) {
         self.tell_changes(before, image);
+        let result = self.model.access.as_mut().map_or(Ok(()), |it| it.note_committed(image));
+        self.model.judge("applied", result);
         self.model.judge("decisions", decisions::check(before, image));
         self.seen.fenced =
             image.brokers.values().filter(|it| it.is_fenced).map(|it| it.id).collect();

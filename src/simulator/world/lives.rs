@@ -108,6 +108,7 @@ impl World {
     pub(super) fn gone(&mut self) {
         self.count_cleanup();
         self.broker = None;
+        self.model.access.iter_mut().for_each(|it| it.process_ended(0, self.now));
         self.life += 1;
         self.change_disks();
         if self.coming == Some(Fault::CutInCommit) {

@@ -5,6 +5,7 @@ mod foreign;
 mod lives;
 mod network;
 mod replicas;
+mod security;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +17,7 @@ use super::disks::Disks;
 use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
 use super::report::{RunReport, Violation};
+use super::security::{AccessHistory, is_secured, mechanism};
 use super::settings::{
     acknowledges_from_memory, cleanup, compression, copies_on_write, directories, has_transactions,
     loses_memory, members, modes, sets_clock, settings,
@@ -27,7 +29,7 @@ use crate::io::simulated::Rot;
 use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::record::crc32c;
-use crate::shard::{Effect, Exit, Input, Message, TransferredConnection};
+use crate::shard::{Effect, Exit, Input, LoginCheck, Message, TransferredConnection};
 use crate::types::{Instant, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
@@ -44,6 +46,8 @@ pub(super) const CAPACITY: u64 = 256 << 20;
 /// Number of simulated events between two checks of all partitions. Such a check costs more than
 /// most events.
 const CHECKED_EVENTS: u64 = 100;
+/// The time that a response takes to its client.
+const RESPONSE_NANOS: u64 = 50_000;
 /// The wall clock at the start of a run.
 pub(super) const EPOCH_MILLIS: i64 = 1_700_000_000_000;
 /// How far the wall clock jumps forward: longer than records are retained.
@@ -57,6 +61,7 @@ enum Event {
     Disk { life: u32, shard: u16, owner: u32, token: u32, number: u64, commit: bool },
     Message { life: u32, from: u16, to: u16, message: Message },
     Job { life: u32, shard: u16, job: Box<Job> },
+    Login { life: u32, shard: u16, check: Box<LoginCheck> },
     Adopt { life: u32, shard: u16, connection: u64, state: Box<TransferredConnection> },
     CpuTime { life: u32, shard: u16, times: ThreadTimes },
     TurnEnd { life: u32, shard: u16 },
@@ -183,7 +188,7 @@ impl World {
         }
         let (cleanup, for_cleanup) = cleanup(config.seed);
         let (members, for_members) = members(config.seed, cleanup);
-        let mut others = [for_cleanup, for_members].concat();
+        let mut others = [for_cleanup, for_members, security::settings(config.seed)].concat();
         others.extend(modes(config.seed, config.producers));
         let compression = compression(config.seed);
         others.extend(compression.map(|codec| format!("compression.type={codec}")));
@@ -226,19 +231,13 @@ impl World {
             report: RunReport::default(),
             wishes: Vec::new(),
         };
-        world.make_clients(members);
-        if directories.len() > 1 {
-            world.add_client(Client::Mover(Box::new(Mover::new(directories))));
-        }
-        if has_transactions(world.config.seed) {
-            world.make_transactional_clients();
-        }
+        world.make_clients(members, directories);
         world.start();
         world.plan_next_fault();
         world
     }
 
-    fn make_clients(&mut self, members: Vec<(&'static str, bool)>) {
+    fn make_clients(&mut self, members: Vec<(&'static str, bool)>, directories: Vec<String>) {
         for index in 0..self.config.producers {
             let idempotent = self.prng.percent(75);
             let segment_bytes = self.settings.topic_defaults.segments.bytes_max;
@@ -260,6 +259,15 @@ impl World {
             self.model.groups.entry(group).or_default();
             let client = Member::new(self.clients.len() as u32, group, is_classic);
             self.add_client(Client::Member(Box::new(client)));
+        }
+        if directories.len() > 1 {
+            self.add_client(Client::Mover(Box::new(Mover::new(directories))));
+        }
+        if has_transactions(self.config.seed) {
+            self.make_transactional_clients();
+        }
+        if is_secured(self.config.seed) {
+            self.secure();
         }
     }
 
@@ -414,7 +422,15 @@ impl World {
 
     fn read_all(&mut self) -> Result<(check::Contents, check::kept::Starts), Violation> {
         let compacts = self.model.cleanup.compacts();
-        check::contents::read(&mut self.disks, self.settings.clone(), &mut self.prng, compacts)
+        let (mut logs, starts) = check::contents::read(
+            &mut self.disks,
+            self.settings.clone(),
+            &mut self.prng,
+            compacts,
+        )?;
+        check::refused::check_and_remove(&self.model, &mut logs)
+            .map_err(Violation::of("refused"))?;
+        Ok((logs, starts))
     }
 
     fn happen(&mut self, event: Event) -> Result<(), Violation> {
@@ -432,6 +448,9 @@ impl World {
             Event::Job { life, shard, job } if life == self.life => {
                 let (id, reply) = (job.id, job.reply);
                 self.give(shard, Input::Computed { id, reply, result: job.run() });
+            }
+            Event::Login { life, shard, check } if life == self.life => {
+                self.give(shard, mechanism::answer(&check));
             }
             Event::Adopt { life, shard, connection, state } if life == self.life => {
                 self.adopt(shard, connection, state);
@@ -459,6 +478,7 @@ impl World {
     fn start(&mut self) {
         self.life += 1;
         self.started = self.now;
+        self.model.access.iter_mut().for_each(|it| it.process_started(0, self.now));
         self.disks.begin_life();
         self.refused_before = self.disks.counts().refused_full;
         self.shards = 1 + self.prng.below(3) as u16;
@@ -483,6 +503,7 @@ impl World {
         let Some(broker) = &mut self.broker else { return };
         let mut wishes = std::mem::take(&mut self.wishes);
         broker.handle(now, shard, input, &self.disks, &mut wishes);
+        self.show_access(shard, AccessHistory::observe);
         self.grant(&mut wishes);
         self.wishes = wishes;
         self.plan_turn_end(shard);
@@ -517,6 +538,7 @@ impl World {
         let mut wishes = std::mem::take(&mut self.wishes);
         broker.end_turn(now, shard, &mut self.disks, &mut wishes);
         let deadline = broker.shard(shard).and_then(|shard| shard.deadline());
+        self.show_access(shard, AccessHistory::observe);
         let exits = self.grant(&mut wishes);
         self.wishes = wishes;
         for (shard, exit) in exits {
@@ -557,7 +579,7 @@ impl World {
                     self.after(nanos, Event::Job { life, shard, job });
                 }
                 Wish::Bytes { connection, bytes } => {
-                    self.after(50_000, Event::ToClient { connection, bytes });
+                    self.after(RESPONSE_NANOS, Event::ToClient { connection, bytes });
                 }
                 Wish::Close { connection } => self.after(60_000, Event::Closed { connection }),
                 Wish::Resume { connection } => self.resume(connection),
@@ -570,9 +592,14 @@ impl World {
                 Wish::Listen { shard } => {
                     self.replicas_connect();
                     self.listening[usize::from(shard)] = true;
+                    self.show_access(shard, AccessHistory::listens);
                 }
                 Wish::Exit { shard, exit } => exits.push((shard, exit)),
                 Wish::Other(Effect::Log(event)) => self.note_stray(&event),
+                Wish::Login { shard, check } => {
+                    let nanos = self.prng.below(1_000_000);
+                    self.after(nanos, Event::Login { life, shard, check });
+                }
                 Wish::Other(_) => {}
             }
         }

@@ -1,14 +1,16 @@
 //! The simulated network: connections between clients and the broker, and the clients' timers.
 
+use core::net::SocketAddr;
 use std::collections::VecDeque;
 
-use super::{EPOCH_MILLIS, Event, Link, World};
+use super::{EPOCH_MILLIS, Event, Link, RESPONSE_NANOS, World};
 use crate::broker::LISTENER;
-use crate::client::{Client, View, Wants};
+use crate::client::{Client, View, Visit, Wants};
 use crate::model::Model;
 use crate::prng::Prng;
+use crate::security::{Entrance, SASL_LISTENER, user_of};
 use crate::shard::{Input, TransferredConnection};
-use crate::types::{ConnectionId, Timestamp};
+use crate::types::{ConnectionId, Principal, Timestamp};
 
 impl World {
     pub(super) fn view_parts(&mut self) -> ViewParts<'_> {
@@ -35,14 +37,17 @@ impl World {
         let link = Link { client, to_broker: VecDeque::new(), asleep: false, delivering: false };
         self.links.insert(connection, link);
         self.connections[client] = Some(connection);
-        self.give(
-            shard,
-            Input::Opened {
-                connection: ConnectionId::new(connection),
-                peer: (core::net::Ipv4Addr::LOCALHOST, 0).into(),
-                listener: LISTENER.into(),
-            },
-        );
+        let (connection, host) = (ConnectionId::new(connection), [127, 0, 0, 1].into());
+        let listener = match self.clients[client].credentials() {
+            Some((Entrance::Login, _)) => SASL_LISTENER.into(),
+            _ => LISTENER.into(),
+        };
+        self.give(shard, Input::Opened { connection, peer: SocketAddr::new(host, 0), listener });
+        if let Some(history) = &self.model.access {
+            let principal = Principal::user(user_of(&self.clients[client], history));
+            self.give(shard, Input::Secured { connection, principal });
+            self.clients[client].arrived(Visit { node: 0, host });
+        }
         self.with_client(client, |client, view| client.connected(view));
     }
 
@@ -120,6 +125,7 @@ impl World {
     pub(super) fn deliver_back(&mut self, connection: u64, bytes: &[u8]) {
         let Some(link) = self.links.get(&connection) else { return };
         let client = link.client;
+        self.model.access.iter_mut().for_each(|it| it.response_sent = self.now - RESPONSE_NANOS);
         self.with_client(client, |client, view| client.received(view, bytes));
     }
 

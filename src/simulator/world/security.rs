@@ -1,0 +1,33 @@
+//! Connects the model of a secured run to the single broker.
+
+use super::World;
+use crate::broker::LISTENER;
+use crate::client::secured_clients;
+use crate::security::{self, AccessHistory, SASL_LISTENER, SASL_PORT, allows_everyone, is_secured};
+use crate::shard::Shard;
+
+/// Empty unless the run is secured.
+pub(super) fn settings(seed: u64) -> Vec<String> {
+    let listeners = format!("listeners={LISTENER}://sim:9092,{SASL_LISTENER}://sim:{SASL_PORT}");
+    let all = security::settings(seed, 1).into_iter().chain([listeners]);
+    all.filter(|_| is_secured(seed)).collect()
+}
+
+impl World {
+    pub(super) fn secure(&mut self) {
+        self.model.access = Some(AccessHistory::new(allows_everyone(self.config.seed)));
+        secured_clients(false).into_iter().for_each(|client| self.add_client(client));
+    }
+
+    /// Shows a shard to the model of a secured run.
+    pub(super) fn show_access(
+        &mut self,
+        shard: u16,
+        show: fn(&mut AccessHistory, usize, &Shard, u64) -> Result<(), String>,
+    ) {
+        let Some(history) = &mut self.model.access else { return };
+        let Some(shard) = self.broker.as_mut().and_then(|it| it.shard(shard)) else { return };
+        let result = show(history, 0, shard, self.now);
+        self.model.judge("applied", result);
+    }
+}
