@@ -331,6 +331,36 @@ bugs! {
     TrustMemoryAfterCrash,
     /// Detects a damaged batch but does not repair it.
     NeverRepair,
+    /// Keeps cached authorization decisions after the ACLs have changed.
+    KeepCachedDecisions,
+    /// Lets an ACL that allows a request win over one that denies it.
+    DenialLoses,
+    /// Authorizes a forwarded request as the broker that forwards it.
+    IgnoreForwardedPrincipal,
+    /// Confirms a forwarded change of ACLs or credentials before this broker has applied it.
+    ConfirmAccessEarly,
+    /// Leaves one ACL or credential out of metadata snapshots.
+    SnapshotDropsCarried,
+    /// A restarted broker misses the ACLs and credentials that changed while it was down.
+    StartWithOldAcls,
+    /// A restarted controller authorizes requests before it has loaded the ACLs.
+    AuthorizeBeforeLoading,
+    /// Does not authorize the partitions of an incremental fetch.
+    TrustFetchSession,
+    /// Answers a waiting fetch although its permission was revoked during the wait.
+    TrustWaitingFetch,
+    /// Serves a follower's fetch without CLUSTER_ACTION.
+    TrustReplicaId,
+    /// Appends the records of a Produce request that is denied.
+    AppendDenied,
+    /// Shares a large Metadata response between clients with different permissions.
+    ShareMetadataView,
+    /// Serves requests on a SASL listener before the login.
+    ServeBeforeLogin,
+    /// Serves requests after the SASL session has expired.
+    ServeExpiredSession,
+    /// Lets a re-authentication change the principal.
+    ReauthenticateAsOther,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.

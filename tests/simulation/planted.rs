@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use millstream_base::planted::Bug;
-use millstream_sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions};
+use millstream_sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions, is_secured};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
@@ -63,6 +63,30 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::AnswerBeforeMetadataCommit => &["decided", "producer_ids", "complete"],
         Bug::ForgetRemoteMarker => &["ends", "isolated", "atomic"],
         Bug::ReuseProducerIdBlock => &["producer_ids"],
+        Bug::IgnoreForwardedPrincipal
+        | Bug::ConfirmAccessEarly
+        | Bug::StartWithOldAcls
+        | Bug::AuthorizeBeforeLoading => security_catchers(bug),
+        _ => &[],
+    }
+}
+
+/// Like [`catchers`], for bugs that only secured runs can trigger.
+fn security_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::KeepCachedDecisions
+        | Bug::DenialLoses
+        | Bug::IgnoreForwardedPrincipal
+        | Bug::AuthorizeBeforeLoading
+        | Bug::TrustFetchSession
+        | Bug::TrustWaitingFetch
+        | Bug::TrustReplicaId
+        | Bug::ShareMetadataView => &["authorized"],
+        Bug::ConfirmAccessEarly | Bug::SnapshotDropsCarried | Bug::StartWithOldAcls => &["applied"],
+        Bug::AppendDenied => &["refused"],
+        Bug::ServeBeforeLogin | Bug::ServeExpiredSession | Bug::ReauthenticateAsOther => {
+            &["logins"]
+        }
         _ => &[],
     }
 }
@@ -144,6 +168,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRoom => &["finish"],
         // "processed": if only the offsets topic stalls, only groups fail to finish.
         Bug::ForgetRelease => &["finish", "processed"],
+        _ if !security_catchers(bug).is_empty() => security_catchers(bug),
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
         _ if !cluster_catchers(bug).is_empty() => cluster_catchers(bug),
@@ -209,6 +234,9 @@ pub(crate) fn run(name: &str, seeds: u64) -> bool {
         ("cluster", _) => {
             Bug::ALL.iter().copied().filter(|bug| !cluster_catchers(*bug).is_empty()).collect()
         }
+        ("security", _) => {
+            Bug::ALL.iter().copied().filter(|bug| !security_catchers(*bug).is_empty()).collect()
+        }
         (_, Some(bug)) => vec![bug],
         _ => {
             println!("no bug is called {name}; there are {:?}", Bug::ALL);
@@ -250,7 +278,11 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     let first = first_seed(bug).clamp(lowest, lowest + seeds);
     let needs_transactions = !transaction_catchers(bug).is_empty();
     let all = (first..lowest + seeds).chain(lowest..first);
-    for seed in all.filter(|seed| needs_cluster || has_transactions(*seed) == needs_transactions) {
+    let is_suited = |seed: &u64| match security_catchers(bug) {
+        [] => needs_cluster || has_transactions(*seed) == needs_transactions,
+        _ => is_secured(*seed),
+    };
+    for seed in all.filter(is_suited) {
         let case = Case { seed, faults: None, bug: Some(bug) };
         let Err(violation) = case.run() else { continue };
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));

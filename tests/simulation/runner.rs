@@ -6,6 +6,7 @@
 //! tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
 //! tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
 //! tests/simulate --planted NAME|cluster|all     runs until a property catches the bug
+//! tests/simulate --planted security             the same for the bugs of secured runs
 //! tests/simulate --ci                           the checks that every change must pass
 //! ```
 //!

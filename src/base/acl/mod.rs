@@ -12,6 +12,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 
 pub use self::permission::{AclEffect, AclOperation, AclPattern, AclResource, Permission};
+use crate::planted::{Bug, planted};
 use crate::types::{Requester, Uuid};
 
 /// The name of the only resource of type `Cluster`.
@@ -199,6 +200,9 @@ impl Acls {
                 decision = AclDecision::NoMatchingRule;
             }
             for acl in rules_for(rules, who).filter(|acl| acl.covers(operation)) {
+                if acl.effect == AclEffect::Deny && planted(Bug::DenialLoses) {
+                    continue;
+                }
                 if acl.effect == AclEffect::Deny {
                     return AclDecision::Rule(acl);
                 }

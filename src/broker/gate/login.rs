@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::admit::Refusal;
 use crate::config::ListenerSecurity;
+use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::types::{ClientFault, Instant, LoginStep, Now, Principal, SaslToken};
 
@@ -95,6 +96,7 @@ impl Login {
             (LoginStage::LoggedIn, _) if self.expires.is_none_or(|at| now < at) => Ok(()),
             (LoginStage::LoggedIn | LoginStage::AwaitsHandshake { .. }, ApiKey::SaslHandshake)
             | (LoginStage::Exchanging { .. }, ApiKey::SaslAuthenticate) => Ok(()),
+            (LoginStage::LoggedIn, _) if planted(Bug::ServeExpiredSession) => Ok(()),
             (LoginStage::LoggedIn, _) => Err((ClientFault::SessionExpired, EXPIRED)),
             (LoginStage::AwaitsHandshake { has_asked_versions }, ApiKey::ApiVersions)
                 if !*has_asked_versions =>
@@ -103,6 +105,7 @@ impl Login {
                 *has_asked_versions = is_supported;
                 Ok(())
             }
+            (LoginStage::AwaitsHandshake { .. }, _) if planted(Bug::ServeBeforeLogin) => Ok(()),
             _ => Err((ClientFault::Login, NO_LOGIN)),
         }
     }
@@ -157,7 +160,8 @@ impl Login {
                 return Ok(LoginReply { token, principal: None, lifetime: None });
             }
             LoginStep::Accepted { principal, reply, expires }
-                if self.principal.as_ref().is_none_or(|it| it.as_str() == principal.as_str()) =>
+                if self.principal.as_ref().is_none_or(|it| it.as_str() == principal.as_str())
+                    || planted(Bug::ReauthenticateAsOther) =>
             {
                 let rest = expires.map(|at| at.get().saturating_sub(now.timestamp.get()));
                 // A lifetime of zero would tell the client that its session never expires.

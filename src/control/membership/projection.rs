@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::metadata::{
     Broker, DirectoryState, Image, MetadataRecord, PartitionState, Topic, resource_type,
 };
+use crate::planted::{Bug, planted};
 use crate::types::{CollectTree as _, NodeId, PartitionIndex, TopicPartition, Uuid};
 
 /// Returns the records that remove from `local` the topics that the cluster no longer has. They
@@ -89,6 +90,8 @@ impl Projection<'_> {
         // `local` has the same carried records as `previous`, but only `previous` shares memory
         // with `cluster`, which makes the comparison fast.
         let before = previous.filter(|_| !self.is_resumed).unwrap_or(local);
+        let before =
+            if previous.is_none() && planted(Bug::StartWithOldAcls) { cluster } else { before };
         let carried = cluster.carried.changes_from(&before.carried);
         out.extend(carried.into_iter().map(MetadataRecord::Carried));
         for topic in cluster.topics_changed_from(previous) {

@@ -12,6 +12,7 @@ use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 use super::topic_table::TopicTable;
 use super::{MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
+use crate::planted::{Bug, planted};
 use crate::types::{
     ClusterId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid,
 };
@@ -527,7 +528,8 @@ impl Image {
                 .map(|(name, level)| MetadataRecord::Feature { name: name.clone(), level: *level }),
         );
         records.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
-        records.extend(self.carried.iter().cloned().map(MetadataRecord::Carried));
+        let carried = self.carried.iter().skip(usize::from(planted(Bug::SnapshotDropsCarried)));
+        records.extend(carried.cloned().map(MetadataRecord::Carried));
         records
     }
 

@@ -131,7 +131,7 @@ impl ClusterWorld<'_> {
             all.extend(transactional_clients(view.model, all.len() as u32, view.prng));
         }
         if layout.is_secured {
-            all.extend(secured_clients(true));
+            all.extend(secured_clients(true, producers > 0));
         }
         all.into_iter().for_each(|client| self.add_client(client));
     }

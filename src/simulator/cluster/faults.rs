@@ -10,12 +10,13 @@ use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::disks::Disks;
 use crate::io::FileName;
 use crate::prng::Prng;
+use crate::security::is_secured;
 use crate::world::CAPACITY;
 
 const FAULTS: usize = 12;
-/// Number of faults in a run with `ack.durability=memory`. It is lower because such runs have more
-/// cluster-wide power cuts, from which recovery takes long.
-const MEMORY_FAULTS: usize = 10;
+/// Number of faults in runs that cost more for each: secured runs have more clients, and runs with
+/// `ack.durability=memory` have more cluster-wide power cuts, from which recovery takes long.
+const FEWER_FAULTS: usize = 10;
 /// Time within which a broker has checked its free space.
 const FULL_DISK_NOTICED_MILLIS: u64 = 600;
 /// Longest time that a planned crash is postponed until its node has unsynced records to lose.
@@ -162,7 +163,8 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
             seed: prng.next_u64() as u16,
         }
     };
-    let count = if acknowledges_from_memory(seed) { MEMORY_FAULTS } else { FAULTS };
+    let count =
+        if acknowledges_from_memory(seed) || is_secured(seed) { FEWER_FAULTS } else { FAULTS };
     (0..count).map(fault).collect()
 }
 

@@ -16,7 +16,7 @@ pub(super) fn settings(seed: u64) -> Vec<String> {
 impl World {
     pub(super) fn secure(&mut self) {
         self.model.access = Some(AccessHistory::new(allows_everyone(self.config.seed)));
-        secured_clients(false).into_iter().for_each(|client| self.add_client(client));
+        secured_clients(false, true).into_iter().for_each(|client| self.add_client(client));
     }
 
     /// Shows a shard to the model of a secured run.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::ClusterNode;
 use crate::metadata::Image;
+use crate::planted::{Bug, planted};
 use crate::protocol::ApiKey;
 use crate::request::Authorizer;
 use crate::types::Offset;
@@ -47,7 +48,7 @@ impl ClusterNode {
     }
 
     pub fn has_loaded_acls(&self) -> bool {
-        self.access.is_loaded || self.active.is_some()
+        self.access.is_loaded || self.active.is_some() || planted(Bug::AuthorizeBeforeLoading)
     }
 
     /// The image whose ACLs decide a request of `api`, or `None` if only super users are allowed.

@@ -224,7 +224,8 @@ impl Errands {
                 (self.completed_at, self.away) = (Some(now.instant), None);
             }
             self.remove(key);
-            let end = (!is_change).then_some(Offset::new(0));
+            let is_early = planted(Bug::ConfirmAccessEarly) && result.access_changer().is_some();
+            let end = (!is_change || is_early).then_some(Offset::new(0));
             let patience = match result.access_changer() {
                 Some(_) => ACCESS_APPLY_WAIT_MAX,
                 None => APPLY_WAIT_MAX,

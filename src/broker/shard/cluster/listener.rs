@@ -15,6 +15,7 @@ use crate::handlers::{describe_cluster, raft_voters, refusals};
 use crate::metrics::Metrics;
 use crate::node::{ClusterNode, NodeRequest};
 use crate::peers::NODE_SOFTWARE;
+use crate::planted::{Bug, planted};
 use crate::protocol::messages::envelope::EnvelopeRequest;
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::request::{Frame, Handled};
@@ -45,7 +46,7 @@ struct ListenerRequest<'a> {
 impl<'a> ListenerRequest<'a> {
     fn frame(self, session: &'a Session, connection: ConnectionId) -> Frame<'a> {
         let frame = session.frame(connection, self.asked, self.body);
-        match self.envelope {
+        match self.envelope.filter(|_| !planted(Bug::IgnoreForwardedPrincipal)) {
             Some((_, requester)) => {
                 Frame { requester, peer: SocketAddr::new(requester.host, 0), ..frame }
             }

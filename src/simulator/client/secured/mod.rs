@@ -32,21 +32,18 @@ impl Default for Visit {
     }
 }
 
-pub(crate) fn secured_clients(is_cluster: bool) -> Vec<Client> {
-    let prober = |number, entrance| {
-        Client::scripted(AccessProber::new(
-            FIRST_PROBE + number,
-            entrance,
-            USERS[number as usize % 2],
-        ))
+/// Unless `writes` is set, the probes produce only to a topic that does not exist.
+pub(crate) fn secured_clients(is_cluster: bool, writes: bool) -> Vec<Client> {
+    let prober = |number: u32, entrance| {
+        AccessProber::new(FIRST_PROBE + number, entrance, USERS[number as usize % 2], writes)
     };
     let mut all = vec![
         Client::scripted(AclAdministrator::default()),
-        prober(0, Entrance::Certificate),
-        prober(1, Entrance::Certificate),
-        Client::scripted(LoginProber::new(AccessProber::new(FIRST_PROBE + 2, Entrance::Login, ""))),
+        Client::scripted(prober(0, Entrance::Certificate)),
+        Client::scripted(prober(1, Entrance::Certificate)),
+        Client::scripted(LoginProber::new(prober(2, Entrance::Login))),
     ];
-    all.extend(is_cluster.then(|| prober(3, Entrance::Controller)));
+    all.extend(is_cluster.then(|| Client::scripted(prober(3, Entrance::Controller))));
     all
 }
 

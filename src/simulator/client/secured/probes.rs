@@ -54,6 +54,8 @@ pub(super) struct AccessProber {
     pub(super) user: String,
     pub(super) visit: Visit,
     entrance: Entrance,
+    /// The topic of Produce requests.
+    written: &'static str,
     certified_user: &'static str,
     pending: AccessProbe,
     /// The last record that was sent.
@@ -66,11 +68,12 @@ pub(super) struct AccessProber {
 }
 
 impl AccessProber {
-    pub(super) fn new(client: u32, entrance: Entrance, user: &'static str) -> Self {
+    pub(super) fn new(client: u32, entrance: Entrance, user: &'static str, writes: bool) -> Self {
         Self {
             user: user.to_owned(),
             visit: Visit::default(),
             entrance,
+            written: if writes { VAULT } else { ABSENT_TOPIC },
             certified_user: user,
             pending: AccessProbe::Metadata,
             record: Identity { client, number: 0 },
@@ -126,7 +129,8 @@ impl AccessProber {
         builder.finish(&mut bytes).expect("a small batch");
         let partitions = [PartitionProduceData { index: 0, records: Some(Records::Bytes(&bytes)) }];
         let partition_data = Array::new(&partitions);
-        let topics = [TopicProduceData { name: VAULT, topic_id: Uuid::ZERO, partition_data }];
+        let topics =
+            [TopicProduceData { name: self.written, topic_id: Uuid::ZERO, partition_data }];
         let topic_data = Array::new(&topics);
         let request =
             ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 300, topic_data };
@@ -244,7 +248,7 @@ impl Script for AccessProber {
                 let mut results = response.responses.iter().flat_map(|it| it.partition_responses);
                 let is_denied = results.next().ok_or("no result")?.error_code == TOPIC_DENIED;
                 history(view.model).refused.extend(is_denied.then_some(self.record));
-                self.judge(view, frame.sent, (Write, VAULT), !is_denied);
+                self.judge(view, frame.sent, (Write, self.written), !is_denied);
             }
             AccessProbe::Metadata | AccessProbe::LargeMetadata => {
                 for topic in frame.decode::<MetadataResponse<'_>>()?.topics.iter().take(2) {
