@@ -21,6 +21,7 @@ use crate::partitions::{
     Answer, Ask, Job, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite, VerificationRequest,
     may_need_verification, recompressed,
 };
+use crate::planted::{Bug, planted};
 use crate::protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -157,7 +158,10 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
     });
     let mut may_transact = None;
     for data in request.topic_data {
-        if ctx.has_authorizer() && produce.denies(ctx, frame, &request, &data, &mut may_transact) {
+        if ctx.has_authorizer()
+            && produce.denies(ctx, frame, &request, &data, &mut may_transact)
+            && !planted(Bug::AppendDenied)
+        {
             continue;
         }
         produce.topic(ctx, frame, &data, transaction.as_ref());

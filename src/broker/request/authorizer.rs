@@ -10,6 +10,7 @@ use crate::acl::{AclOperation, AclResource, Acls, CLUSTER_NAME};
 use crate::audit::{AccessOutcome, AuditBuffer, AuditEvent, bounded};
 use crate::config::AuthorizerSettings;
 use crate::coordinator::group::TopicScreen;
+use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::types::{Map, Requester};
 
@@ -67,7 +68,8 @@ impl Authorizer {
         if name.is_some_and(|name| name.len() > CACHED_NAME_BYTES_MAX) {
             return decide();
         }
-        if !Arc::ptr_eq(acls, &self.cached_acls) || self.cached >= CACHED_MAX {
+        let is_stale = !Arc::ptr_eq(acls, &self.cached_acls) && !planted(Bug::KeepCachedDecisions);
+        if is_stale || self.cached >= CACHED_MAX {
             (self.cached_acls, self.cached) = (Arc::clone(acls), 0);
             self.cache.clear();
         }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use super::responder::{Responder, SharedFrame};
 use crate::metadata::Image;
+use crate::planted::{Bug, planted};
 use crate::protocol::ErrorCode;
 use crate::types::Uuid;
 
@@ -88,6 +89,9 @@ impl SharedResponses {
 
     pub(crate) fn find(&self, query: &MetadataQuery, image: &Arc<Image>) -> Option<&SharedFrame> {
         let mut newest = self.all.iter().rev().take(SEARCHED_MAX);
+        if planted(Bug::ShareMetadataView) {
+            return newest.find(|it| it.query.wanted == query.wanted).map(|it| &it.frame);
+        }
         let is_equal =
             |it: &&SharedResponse| it.image.as_ptr() == Arc::as_ptr(image) && it.query == *query;
         newest.find(is_equal).map(|it| &it.frame)

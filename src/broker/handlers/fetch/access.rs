@@ -5,6 +5,7 @@ use super::partition_data::Unread;
 use super::{Fetch, replica_id};
 use crate::acl::{AclOperation, AclResource};
 use crate::partitions::fetch_session::{Mode, TopicKey};
+use crate::planted::{Bug, planted};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch::FetchRequest;
 use crate::request::context::{Context, Frame};
@@ -18,7 +19,9 @@ pub(super) fn admit(
     frame: &Frame<'_>,
     request: &mut FetchRequest<'_>,
 ) -> bool {
-    if replica_id(request) >= 0 && !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
+    if replica_id(request) >= 0
+        && !planted(Bug::TrustReplicaId)
+        && !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
     {
         return false;
     }
@@ -38,13 +41,17 @@ impl Fetch {
         {
             session.owner = Some(who.principal.clone());
         }
-        self.refuse_denied(ctx, who);
+        if !(planted(Bug::TrustFetchSession) && matches!(self.mode, Mode::Incremental(_))) {
+            self.refuse_denied(ctx, who);
+        }
         self.grant = Some(ctx.grant(who));
     }
 
     #[inline(never)]
     pub(super) fn authorize_again(&mut self, ctx: &mut Context<'_>) {
-        if let Some(grant) = self.grant.take().filter(|grant| ctx.is_outdated(grant)) {
+        if let Some(grant) = self.grant.take().filter(|grant| ctx.is_outdated(grant))
+            && !planted(Bug::TrustWaitingFetch)
+        {
             self.refuse_denied(ctx, &grant.requester);
         }
     }
