@@ -7,10 +7,12 @@ use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use millstream::client::{Cluster, Connection, OffsetAt, Patience, offsets};
+use millstream::security::connector::Connector;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
@@ -87,8 +89,13 @@ impl Broker {
     }
 
     /// Waits for the first ApiVersions response. Returns the time since the process was started.
-    pub(crate) fn await_answer(&mut self) -> Result<Duration> {
-        while Connection::open(&self.address, PATIENCE).is_err() {
+    pub(crate) fn await_answer(&mut self, connector: &Arc<Connector>) -> Result<Duration> {
+        let answers = |address: &str| match connector.protocol.has_tls() {
+            true => Cluster::secured(address, Arc::clone(connector))
+                .is_ok_and(|mut it| it.brokers().is_ok()),
+            false => Connection::open(address, PATIENCE).is_ok(),
+        };
+        while !answers(&self.address) {
             let ended = self.child.try_wait()?;
             if ended.is_some() || self.started.elapsed() > PATIENCE {
                 let log = fs::read_to_string(&self.log)?;
@@ -101,21 +108,21 @@ impl Broker {
             std::thread::sleep(Duration::from_micros(200));
         }
         for node in &mut self.other_nodes {
-            node.await_answer()?;
+            node.await_answer(connector)?;
         }
         Ok(self.started.elapsed())
     }
 
     /// Waits until all nodes have joined the cluster and every partition reports its start offset.
     /// Returns the time since the process was started.
-    pub(crate) fn await_topics(&self) -> Result<Duration> {
-        let mut cluster = Cluster::new(&self.address)?;
+    pub(crate) fn await_topics(&self, connector: &Arc<Connector>) -> Result<Duration> {
+        let mut cluster = Cluster::secured(&self.address, Arc::clone(connector))?;
         while cluster.brokers().map_or(0, BTreeMap::len) < self.nodes().count() {
             if self.started.elapsed() > PATIENCE {
                 return Err("the broker does not join its cluster".into());
             }
             std::thread::sleep(Duration::from_millis(20));
-            cluster = Cluster::new(&self.address)?;
+            cluster = Cluster::secured(&self.address, Arc::clone(connector))?;
         }
         for mut topic in cluster.topics()? {
             let partitions: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();

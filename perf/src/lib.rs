@@ -19,6 +19,7 @@ mod run;
 mod site;
 mod table;
 mod throttle;
+mod tls;
 mod turn;
 mod workload;
 

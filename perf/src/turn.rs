@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use millstream::client::{Cluster, Patience};
@@ -14,6 +15,7 @@ use crate::limit::{Limit, Trial};
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
 use crate::site::Site;
+use crate::tls::Transport;
 use crate::workload::{End, Workload};
 use crate::{Result, background, counters, kafka, memory, nats};
 
@@ -100,8 +102,8 @@ struct Prepared {
     broker: Broker,
     /// The cores to pin generators to.
     cpus: Vec<usize>,
-    /// The `--topic` option for the workload's topics; empty if it has none.
-    topics: String,
+    /// The options for the workload's topics and for TLS, if it has them.
+    load_options: String,
     /// The broker's resident bytes before the topics were created.
     resident_before: u64,
     /// Durations of the preparation steps, by figure name.
@@ -110,18 +112,24 @@ struct Prepared {
 
 /// Starts a broker, creates the topics, runs the `before` loads, and restarts it if required.
 fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
-    let start = || peer.start(site, &workload.settings);
+    let Transport { broker_settings, load_options, connector } =
+        Transport::new(workload.tls, &site.directory)?;
+    let settings = [broker_settings, workload.settings.clone()].concat();
+    let start = || peer.start(site, &settings);
     let mut broker = start()?;
     let address = broker.address.clone();
-    let mut times = vec![("start ms", broker.await_answer()?)];
-    broker.await_topics()?;
+    let mut times = vec![("start ms", broker.await_answer(&connector)?)];
+    broker.await_topics(&connector)?;
     let resident_before = broker.resident_bytes()?;
     let cpus = peer.cpus_of_generator()?;
     let begun = Instant::now();
-    let topics = create(workload, &address)?;
+    let topics = create(workload, Cluster::secured(&address, Arc::clone(&connector))?)?;
     let made = ("topics made ms", begun.elapsed());
     for load in &workload.before {
-        let Seen::Bench(part, _) = Load::begin(&address, load, &cpus)?.outcome()? else { continue };
+        let load = format!("{load}{load_options}");
+        let Seen::Bench(part, _) = Load::begin(&address, &load, &cpus)?.outcome()? else {
+            continue;
+        };
         if part.acknowledged.records_per_second < 0.95 * part.offered_per_second.unwrap_or(0.0) {
             return Err("the broker is too slow for the data that come before".into());
         }
@@ -133,16 +141,16 @@ fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
         }
         background::forget_all(&site.directory);
         broker = start()?;
-        times = vec![("start ms", broker.await_answer()?)];
-        times.push(("all partitions served ms", broker.await_topics()?));
+        times = vec![("start ms", broker.await_answer(&connector)?)];
+        times.push(("all partitions served ms", broker.await_topics(&connector)?));
     }
     times.extend((!topics.is_empty()).then_some(made));
-    Ok(Prepared { broker, cpus, topics, resident_before, times })
+    Ok(Prepared { broker, cpus, load_options: topics + &load_options, resident_before, times })
 }
 
 /// Creates the workload's topics. Returns the `--topic` option that lists them.
-fn create(workload: &Workload, address: &str) -> Result<String> {
-    let (mut cluster, mut names) = (Cluster::new(address)?, Vec::new());
+fn create(workload: &Workload, mut cluster: Cluster) -> Result<String> {
+    let mut names = Vec::new();
     for topics in &workload.topics {
         names.extend(topics.create(&mut cluster)?);
     }
@@ -156,9 +164,10 @@ fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Mani
     // Declared first, so that the broker is dropped before its disks.
     let site = Site::new(turn, peer.layout)?;
     let prepared = prepare(peer, workload, &site)?;
-    let Prepared { broker, cpus, topics, .. } = &prepared;
+    let Prepared { broker, cpus, load_options, .. } = &prepared;
     let beside = workload.beside.as_ref();
-    let beside = beside.map(|load| Load::begin(&broker.address, &format!("{load}{topics}"), cpus));
+    let beside =
+        beside.map(|load| Load::begin(&broker.address, &format!("{load}{load_options}"), cpus));
     let beside = beside.transpose()?;
     let measured = background::during(workload, &site, || match turn.generator {
         Generator::Millstream => measure(&prepared, workload, turn),
@@ -186,9 +195,9 @@ fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Mani
 }
 
 fn measure(prepared: &Prepared, workload: &Workload, turn: &Turn) -> Result<(Figures, Manifest)> {
-    let Prepared { broker, cpus, topics, resident_before, .. } = prepared;
+    let Prepared { broker, cpus, load_options, resident_before, .. } = prepared;
     let (load, Turn { seconds, warm_up, .. }) = (&workload.load, turn);
-    let load = format!("{load}{topics} --duration {seconds} --warm-up {warm_up}");
+    let load = format!("{load}{load_options} --duration {seconds} --warm-up {warm_up}");
     let load = Load::begin(&broker.address, &load, cpus)?;
     let outcome = || counters::watch(broker, turn, || load.outcome());
     let ((seen, counted), memory) = memory::watch(broker, *seconds, workload.steady, outcome);

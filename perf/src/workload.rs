@@ -46,6 +46,9 @@ pub(crate) struct Workload {
     /// Settings of the brokers.
     #[serde(default)]
     pub(crate) settings: Vec<String>,
+    /// Whether clients connect by TLS.
+    #[serde(default)]
+    pub(crate) tls: bool,
     /// Measured seconds, unless the command line overrides them.
     #[serde(default)]
     pub(crate) seconds: Option<u64>,

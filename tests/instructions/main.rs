@@ -21,6 +21,9 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use clap::Parser;
+use millstream::acl::{AclEffect, AclOperation, AclPattern, AclResource};
+use millstream::protocol::Array;
+use millstream::protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use serde::{Deserialize, Serialize};
 use world::World;
 
@@ -52,8 +55,12 @@ struct Kept {
     profiles: BTreeMap<String, Counts>,
 }
 
-const CASES: [(&str, fn()); 3] =
-    [("produce", produce), ("produce-together", produce_together), ("fetch", fetch)];
+const CASES: [(&str, fn()); 4] = [
+    ("produce", produce),
+    ("produce-acls", produce_with_acls),
+    ("produce-together", produce_together),
+    ("fetch", fetch),
+];
 
 /// Counts the instructions that a shard takes for a request.
 #[derive(Parser)]
@@ -88,6 +95,38 @@ fn produce() {
     let mut world = World::new();
     (0..WARM_UP).for_each(|_| world.request(&produce));
     counted(&mut world, &[produce], REQUESTS);
+}
+
+/// [`produce`] with 10,000 ACLs: literal and prefixed ones, and a third of them on its topic.
+fn produce_with_acls() {
+    let mut world = World::with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    let names: Vec<_> = (1..10_000).map(|it| (format!("on{it}"), format!("User:{it}"))).collect();
+    let grant = |resource_name, pattern: AclPattern, principal| AclCreation {
+        resource_type: AclResource::Topic.code(),
+        resource_name,
+        resource_pattern_type: pattern.code(),
+        principal,
+        host: "*",
+        operation: AclOperation::Write.code(),
+        permission_type: AclEffect::Allow.code(),
+    };
+    let others = names.iter().enumerate().map(|(index, (name, user))| match index % 3 {
+        0 => grant(world::TOPIC, AclPattern::Literal, user),
+        1 => grant(name, AclPattern::Literal, user),
+        _ => grant(name, AclPattern::Prefixed, user),
+    });
+    let all: Vec<_> = others.chain([grant("o", AclPattern::Prefixed, "User:ANONYMOUS")]).collect();
+    for some in all.chunks(1000) {
+        world.request(&world::frame(3, &CreateAclsRequest { creations: Array::new(some) }));
+    }
+    let produce = world::produce();
+    (0..WARM_UP).for_each(|_| world.request(&produce));
+    counted(&mut world, &[produce], REQUESTS);
+    assert_eq!(world.shard().image().carried.acls().iter().count(), all.len());
+    assert_eq!(world.shard().metrics().errors.iter().sum::<u64>(), 0, "no produce is denied");
 }
 
 /// Produces of 1 KiB, several of which share a commit.
@@ -174,6 +213,9 @@ fn check() -> Result<()> {
     let before = kept.profiles.get(PROFILE).ok_or("nothing was kept of this profile: --renew")?;
     let (text, grew) = compare(before, &counts);
     print!("{text}");
+    if counts["produce-acls"] * 100 > counts["produce"] * (100 + PERCENT_MAX) {
+        return Err(format!("ACLs cost a produce more than {PERCENT_MAX} %").into());
+    }
     if compiler != kept.compiler {
         let text = format!(
             "not judged: counts of {} are kept, and this is {compiler}; use --renew",

@@ -36,7 +36,7 @@ pub enum Input {
         connection: ConnectionId,
         principal: Principal,
     },
-    /// A client's TLS handshake has failed, and the shard must close the connection.
+    /// A client's TLS handshake or login has failed, and the shard must close the connection.
     NotSecured {
         connection: ConnectionId,
         fault: ClientFault,

@@ -242,7 +242,7 @@ impl Shard {
         fault: ClientFault,
         problem: String,
     ) {
-        if fault == ClientFault::Handshake {
+        if fault != ClientFault::Plaintext {
             self.login_host(now).audit(connection, None, Some(&problem));
         }
         self.refuse(now, connection, Disconnect::because(fault, problem));

@@ -586,6 +586,7 @@ impl Pump {
                 }
             }
             Moved::Gone => {
+                self.report_abandoned_login(now, token);
                 self.core.shard.handle(now, Input::Closed(connection));
                 self.close(token);
             }

@@ -175,6 +175,20 @@ impl Pump {
         self.core.shard.handle(now, input);
     }
 
+    /// Reports the failed login of a client that has left instead of acknowledging its error.
+    pub(super) fn report_abandoned_login(&mut self, now: Now, token: u64) {
+        let exchange = self.sockets.get(&token).and_then(|socket| socket.exchange.as_ref());
+        if let Some(LoginStep::Rejected { cause, .. }) =
+            exchange.and_then(|it| it.pending_failure())
+        {
+            let (connection, problem) =
+                (ConnectionId::new(token), format!("the login failed: {cause}"));
+            self.core
+                .shard
+                .handle(now, Input::NotSecured { connection, fault: ClientFault::Login, problem });
+        }
+    }
+
     /// On the first core: passes altered settings, ACLs and credentials on to other threads.
     pub(super) fn publish_security(&mut self) {
         let shard = &self.core.shard;

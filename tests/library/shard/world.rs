@@ -29,7 +29,7 @@ use millstream::store::StoreConfig;
 use millstream::types::{ConnectionId, Instant, NodeId, Now, ShardId, Timestamp};
 use millstream::wal::WalLimits;
 
-const TOPIC: &str = "one";
+pub const TOPIC: &str = "one";
 const LISTENER: &str = "PLAINTEXT";
 const START: Timestamp = Timestamp::new(1_700_000_000_000);
 
@@ -194,6 +194,11 @@ impl World {
         world.request(&frame(7, &request));
         assert!(world.sent_bytes > 0, "the topic was made");
         world
+    }
+
+    #[allow(dead_code, reason = "for tests/instructions")]
+    pub fn shard(&self) -> &Shard {
+        &self.shard
     }
 
     fn now(&mut self) -> Now {

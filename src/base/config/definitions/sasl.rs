@@ -1,6 +1,6 @@
 //! Settings for SASL authentication, including OAuth.
 
-use super::reasons::{JAVA, ON_DEMAND};
+use super::reasons::{JAVA, ON_DEMAND, SCOPES};
 use crate::config::definition::{
     Allowed::{Any, ItemsOrNone, OneOfAnyCase},
     Definition,
@@ -28,8 +28,9 @@ pub(super) static ROWS: &[Definition] = &[
         "The Java class that handles SASL callbacks on the client side."),
     row("sasl.login.class", Class, None, Any, ReadOnly, JAVA,
         "The Java class that performs the SASL login."),
-    row("sasl.login.callback.handler.class", Class, None, Any, ReadOnly, JAVA,
-        "The Java class that handles SASL login callbacks."),
+    row("sasl.login.callback.handler.class", Class, None, Any, ReadOnly, Effective,
+        "The Java class that handles SASL login callbacks; only the names of Kafka's own \
+         classes are accepted."),
     row("sasl.login.connect.timeout.ms", Int, None, Any, ReadOnly, Effective,
         "The timeout for connecting to an identity provider."),
     row("sasl.login.read.timeout.ms", Int, None, Any, ReadOnly, Effective,
@@ -38,7 +39,7 @@ pub(super) static ROWS: &[Definition] = &[
         "The initial delay before a failed login is retried."),
     row("sasl.login.retry.backoff.max.ms", Long, Some("10000"), Any, ReadOnly, ON_DEMAND,
         "The maximum delay before a failed login is retried."),
-    row("sasl.login.refresh.window.factor", Double, Some("0.8"), Any, PerBroker, ON_DEMAND,
+    row("sasl.login.refresh.window.factor", Double, Some("0.8"), Any, PerBroker, Effective,
         "The fraction of a credential's lifetime after which the credential is refreshed."),
     row("sasl.login.refresh.window.jitter", Double, Some("0.05"), Any, PerBroker, ON_DEMAND,
         "The maximum random delay of a credential refresh, as a fraction of the credential's \
@@ -80,7 +81,7 @@ pub(super) static OAUTH_ROWS: &[Definition] = &[
     row("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Long, Some("10000"), Any, ReadOnly,
         Effective,
         "The maximum delay before a failed request for the JSON Web Key Set is retried."),
-    row("sasl.oauthbearer.scope.claim.name", Text, Some("scope"), Any, ReadOnly, Effective,
+    row("sasl.oauthbearer.scope.claim.name", Text, Some("scope"), Any, ReadOnly, SCOPES,
         "The name of the claim that contains an OAuth token's scope."),
     row("sasl.oauthbearer.sub.claim.name", Text, Some("sub"), Any, ReadOnly, Effective,
         "The name of the claim that contains an OAuth token's subject."),
@@ -94,12 +95,14 @@ pub(super) static OAUTH_ROWS: &[Definition] = &[
         "The issuer that an OAuth token must name."),
     row("sasl.oauthbearer.jwt.retriever.class", Class,
         Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), Any, ReadOnly,
-        JAVA,
-        "The Java class that retrieves OAuth tokens."),
+        Effective,
+        "The Java class that retrieves OAuth tokens; only the names of Kafka's own \
+         classes are accepted."),
     row("sasl.oauthbearer.jwt.validator.class", Class,
         Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), Any, ReadOnly,
-        JAVA,
-        "The Java class that validates OAuth tokens."),
+        Effective,
+        "The Java class that validates OAuth tokens; only the names of Kafka's own \
+         classes are accepted."),
     row("sasl.oauthbearer.client.credentials.client.id", Text, None, Any, ReadOnly, Effective,
         "The client id for requesting OAuth tokens."),
     row("sasl.oauthbearer.client.credentials.client.secret", Password, None, Any, ReadOnly, Effective,

@@ -96,7 +96,7 @@ fn records_come_back_whole_from_memory_and_from_files() {
     };
     let lines: String = (0..120).map(|it| format!("{it:07}").repeat(1 + it * 997) + "\n").collect();
     run(&["produce", "t"], lines.as_bytes());
-    assert!(run(&["consume", "t", "--count", "120"], b"") == lines.as_bytes());
+    assert!(run(&["consume", "t", "--max", "120"], b"") == lines.as_bytes());
     assert!(secured.metric("millstream_sent_bytes_total{from=\"file\"}") > 0.0);
 }
 
