@@ -126,7 +126,7 @@ fn produce_with_acls() {
     (0..WARM_UP).for_each(|_| world.request(&produce));
     counted(&mut world, &[produce], REQUESTS);
     assert_eq!(world.shard().image().carried.acls().iter().count(), all.len());
-    assert_eq!(world.shard().metrics().errors.iter().sum::<u64>(), 0, "no produce is denied");
+    assert_eq!(world.shard().metrics().errors().count(), 0, "no produce is denied");
 }
 
 /// Produces of 1 KiB, several of which share a commit.
