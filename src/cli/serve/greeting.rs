@@ -104,7 +104,9 @@ fn greeting(
         1 => "1 core".to_owned(),
         cores => format!("{cores} cores"),
     };
+    let is_secured = !start.settings.security.listeners.is_empty();
     let bootstrap = match address.as_str() {
+        _ if is_secured => " --profile admin".to_owned(),
         "127.0.0.1:9092" => String::new(),
         address => format!(" --bootstrap {address}"),
     };
@@ -131,7 +133,10 @@ fn greeting(
         "Try next, in another terminal:".to_owned(),
         format!("  echo hello | millstream produce greetings{bootstrap}"),
         format!("  millstream consume greetings{bootstrap}"),
-        format!("  kafka-console-producer.sh --bootstrap-server {address} --topic greetings"),
+        match is_secured {
+            true => "  (without a profile of `millstream secure init`, use --bootstrap and --command-config)".to_owned(),
+            false => format!("  kafka-console-producer.sh --bootstrap-server {address} --topic greetings"),
+        },
         start
             .settings
             .cluster
@@ -152,6 +157,10 @@ fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
         return "  roles        broker".to_owned();
     };
     let roles = if cluster.is_broker { "broker and controller" } else { "controller" };
+    if !start.settings.security.listeners.is_empty() {
+        // A new node needs certificates or credentials, which no option of `serve` gives.
+        return format!("  roles        {roles}");
+    }
     let mut command =
         format!("millstream serve --node-id N --join {}", listeners::address_of(endpoint));
     command.extend(shared_options(start, cluster, open).iter().map(|it| format!(" {it}")));
