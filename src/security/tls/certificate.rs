@@ -17,7 +17,7 @@ pub struct CertificateFacts {
     /// In the form of RFC 2253, as mapping rules see it.
     pub subject: String,
     pub issuer: String,
-    pub common_name: Option<String>,
+    pub subject_cn: Option<String>,
     pub dns_names: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub valid_from: Timestamp,
@@ -47,7 +47,7 @@ impl CertificateFacts {
         let mut facts = Self {
             subject: subject::rfc2253(parsed.subject()),
             issuer: subject::rfc2253(parsed.issuer()),
-            common_name: subject::common_name(parsed.subject()),
+            subject_cn: subject::subject_cn(parsed.subject()),
             dns_names: Vec::new(),
             addresses: Vec::new(),
             valid_from: millis(parsed.validity().not_before),
@@ -103,7 +103,7 @@ impl CertificateFacts {
     /// the certificate has no DNS name.
     pub(super) fn covers(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.');
-        let fallback = self.common_name.iter().filter(|_| self.dns_names.is_empty());
+        let fallback = self.subject_cn.iter().filter(|_| self.dns_names.is_empty());
         self.dns_names.iter().chain(fallback).any(|name| match name.strip_prefix("*.") {
             Some(domain) => {
                 host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))

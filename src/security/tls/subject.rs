@@ -24,7 +24,7 @@ pub(super) fn rfc2253(name: &X509Name<'_>) -> String {
 }
 
 /// The most specific common name.
-pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
+pub(super) fn subject_cn(name: &X509Name<'_>) -> Option<String> {
     text(name.iter_common_name().last()?.attr_value())
 }
 
