@@ -69,6 +69,8 @@ pub(super) struct Socket {
     pub(super) transport: Transport,
     /// The state of a SASL mechanism between two tokens.
     pub(super) exchange: Option<Box<dyn ServerExchange>>,
+    /// Set if a listener that is kept for nodes has accepted the socket.
+    pub(super) is_for_nodes: bool,
     /// Set while the socket is queued for reading.
     pub(super) ready: bool,
     /// No further event will arrive, so read until end of stream.
@@ -125,6 +127,7 @@ impl Socket {
             },
             transport,
             exchange: None,
+            is_for_nodes: false,
             cold_sends: 0,
             has_slot,
             _outgoing: outgoing,

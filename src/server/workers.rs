@@ -75,9 +75,8 @@ fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
 pub(super) struct Workers {
     disk: Sender<Order>,
     jobs: Sender<Order>,
-    /// For logins that only compute, and for those that may wait for another server. `None` if no
-    /// listener has logins.
-    logins: Option<[Sender<Order>; 2]>,
+    /// Indexed by `LoginPool`. `None` if no listener has logins.
+    logins: Option<[Sender<Order>; 3]>,
     lookups: Arc<Mutex<Lookups>>,
 }
 
@@ -98,7 +97,8 @@ impl Workers {
         };
         // Logins may take half of the processors, so that the cores keep running during a flood.
         let half = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
-        let logins = has_logins.then(|| [start("login", half), start("identity", THREADS)]);
+        let logins = has_logins
+            .then(|| [start("login", half), start("identity", THREADS), start("node-login", 2)]);
         Self {
             disk: start("disk", THREADS),
             jobs: start("job", THREADS),
@@ -162,7 +162,7 @@ impl Door {
             Work::Job(_) => &self.workers.jobs,
             Work::Login(work) => {
                 let pools = self.workers.logins.as_ref().expect("a listener has logins");
-                &pools[usize::from(work.may_block())]
+                &pools[work.pool() as usize]
             }
             Work::Disk { .. } | Work::Warm { .. } => &self.workers.disk,
         };

@@ -76,7 +76,9 @@ pub fn check_alterable(
         let of_listener = name.starts_with("listener.name.");
         let update = definitions::broker_setting(name).map(|definition| definition.update);
         let is_own = of_listener || update == Some(Update::PerBroker);
-        if update == Some(Update::ReadOnly) && !of_listener {
+        // A listener prefix must not open settings such as the mapping rules or the URL of keys.
+        let is_of_login = name.contains(".ssl.") || name.contains(".sasl.");
+        if update == Some(Update::ReadOnly) && (!of_listener || is_of_login) {
             return Err(Unalterable::Restart(name.clone()));
         }
         if for_all && is_own {

@@ -162,8 +162,7 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
 /// Normally only the inter-broker listener accepts them; Millstream brokers learn its name from
 /// ApiVersions. If the cluster has a Kafka broker, all listeners accept them. A Kafka broker picks
 /// the listener from its own `inter.broker.listener.name`, which differs from this node's during a
-/// rolling change of that setting. A secured node accepts them everywhere too: during such a change,
-/// the other broker may have no credentials for the listener that it would be redirected to.
+/// rolling change of that setting.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
     // A Kafka broker lists features, but not Millstream's. An empty list proves nothing: a
     // Millstream broker also has none if its record comes from the node's journal.
@@ -173,8 +172,18 @@ pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener
             && !it.features.contains_key(MILLSTREAM_REPLICATION)
     };
     settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener != listener)
-        && !is_secured(settings)
+        && redirects_brokers(settings, listener)
         && !image.brokers.values().any(is_kafka)
+}
+
+/// Whether a broker that connects to `listener` can be sent on to the inter-broker listener. It
+/// cannot if either is secured, because it may have credentials for only one of them. Where ACLs are
+/// enforced, CLUSTER_ACTION decides instead of the listener.
+pub(crate) fn redirects_brokers(settings: &BrokerSettings, listener: &str) -> bool {
+    let security = &settings.security;
+    let own = settings.cluster.as_ref().map_or("", |it| &it.inter_broker_listener);
+    security.authorizer.as_ref().is_none_or(|it| !it.enforces)
+        && [listener, own].iter().all(|name| !security.listeners.contains_key(*name))
 }
 
 /// Whether the node has an authorizer, or a listener with TLS or SASL.

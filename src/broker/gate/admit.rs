@@ -117,9 +117,15 @@ impl Session {
     #[inline]
     pub fn check_login(&mut self, now: Instant, asked: &Asked<'_>) -> Result<(), Refusal> {
         let Some(login) = &mut self.login else { return Ok(()) };
-        let is_supported =
-            || table::supported_versions(asked.api).is_some_and(|it| it.contains(&asked.version));
-        login.admit(now, asked.api, asked.api == ApiKey::ApiVersions && is_supported())
+        let is_versions = asked.api == ApiKey::ApiVersions;
+        if is_versions && self.software.is_some() && !login.is_known() {
+            return Err((
+                ClientFault::Login,
+                "it asked for the API versions twice before its login",
+            ));
+        }
+        // From version 3 on the request can be invalid, and counts once `software` is set.
+        login.admit(now, asked.api, is_versions && (0..3).contains(&asked.version))
     }
 
     /// Records the client id.

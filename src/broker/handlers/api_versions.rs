@@ -12,7 +12,7 @@
 
 use core::ops::RangeInclusive;
 
-use crate::calls::broker::is_secured;
+use crate::calls::broker::redirects_brokers;
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
@@ -74,7 +74,11 @@ pub(crate) fn list(
 }
 
 fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
-    let cluster = ctx.settings.cluster.as_ref().filter(|_| !is_secured(ctx.settings))?;
+    let cluster = ctx
+        .settings
+        .cluster
+        .as_ref()
+        .filter(|_| redirects_brokers(ctx.settings, frame.listener))?;
     let mut for_nodes =
         cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
     let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);

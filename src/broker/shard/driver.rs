@@ -139,9 +139,9 @@ impl Shard {
         self.timing.has_untimed()
     }
 
-    /// Whether the shard may accept connections: only a few await admission.
+    /// Whether the shard may accept connections: only a few await admission or their login.
     pub fn may_accept(&self) -> bool {
-        self.connections.may_accept()
+        self.connections.may_accept() && !self.logins.is_crowded()
     }
 
     /// Whether `listener` is exempt from connection limits. As in Kafka, the inter-broker listener

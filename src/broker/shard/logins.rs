@@ -24,8 +24,10 @@ use crate::types::{
 
 /// Time for the TLS handshake and the SASL login together.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(30);
-/// Beyond this many strangers on a shard, the oldest one is disconnected.
-const STRANGERS_MAX: usize = 8192;
+/// With this many strangers a shard accepts no further client, and gives each only
+/// [`CROWDED_TIME_MAX`]. A TLS handshake or a SASL exchange holds up to 64 KiB outside the shard.
+const STRANGERS_MAX: usize = 2048;
+const CROWDED_TIME_MAX: Duration = Duration::from_secs(5);
 /// The incomplete requests of all strangers may use 1/8 of the connections' memory.
 const STRANGERS_SHARE: usize = 8;
 const UNDECODABLE: Refusal = (ClientFault::Malformed, "a SASL request that cannot be decoded");
@@ -66,7 +68,7 @@ struct DelayedFailure {
 
 #[derive(Debug)]
 pub(super) struct Logins {
-    /// Each stranger's deadline and buffer size. Ids ascend, so the oldest comes first.
+    /// When each stranger connected, and its buffer size. Ids ascend, so the oldest comes first.
     strangers: BTreeMap<ConnectionId, (Instant, usize)>,
     stranger_bytes: usize,
     stranger_bytes_max: usize,
@@ -94,14 +96,28 @@ impl Logins {
     }
 
     fn plan(&mut self) {
-        let stranger = self.strangers.values().next().map(|(deadline, _)| *deadline);
-        let crowded = (self.strangers.len() > STRANGERS_MAX).then_some(Instant::new(0));
-        let failure = self.failures.front().map(|it| it.due);
-        self.due = [stranger, crowded, failure].into_iter().flatten().min();
+        let stranger = self.oldest().map(|(_, deadline)| deadline);
+        self.due = stranger.into_iter().chain(self.failures.front().map(|it| it.due)).min();
+    }
+
+    pub(super) fn is_crowded(&self) -> bool {
+        self.strangers.len() >= STRANGERS_MAX
+    }
+
+    /// The oldest stranger and its deadline. The listeners for nodes never stop accepting, so there
+    /// is a second limit.
+    fn oldest(&self) -> Option<(ConnectionId, Instant)> {
+        let (connection, (opened, _)) = self.strangers.first_key_value()?;
+        let time = match self.strangers.len() / STRANGERS_MAX {
+            0 => LOGIN_TIME_MAX,
+            1 => CROWDED_TIME_MAX,
+            _ => Duration::ZERO,
+        };
+        Some((*connection, opened.after(time)))
     }
 
     pub(super) fn opened(&mut self, now: Instant, connection: ConnectionId) {
-        self.strangers.insert(connection, (now.after(LOGIN_TIME_MAX), 0));
+        self.strangers.insert(connection, (now, 0));
         self.plan();
     }
 
@@ -123,13 +139,11 @@ impl Logins {
             .then(|| holders.max_by_key(|(_, (_, bytes))| *bytes).map(|(id, _)| *id))?
     }
 
-    /// Removes and returns a stranger that has run out of time, or is one too many.
+    /// Removes and returns a stranger that has run out of time.
     pub(super) fn next_overdue(&mut self, now: Instant) -> Option<ConnectionId> {
-        let (&connection, &(deadline, _)) = self.strangers.first_key_value()?;
-        (deadline <= now || self.strangers.len() > STRANGERS_MAX).then(|| {
-            self.forget(connection);
-            connection
-        })
+        let (connection, _) = self.oldest().filter(|(_, deadline)| *deadline <= now)?;
+        self.forget(connection);
+        Some(connection)
     }
 }
 

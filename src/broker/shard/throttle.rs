@@ -101,7 +101,7 @@ impl Throttle {
         asked: &Asked<'_>,
         bytes: usize,
     ) {
-        if self.quotas.is_empty() {
+        if self.quotas.is_empty() || session.is_stranger() {
             return;
         }
         let Self { quotas, work, .. } = self;
@@ -196,7 +196,7 @@ impl Throttle {
         bytes: usize,
         parts: &mut Parts,
     ) -> Duration {
-        if session.party != Party::Client {
+        if session.party != Party::Client || session.is_stranger() {
             return Duration::ZERO;
         }
         let (quotas, client, now) = (&mut self.quotas, &session.client, now.instant);

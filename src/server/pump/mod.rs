@@ -508,7 +508,8 @@ impl Pump {
             if !is_for_nodes && !self.core.shard.may_accept() {
                 self.held = true;
                 let settings = "max.connections and max.connection.creation.rate";
-                return self.accept_later(now, format_args!("see {settings}"));
+                let why = format_args!("see {settings}, or many clients are logging in");
+                return self.accept_later(now, why);
             }
             if !self.core.slots.take(is_for_nodes) {
                 return self.accept_later(now, "the connections that `ulimit -n` allows");
@@ -533,7 +534,9 @@ impl Pump {
             let connection = ConnectionId::new(token);
             let (peer, listener) =
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
-            self.watch(token, Socket::accepted(descriptor, self.transport_of(&listener)));
+            let mut socket = Socket::accepted(descriptor, self.transport_of(&listener));
+            socket.is_for_nodes = is_for_nodes;
+            self.watch(token, socket);
             self.core.shard.handle(now, Input::Opened { connection, peer, listener });
         }
         // `ACCEPTS_MAX` was reached, so continue in the next turn. The poll would not fire again
@@ -662,6 +665,7 @@ impl Pump {
             Effect::Resolve(host) => self.core.door.resolve(host),
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
+                self.core.security.apply(self.core.shard.settings());
                 self.listen(false);
                 // The receiver is gone only if the process is exiting.
                 let _ = self.core.serving.send(());

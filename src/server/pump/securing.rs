@@ -34,7 +34,18 @@ pub(crate) struct Handshake {
 pub(crate) struct LoginWork {
     token: u64,
     socket: Weak<OwnedFd>,
+    is_for_nodes: bool,
     task: LoginTask,
+}
+
+/// The groups of login threads, each with its own queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LoginPool {
+    Computing,
+    /// For logins that may wait for an identity provider or for Kerberos.
+    Blocking,
+    /// A flood of clients must not keep nodes from connecting.
+    Nodes,
 }
 
 #[derive(Debug)]
@@ -52,9 +63,14 @@ pub(crate) enum LoginDone {
 }
 
 impl LoginWork {
-    /// Whether the work may wait for an identity provider or for Kerberos.
-    pub(crate) fn may_block(&self) -> bool {
-        matches!(&self.task, LoginTask::Sasl(_, it) if matches!(it.mechanism, "OAUTHBEARER" | "GSSAPI"))
+    pub(crate) fn pool(&self) -> LoginPool {
+        match &self.task {
+            _ if self.is_for_nodes => LoginPool::Nodes,
+            LoginTask::Sasl(_, it) if matches!(it.mechanism, "OAUTHBEARER" | "GSSAPI") => {
+                LoginPool::Blocking
+            }
+            _ => LoginPool::Computing,
+        }
     }
 
     pub(crate) fn run(self) -> Option<(u64, LoginDone)> {
@@ -208,5 +224,6 @@ impl Pump {
 }
 
 fn work(token: u64, socket: &Socket, task: LoginTask) -> Work {
-    Work::Login(Box::new(LoginWork { token, socket: Arc::downgrade(&socket.descriptor()), task }))
+    let (socket, is_for_nodes) = (Arc::downgrade(&socket.descriptor()), socket.is_for_nodes);
+    Work::Login(Box::new(LoginWork { token, socket, is_for_nodes, task }))
 }

@@ -45,6 +45,8 @@ pub struct Security {
     /// The first shard's settings, and its ACLs and credentials once it serves.
     latest: Mutex<(Arc<BrokerSettings>, Option<CarriedRecords>)>,
     wake_watcher: SyncSender<()>,
+    /// Held during a renewal, so that older settings never replace newer ones.
+    renewing: Mutex<()>,
     pub(crate) audit: AuditLog,
     pub(crate) failed_renewals: AtomicU64,
 }
@@ -167,6 +169,7 @@ impl Security {
             configurations: Configurations::load(settings)?,
             latest: Mutex::new((Arc::clone(settings), None)),
             wake_watcher,
+            renewing: Mutex::new(()),
             audit: AuditLog::start(&settings.security)?,
             failed_renewals: AtomicU64::new(0),
         });
@@ -223,6 +226,19 @@ impl Security {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Loads the stored alterations of `settings` before a core accepts clients, so that no client
+    /// meets the file's settings instead.
+    pub(crate) fn apply(&self, settings: &Arc<BrokerSettings>) {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner).0 = Arc::clone(settings);
+        self.renew();
+    }
+
+    fn renew(&self) {
+        let _alone = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = self.configurations.renew(&self.latest().0);
+        self.failed_renewals.fetch_add(failed as u64, Ordering::Relaxed);
+    }
+
     pub(crate) fn publish(&self, settings: &Arc<BrokerSettings>, carried: Option<&CarriedRecords>) {
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let is_altered = !Arc::ptr_eq(&latest.0, settings);
@@ -237,7 +253,6 @@ impl Security {
 fn watch(security: &Weak<Security>, woken: &Receiver<()>) {
     while woken.recv_timeout(WATCH_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
         let Some(security) = security.upgrade() else { return };
-        let failed = security.configurations.renew(&security.latest().0);
-        security.failed_renewals.fetch_add(failed as u64, Ordering::Relaxed);
+        security.renew();
     }
 }

@@ -3,11 +3,15 @@
 use core::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use millstream_security::{SecurityError, tls};
 
 use super::TARGET;
 use crate::config::{BrokerSettings, SecurityOptions};
+
+/// A failure may pass without a change of the files, as when descriptors have run out.
+const RETRY: Duration = Duration::from_secs(60);
 
 /// The inode, size and change time of a file; `None` if it is missing.
 type FileState = Option<(u64, u64, i64, i64)>;
@@ -20,7 +24,8 @@ pub(super) struct Renewable<T> {
     load: OfSettings<Result<T, SecurityError>>,
     current: Mutex<Arc<T>>,
     /// The state of the sources before the last attempt to load them.
-    tried: Mutex<Sources>,
+    /// After a failure, also when it happened.
+    tried: Mutex<(Sources, Option<Instant>)>,
 }
 
 fn sources(options: Vec<SecurityOptions>) -> Sources {
@@ -40,7 +45,7 @@ impl<T> Renewable<T> {
         options: impl Fn(&BrokerSettings) -> Vec<SecurityOptions> + Send + Sync + 'static,
         load: impl Fn(&BrokerSettings) -> Result<T, SecurityError> + Send + Sync + 'static,
     ) -> Result<Self, SecurityError> {
-        let tried = Mutex::new(sources(options(settings)));
+        let tried = Mutex::new((sources(options(settings)), None));
         let loaded =
             load(settings).map_err(|error| SecurityError(format!("{subject}: {error}")))?;
         let (options, load) = (Box::new(options), Box::new(load));
@@ -55,9 +60,10 @@ impl<T> Renewable<T> {
     pub(super) fn renew(&self, settings: &BrokerSettings) -> bool {
         let found = sources((self.options)(settings));
         let mut tried = self.tried.lock().unwrap_or_else(PoisonError::into_inner);
-        if core::mem::replace(&mut *tried, found) == *tried {
+        if tried.0 == found && tried.1.is_none_or(|failed| failed.elapsed() < RETRY) {
             return true;
         }
+        *tried = (found, None);
         let subject = &self.subject;
         match (self.load)(settings) {
             Ok(loaded) => {
@@ -66,6 +72,7 @@ impl<T> Renewable<T> {
                 true
             }
             Err(error) => {
+                tried.1 = Some(Instant::now());
                 tracing::warn!(target: TARGET, "{subject}: keeps its previous files and settings: {error}");
                 false
             }

@@ -175,6 +175,10 @@ impl Sources<'_> {
             Effect::NoEffect(reason) => Ok(no_effect(name, place, reason)),
             Effect::Refused { .. } => Ok(None),
             Effect::Effective => match mistake.or_else(|| limit_problem(name, text)) {
+                // Earlier releases ignored these settings, and a plaintext node still does.
+                Some(problem) if is_of_security(definition.name) => Ok(Some(Notice::Doubtful(
+                    SettingError::new(place.clone(), name, Some(text), problem),
+                ))),
                 Some(problem) => Err(SettingError::new(place.clone(), name, Some(text), problem)),
                 None if name == definition.name || is_of_security(definition.name) => Ok(None),
                 None => Ok(no_effect(name, place, ONE_LISTENER_LIKE_ANOTHER)),

@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use millstream::protocol::ErrorCode;
 use millstream::protocol::messages::api_versions::ApiVersionsRequest;
 use millstream::protocol::messages::describe_acls::DescribeAclsRequest;
+use millstream::protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use millstream::protocol::messages::metadata::MetadataRequest;
 use millstream::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use millstream::protocol::messages::sasl_handshake::SaslHandshakeRequest;
+use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::{Client, Heard, frame};
 use serde_json::Value;
 
@@ -80,6 +83,32 @@ fn strangers_share_a_bounded_memory_and_do_not_keep_users_out() {
     secured
         .await_metric("millstream_clients_disconnected_total{reason=\"login\"}", |it| it >= 37.0);
     assert_eq!(log_in(&mut Client::connect(secured.sasl), "bob", "bob-secret").0, 0);
+}
+
+#[test]
+fn altered_users_hold_from_the_first_connection_after_a_restart() {
+    let mut secured = Secured::start("2", &[]);
+    let alter = |name: &str, value: &str| {
+        let mut alice = Client::connect(secured.sasl);
+        assert_eq!(log_in(&mut alice, "alice", "alice-secret").0, 0);
+        let configs = [AlterableConfig { name, config_operation: 0, value: Some(value) }];
+        let resources = [AlterConfigsResource {
+            resource_type: 4,
+            resource_name: "1",
+            configs: Array::new(&configs),
+        }];
+        let request = IncrementalAlterConfigsRequest {
+            resources: Array::new(&resources),
+            validate_only: false,
+        };
+        alice.call(1, &request).unwrap().responses.iter().next().unwrap().error_code
+    };
+    assert_ne!(alter("listener.name.ssl.ssl.principal.mapping.rules", "RULE:.*/alice/"), 0);
+    let without_bob = super::USERS.replace("user_bob", "user_carol");
+    assert_eq!(alter("listener.name.sasl_plaintext.plain.sasl.jaas.config", &without_bob), 0);
+    secured.restart();
+    assert_ne!(log_in(&mut Client::connect(secured.sasl), "bob", "bob-secret").0, 0);
+    assert_eq!(log_in(&mut Client::connect(secured.sasl), "carol", "bob-secret").0, 0);
 }
 
 #[test]

@@ -5,12 +5,14 @@ mod streams;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use millstream::security::tls::authority::{Authority, Validity};
 use millstream_testing::admin::samples;
 use millstream_testing::broker::{Broker, free_address, serve_command};
 use millstream_testing::folder::Folder;
+use rustix::process::Signal;
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
     user_alice=\"alice-secret\" user_bob=\"bob-secret\";";
@@ -18,6 +20,7 @@ const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 /// A broker with a mutual TLS listener and a SASL listener, at which alice is a super user.
 struct Secured {
     broker: Broker,
+    command: Command,
     folder: Folder,
     authority: Authority,
     tls: SocketAddr,
@@ -50,9 +53,17 @@ impl Secured {
         let all = settings.iter().map(String::as_str).chain(fixed).chain(more.iter().copied());
         let options: Vec<&str> =
             all.flat_map(|it| ["--set", it]).chain(["--cores", cores]).collect();
-        let mut broker = Broker::launch(&mut serve_command(None, &options), None).unwrap();
+        let mut command = serve_command(None, &options);
+        let mut broker = Broker::launch(&mut command, None).unwrap();
         broker.wait_until_serving().unwrap();
-        Self { broker, folder, authority, tls, sasl }
+        Self { broker, command, folder, authority, tls, sasl }
+    }
+
+    fn restart(&mut self) {
+        self.broker.signal(Signal::TERM);
+        self.broker.wait().unwrap();
+        self.broker = Broker::launch(&mut self.command, None).unwrap();
+        self.broker.wait_until_serving().unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {
