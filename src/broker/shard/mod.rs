@@ -178,6 +178,7 @@ impl Shard {
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);
         let admission = AdmissionControl::new(windows, &settings.network);
+        let peers = Peers::new(settings.cluster.as_ref());
         let lent_bytes_max = config.request_memory_bytes / LENT_SHARE;
         Self {
             parts: Parts {
@@ -219,7 +220,7 @@ impl Shard {
             images: PendingImages::default(),
             coordinators: Coordinators::default(),
             balancing: Balancing::new(config.balance, shard, shards),
-            peers: Peers::default(),
+            peers,
             errands: Errands::default(),
             following: Following::default(),
             health: ShardHealth::default(),

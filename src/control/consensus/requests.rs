@@ -82,7 +82,7 @@ macro_rules! metadata_partition {
 pub(super) use metadata_partition;
 
 impl Quorum {
-    /// The APIs and versions that [`Quorum::request`] serves.
+    /// The APIs and versions that [`Quorum::request_on`] serves.
     pub const APIS: &'static [(ApiKey, RangeInclusive<i16>)] = &[
         (ApiKey::Fetch, 13..=18),
         (ApiKey::Vote, 0..=2),
@@ -97,6 +97,7 @@ impl Quorum {
     ];
 
     /// Handles a request that arrived on the first controller listener.
+    #[cfg(test)]
     pub fn request(
         &mut self,
         now: Now,

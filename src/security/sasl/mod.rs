@@ -78,7 +78,6 @@ pub struct SaslServer {
     pub warnings: Vec<String>,
     mechanisms: Vec<(&'static str, Box<dyn ServerMechanism>)>,
     plain_users: Option<PlainUsers>,
-    validator: Option<Arc<TokenValidator>>,
 }
 
 impl SaslServer {
@@ -94,10 +93,7 @@ impl SaslServer {
             let warnings = &mut server.warnings;
             let mechanism: Box<dyn ServerMechanism> = match (ScramHash::of_mechanism(name), name) {
                 (Some(hash), _) => Box::new(scram_server(settings, listener, hash, &jaas)),
-                (None, OAUTHBEARER) => {
-                    let validator = TokenValidator::load(&options, &jaas, warnings)?;
-                    Box::new(Arc::clone(server.validator.insert(validator)))
-                }
+                (None, OAUTHBEARER) => Box::new(TokenValidator::load(&options, &jaas, warnings)?),
                 (None, GSSAPI) => Box::new(KerberosServer::load(&options, &jaas)?),
                 (None, _) => {
                     Box::new(server.plain_users.insert(PlainUsers::load(&jaas, warnings)?).clone())
@@ -127,11 +123,6 @@ impl SaslServer {
             is_valid |= scram::server::check_password(hash, user, password, credentials);
         }
         is_valid.then(|| Principal::user(user))
-    }
-
-    /// Checks a bearer token as OAUTHBEARER does, for the admin port. It may block.
-    pub fn check_token(&self, token: &str) -> Option<Principal> {
-        self.validator.as_ref()?.validate(token).ok().map(|(principal, _)| principal)
     }
 }
 

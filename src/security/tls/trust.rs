@@ -75,7 +75,7 @@ impl Trust {
 
     /// Whether a common name may stand in for DNS names. Name constraints do not cover it, and
     /// public authorities do not vouch for it.
-    fn allows_common_name(&self, intermediates: &[CertificateDer<'_>]) -> bool {
+    fn allows_subject_cn(&self, intermediates: &[CertificateDer<'_>]) -> bool {
         let is_free = |facts: &CertificateFacts| !facts.has_name_constraints;
         !self.is_of_system
             && self.listed.iter().all(|it| is_free(&it.facts))
@@ -153,7 +153,7 @@ impl ServerCertVerifier for ServerCheck {
             let facts = CertificateFacts::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
             let is_covered = facts.dns_names.is_empty()
                 && matches!(host, ServerName::DnsName(name) if facts.covers(name.as_ref()))
-                && self.trust.allows_common_name(intermediates);
+                && self.trust.allows_subject_cn(intermediates);
             if !is_covered {
                 let mut presented = facts.hosts();
                 if facts.dns_names.is_empty() {

@@ -97,7 +97,7 @@ impl ClusterNode {
         &mut self,
         now: Now,
         request: NodeRequest,
-        (asked, body): (&Asked<'_>, &[u8]),
+        (asked, body, listener): (&Asked<'_>, &[u8], &str),
         operations: Option<i32>,
     ) {
         if asked.api == ApiKey::DescribeCluster {
@@ -108,7 +108,14 @@ impl ClusterNode {
         let key = self.requests.next;
         let operations = operations.map(|bits| ClusterOperations { version: asked.version, bits });
         self.requests.for_quorum.insert(key, (request, operations));
-        self.quorum.request(now, key, asked.api, asked.version, asked.correlation_id, body);
+        self.quorum.request_on(
+            now,
+            (key, listener),
+            asked.api,
+            asked.version,
+            asked.correlation_id,
+            body,
+        );
     }
 
     /// Queues the quorum's response. `frame` is `None` if the request was malformed.

@@ -200,7 +200,8 @@ impl ControllerListener<'_> {
         }
         let deferred = self.connections.defer(self.connection, asked.api, body.len());
         let request = NodeRequest { deferred, envelope: envelope.map(|(id, _)| id) };
-        self.node.ask_quorum(self.now, request, (asked, body), operations);
+        let open = self.connections.get(self.connection).expect("it has sent the request");
+        self.node.ask_quorum(self.now, request, (asked, body, &open.session.listener), operations);
     }
 
     fn serve_by_controller(

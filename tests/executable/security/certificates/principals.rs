@@ -30,6 +30,7 @@ fn rules_map_as_in_kafka() {
         (several, "CN=ann,OU=ops,O=x", Some("ANN@OPS")),
         (several, "O=x", Some("O=x")),
         ("RULE:CN=(a)/$1/", "CN=a,O=x", None),
+        ("RULE:(?i)^cn=(\\p{L}+)$/$1/", "CN=Zoë", Some("Zoë")),
         ("RULE:(.*)/<$1>/", "CN=a", Some("<CN=a><>")),
         ("RULE:CN=(.*?)/[$1]/", "CN=ab", Some("[]ab")),
         ("RULE:^CN=(a)(b)?$/$1_$2$12$3$0/", "CN=a", Some("a_a2$3CN=a")),

@@ -73,7 +73,7 @@ fn the_admin_port_takes_a_password_a_token_or_a_certificate() {
     let slowlog = "millstream slowlog --admin $ADMIN";
     broker.succeeds(&format!("MILLSTREAM_TOKEN=0123456789abcdef0123 {slowlog} --tls-ca ca.pem"));
     broker.succeeds(&format!("{slowlog} --tls-ca ca.pem --tls-cert admin.crt --tls-key admin.key"));
-    broker.fails(slowlog, "add --tls");
+    broker.fails(slowlog, "this admin port speaks TLS");
     broker.fails(&format!("{slowlog} --tls-ca ca.pem"), "asks for a login");
     broker.fails(&format!("{slowlog} --profile admin --password wrong"), "rejects the login");
 }
