@@ -127,7 +127,6 @@ impl Membership {
             endpoints: node.identity.controller_endpoints.clone(),
             security_protocols: security.protocol_codes(&node.identity.controller_endpoints),
             features: features.clone(),
-            ..ControllerNode::default()
         });
         let broker = settings.is_broker.then_some(Broker {
             incarnation,

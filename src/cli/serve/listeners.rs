@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
 use super::start::Start;
 use super::{ServeError, machine};
-use crate::config::{Endpoint, Listener};
+use crate::config::{Endpoint, Listener, SecurityProtocol};
 use crate::request::Identity;
 use crate::runtime::{Claim, Opening};
 use crate::types::Address;
@@ -28,7 +28,10 @@ pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError>
     let for_clients = opened(&settings.listeners, of_clients);
     let for_controller = opened(controllers, of_controller);
     let advertised = |open: &[Open]| open.iter().filter_map(|it| it.advertised.clone()).collect();
-    let own_controller = of_controller.first().map(|bound| {
+    // A certificate or a Kerberos principal has the advertised host, not the bound address.
+    let is_plaintext =
+        controllers.first().is_some_and(|it| it.protocol == SecurityProtocol::Plaintext);
+    let own_controller = of_controller.first().filter(|_| is_plaintext).map(|bound| {
         let ip = Some(bound[0].ip()).filter(|ip| !ip.is_unspecified());
         Address {
             host: ip.unwrap_or(Ipv4Addr::LOCALHOST.into()).to_string(),

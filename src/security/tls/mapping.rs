@@ -13,6 +13,8 @@ const SYNTAX: &str = "expected DEFAULT or RULE:pattern/replacement/, with an opt
 /// Limit on the memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
+type CaseChange = fn(&str) -> String;
+
 #[derive(Debug)]
 pub struct MappingRules(Vec<MappingRule>);
 
@@ -24,7 +26,7 @@ enum MappingRule {
         whole: Regex,
         pattern: Regex,
         replacement: Vec<ReplacementPart>,
-        case: Option<fn(&str) -> String>,
+        case: Option<CaseChange>,
     },
 }
 
@@ -71,7 +73,7 @@ impl MappingRule {
         }
         let (source, rest) = text.strip_prefix("RULE:").and_then(until_slash).ok_or(SYNTAX)?;
         let (replacement, rest) = until_slash(rest).ok_or(SYNTAX)?;
-        let (case, rest): (Option<fn(&str) -> String>, _) = match rest.split_at_checked(1) {
+        let (case, rest): (Option<CaseChange>, _) = match rest.split_at_checked(1) {
             Some(("L", rest)) => (Some(str::to_lowercase), rest),
             Some(("U", rest)) => (Some(str::to_uppercase), rest),
             _ => (None, rest),

@@ -25,8 +25,8 @@ impl Caller<'_> {
         let identity = cluster.zip(node).map(|(cluster, node)| PeerIdentity { cluster, node });
         let head = self.node.and_then(ClusterNode::controller_image);
         let image = head.or(self.node.map(ClusterNode::image)).unwrap_or(&self.parts.image);
-        let protocol = node.and_then(|node| {
-            let broker = image.brokers.get(&node)?;
+        let mut brokers = image.brokers.values().filter(|it| node.is_none_or(|id| id == it.id));
+        let protocol = brokers.find_map(|broker| {
             let is_there = |at: &Endpoint| at.port == address.port && at.host == address.host;
             let index = broker.endpoints.iter().position(is_there)?;
             SecurityProtocol::from_code(*broker.security_protocols.get(index)?)

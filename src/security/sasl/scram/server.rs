@@ -91,6 +91,8 @@ struct ScramChallenge {
     /// The client's nonce, followed by the server's.
     nonce: String,
     salt: Vec<u8>,
+    /// Whether `salt` is that of a stored credential.
+    is_stored: bool,
     /// The first two messages, which the proof covers.
     transcript: String,
 }
@@ -133,6 +135,7 @@ impl ScramExchange {
         }
         let decoy = (decoy_salt(hash, &first.user, credentials), ITERATIONS_MIN);
         let stored = credentials.scram(hash.code(), &first.user);
+        let is_stored = stored.is_some();
         let (salt, iterations) = match stored {
             // A salt shared with the user of that name would reveal, by comparison, who is real.
             _ if first.is_token => {
@@ -151,6 +154,7 @@ impl ScramExchange {
             user: first.user,
             nonce,
             salt,
+            is_stored,
         });
         LoginStep::Challenge(SaslToken(reply.into_bytes()))
     }
@@ -195,11 +199,12 @@ impl ScramServer {
 
     fn user_account(
         &self,
-        ScramChallenge { user, salt, .. }: &ScramChallenge,
+        ScramChallenge { user, salt, is_stored, .. }: &ScramChallenge,
         credentials: &dyn Credentials,
     ) -> Result<ScramAccount, &'static str> {
         let own = self.own.as_ref().filter(|own| own.user == *user);
-        let credential = credentials.scram(self.hash.code(), user);
+        // A credential that has arrived since the first message has another salt than the proof.
+        let credential = credentials.scram(self.hash.code(), user).filter(|_| *is_stored);
         let credential = credential.or_else(|| Some(own?.credential(self.hash, salt)));
         let credential = credential.ok_or("the user has no credential for this mechanism")?;
         if credential.iterations < ITERATIONS_MIN {
