@@ -82,7 +82,7 @@ pub(super) fn connect(
     securing: &Securing,
     slot: OutgoingSlot,
 ) -> Result<OpenedSocket, ConnectFailure> {
-    let stream = open(address).map_err(|error| failure_of(&error))?;
+    let mut stream = open(address).map_err(|error| failure_of(&error))?;
     let (transport, session_lifetime) = match securing {
         Securing::Nothing => (Transport::Plain, None),
         Securing::Probe { has_tls } => {
@@ -91,25 +91,43 @@ pub(super) fn connect(
                 .map_or_else(|it| failure_of(&it), |()| CallFailure::NotAdmitted)
                 .into());
         }
-        Securing::Login { connector, host } => match connector.secure(&stream, host, LOGIN_TIMEOUT)
-        {
-            Ok(secured) => {
-                let tls = secured.tls.map(|it| Transport::Tls(TlsStream::new(*it)));
-                (tls.unwrap_or(Transport::Plain), secured.session_lifetime)
-            }
-            Err(ConnectError::Io(error)) => return Err(failure_of(&error).into()),
-            Err(ConnectError::Refused(error)) => {
-                std::thread::sleep(REJECTED_PAUSE);
-                let problem = Some(format!(
-                    "cannot connect to the node at {host}:{}: {error}",
-                    address.port()
-                ));
-                return Err(ConnectFailure { failure: CallFailure::NotAdmitted, problem });
-            }
-        },
+        Securing::Login { connector, host } => log_in(&mut stream, address, connector, host)?,
     };
     stream.set_nonblocking(true).map_err(|error| failure_of(&error))?;
     Ok(OpenedSocket { socket: Socket::opened(stream.into(), transport, slot), session_lifetime })
+}
+
+/// Runs the TLS handshake and the SASL login. Returns the transport and the session's lifetime.
+///
+/// A listener of another protocol closes the connection, but so does a node that is just ending.
+/// The attempt is therefore repeated on a new `stream` before it is reported as a problem.
+fn log_in(
+    stream: &mut TcpStream,
+    address: SocketAddr,
+    connector: &Connector,
+    host: &str,
+) -> Result<(Transport, Option<Duration>), ConnectFailure> {
+    let mut pauses = [Duration::ZERO, REJECTED_PAUSE].into_iter();
+    let (failure, error) = loop {
+        match connector.secure(stream, host, LOGIN_TIMEOUT) {
+            Ok(secured) => {
+                let tls = secured.tls.map(|it| Transport::Tls(TlsStream::new(*it)));
+                return Ok((tls.unwrap_or(Transport::Plain), secured.session_lifetime));
+            }
+            Err(ConnectError::Io(error)) => match (failure_of(&error), pauses.next()) {
+                (CallFailure::Unreachable, Some(pause)) => std::thread::sleep(pause),
+                (failure @ CallFailure::Unreachable, None) => break (failure, error.to_string()),
+                (failure, _) => return Err(failure.into()),
+            },
+            Err(ConnectError::Refused(error)) => {
+                std::thread::sleep(REJECTED_PAUSE);
+                break (CallFailure::NotAdmitted, error.to_string());
+            }
+        }
+        *stream = open(address).map_err(|error| failure_of(&error))?;
+    };
+    let problem = format!("cannot connect to the node at {host}:{}: {error}", address.port());
+    Err(ConnectFailure { failure, problem: Some(problem) })
 }
 
 /// Sends the first message that a secured listener answers without credentials, and waits for the
