@@ -87,9 +87,10 @@ def production(topic, value, acks=-1, timeout_ms=8000, index=0):
     return {"acks": acks, "timeout_ms": timeout_ms, "topic_data": data}
 
 
-def offer(node, topic, value, **options):
+def offer(node, topic, value, login=None, **options):
     """Sends one record to one node, once."""
-    return node.call("Produce", 11, **production(topic, value, **options)).responses[0].partition_responses[0]
+    response = node.call("Produce", 11, login=login, **production(topic, value, **options))
+    return response.responses[0].partition_responses[0]
 
 
 def write(cluster, topic, *values):

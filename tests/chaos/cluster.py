@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import datetime
+import functools
 import os
 import time
 
@@ -12,6 +13,7 @@ import wire
 from broker import BINARY
 from clients import Failed
 from nodes import CONTROLLER_PORT, Node
+from protection import Authority
 from sandbox import host, shell
 
 WAIT_SECONDS = int(os.environ.get("CHAOS_WAIT_SECONDS", "120"))
@@ -53,6 +55,7 @@ class Cluster(contextlib.ExitStack):
         super().__init__()
         self.folder, self.settings, self.nodes = folder, dict(SETTINGS), {}
         self.has_internal_listener = False
+        self.protection, self.tool_options = None, ()
 
     def __getitem__(self, number):
         return self.nodes[number]
@@ -64,9 +67,27 @@ class Cluster(contextlib.ExitStack):
             node.kill()
         return super().__exit__(kind, *details)
 
+    @functools.cached_property
+    def authority(self):
+        return Authority(self.folder / "certificates")
+
+    def protect(self, protection):
+        """Secures the nodes that are added from now on."""
+        if protection:
+            self.protection = protection
+            self.administer_as(self.authority.administrator(protection.clients))
+
+    def administer_as(self, login):
+        """Sets the login of all `millstream` commands, and of Kafka's tools that get `tool_options`."""
+        path = self.folder / "admin.properties"
+        path.write_text(login.properties())
+        os.environ["MILLSTREAM_COMMAND_CONFIG"], self.tool_options = str(path), ("--command-config", path)
+
     def add(self, number, roles="broker,controller", controllers=(1, 2, 3), kind=Node):
         """A node that is not started yet. Even numbers have two shards."""
         node = self.nodes[number] = kind(number, self.folder, roles)
+        if self.protection:
+            node.protection, node.authority = self.protection, self.authority
         node.listen(self.has_internal_listener)
         if kind is Node and number % 2 == 0:
             node.settings["cores"] = 2

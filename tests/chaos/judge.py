@@ -7,12 +7,23 @@ import subprocess
 
 import admin
 import batches
+import users
 from broker import BINARY
 from clients import Failed
 from cluster import METADATA_TOPIC, say
 
 LIGHT = ("--rate", "300")
 HEAVY = ("--rate", "30", "--record-size", "400KiB", "--batch-bytes", "400KiB")
+
+
+def login_options(cluster, login):
+    """A file on the command line replaces the administrator's, which the environment names."""
+    if not login:
+        return []
+    path = cluster.folder / "application.properties"
+    if not path.exists():
+        path.write_text(login.properties())
+    return ["--command-config", path]
 
 
 class Verifier:
@@ -44,8 +55,9 @@ class Verifier:
 class Traffic:
     """Idempotent and transactional producers, consumers and a group, all checked by `millstream verify`."""
 
-    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", load=LIGHT):
+    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", load=LIGHT, login=None):
         self.cluster, self.verifiers = cluster, []
+        login = login or cluster.protection and users.application(cluster)
         producers = len(assignment)
         runs = {f"verified{suffix}": ["--producers", str(producers), *load]}
         # A transactional producer writes to two partitions.
@@ -54,7 +66,7 @@ class Traffic:
         self.topics = list(runs)
         for topic, options in runs.items():
             admin.create(cluster, topic, assignment, {"segment.bytes": 1 << 20})
-            self.verifiers.append(Verifier(cluster, topic, *options))
+            self.verifiers.append(Verifier(cluster, topic, *options, *login_options(cluster, login)))
         self.indexes = range(producers)
         self.flows()
 

@@ -6,9 +6,11 @@ import re
 import signal
 import subprocess
 
-import wire
+import sessions
 from broker import BINARY
 from clients import JAVA, Failed
+from logins import Endpoint, Login
+from protection import AUTHORIZER, protocol_of
 from sandbox import Machine, shell
 
 CLIENT_PORT, CONTROLLER_PORT, INTERNAL_PORT = 9092, 9093, 9094
@@ -37,6 +39,11 @@ class Node(Machine):
         self.bootstrap = f"{self.host}:{CLIENT_PORT}"
         self.controller_address = f"{self.host}:{CONTROLLER_PORT}"
         self.settings, self.options, self.environment = dict(self.OWN_SETTINGS), [], {}
+        self.protection = self.authority = None
+        # For each of the three usual ports: the port that the test uses instead, and its login there.
+        self.routes = {}
+        # The name in the certificate, for the ports whose certificate lacks the node's address.
+        self.certified = {}
         self.binary, self.process, self.log_start = BINARY, None, 0
         # Set while a fault lasts: the node is not asked about the cluster.
         self.is_apart = False
@@ -46,18 +53,46 @@ class Node(Machine):
         return f"node {self.id}"
 
     def listen(self, has_internal=False):
-        ports = {"PLAINTEXT": CLIENT_PORT} if "broker" in self.roles else {}
+        clients = "CLIENTS" if self.protection else "PLAINTEXT"
+        ports = {clients: CLIENT_PORT} if "broker" in self.roles else {}
         ports |= {"INTERNAL": INTERNAL_PORT} if ports and has_internal else {}
         ports |= {"CONTROLLER": CONTROLLER_PORT} if "controller" in self.roles else {}
+        self.open(ports)
         self.settings |= {
             "process.roles": self.roles,
             "node.id": self.id,
-            "listeners": ",".join(f"{name}://0.0.0.0:{port}" for name, port in ports.items()),
-            "advertised.listeners": ",".join(f"{name}://{self.host}:{port}" for name, port in ports.items()),
             "controller.listener.names": "CONTROLLER",
-            "inter.broker.listener.name": "INTERNAL" if has_internal else "PLAINTEXT",
+            "inter.broker.listener.name": "INTERNAL" if has_internal else clients,
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
         }
+        if self.protection:
+            self.secure(ports)
+
+    def open(self, ports):
+        for setting, address in (("listeners", "0.0.0.0"), ("advertised.listeners", self.host)):
+            self.settings[setting] = ",".join(f"{name}://{address}:{port}" for name, port in ports.items())
+
+    def key_store(self, authority):
+        return authority.key_store(f"node{self.id}", f"IP:{self.host}")
+
+    def secure(self, ports):
+        """A node without the broker role gets no credentials for the brokers' listeners."""
+        protection, authority = self.protection, self.authority
+        mechanisms = {
+            "CLIENTS": protection.clients, "INTERNAL": protection.brokers, "CONTROLLER": protection.controllers,
+        }
+        self.settings |= AUTHORIZER | {
+            "listener.security.protocol.map": ",".join(f"{name}:{protocol_of(it)}" for name, it in mechanisms.items()),
+            "sasl.mechanism.controller.protocol": protection.controllers or None,
+            "connections.max.reauth.ms": protection.session_ms or None,
+        }
+        if "broker" in self.roles:
+            own = mechanisms[self.settings["inter.broker.listener.name"]]
+            self.settings["sasl.mechanism.inter.broker.protocol"] = own or None
+        for name in {*ports, "CONTROLLER"}:
+            self.settings |= authority.listener_settings(name, mechanisms[name], self.key_store(authority))
+        self.routes = {port: (port, authority.administrator(mechanisms[name])) for name, port in ports.items()}
+        self.bootstrap = Endpoint(self.bootstrap, authority.administrator(protection.clients))
 
     def properties(self):
         """Writes the file of settings. A value of None leaves the default."""
@@ -106,8 +141,13 @@ class Node(Machine):
         lines = self.log.read_bytes()[self.log_start:].decode(errors="replace").splitlines()
         return next((line for line in lines if re.search(pattern, line, re.IGNORECASE)), None)
 
-    def call(self, api, version, port=CLIENT_PORT, **fields):
-        return wire.call((self.host, port), api, version, **fields)
+    def call(self, api, version, port=CLIENT_PORT, login=None, **fields):
+        port, own = self.routes.get(port, (port, Login()))
+        return self.call_at((port, login or own), api, version, **fields)
+
+    def call_at(self, route, api, version, **fields):
+        port, login = route
+        return sessions.call((self.host, port, self.certified.get(port, self.host)), login, api, version, **fields)
 
     def directories(self):
         return [pathlib.Path(path) for path in str(self.settings.get("log.dirs", self.data)).split(",")]

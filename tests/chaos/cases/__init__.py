@@ -3,9 +3,9 @@
 CASES = {}
 
 
-def case(stage):
+def case(stage, protection=None):
     def register(function):
-        function.stage = stage
+        function.stage, function.protection = stage, protection
         CASES[function.__name__] = function
         return function
 

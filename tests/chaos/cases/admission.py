@@ -7,6 +7,7 @@ from cases.failures import back_up, restore
 from cluster import PATIENT, expect, say
 from judge import compare_replicas
 from nodes import CLIENT_PORT, KafkaNode, kafka_tool
+from protection import SCRAM_BROKERS
 from sandbox import shell
 
 
@@ -47,7 +48,7 @@ def restart_behind_firewall(cluster, controller):
     controller.heal()
 
 
-@case("chaos")
+@case("chaos", SCRAM_BROKERS)
 def wary_controller(cluster):
     """A restored last replica does not cut intact ones, and a firewall gets no running broker fenced."""
     cluster.settings |= PATIENT

@@ -13,6 +13,7 @@ from clients import Failed
 from cluster import PATIENT, expect, say
 from judge import Traffic, compare_replicas
 from nodes import CONTROLLER_PORT, INTERNAL_PORT
+from protection import ALL_PLAIN, ALL_SCRAM
 from sandbox import host, shell
 
 DOUBLED = "duplicate|already|another (broker|node|process)"
@@ -63,7 +64,7 @@ def wrong_nodes(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", ALL_PLAIN)
 def doubled_controller(cluster):
     """A controller without the broker role is started with the node id of another."""
     cluster.start(*(cluster.add(number, "controller") for number in (1, 2, 3)), cluster.add(4, "broker"))
@@ -178,7 +179,7 @@ def wrong_requests(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", ALL_SCRAM)
 def no_majority(cluster):
     """The last of three nodes says what is missing, acknowledges nothing, and still stops on SIGTERM."""
     nodes = cluster.found()

@@ -8,12 +8,15 @@ import admin
 import faults
 import groups
 import transactions
+import users
 import wire
 from cases import case
 from clients import CLIENTS, COMPRESSIONS, CONSUMERS, NOT_FROZEN, NOT_IDEMPOTENT, TEAMS, Failed, consume, produce
 from cluster import PATIENT, WAIT_SECONDS, expect
 from data import Data
 from judge import compare_replicas
+from logins import Endpoint
+from protection import MUTUAL_TLS, SCRAM_BROKERS
 
 RECORDS = 600
 GROUP_SETTINGS = dict(setting.split("=") for setting in groups.BROKER)
@@ -33,6 +36,10 @@ def at_once(names, work, meanwhile=lambda: None):
         raise Failed("\n".join(failures))
 
 
+def for_clients(cluster, node):
+    return Endpoint(node.bootstrap, users.application(cluster)) if cluster.protection else node.bootstrap
+
+
 class AsBroker:
     """A cluster in the place of the `Broker` of tests/clients. When all scenarios have asked for the kill, each
     victim is killed and started in turn."""
@@ -40,7 +47,7 @@ class AsBroker:
     def __init__(self, cluster, victims=(), scenarios=1, assignment=admin.SPREAD):
         self.cluster, self.victims, self.assignment = cluster, victims, assignment
         # Some of the programs take one address only.
-        self.bootstrap, self.run = cluster.live("broker")[-1].bootstrap, cluster.run
+        self.bootstrap, self.run = for_clients(cluster, cluster.live("broker")[-1]), cluster.run
         self.barrier = threading.Barrier(scenarios, self.kill_each, WAIT_SECONDS)
 
     def create_topic(self, name, _partitions):
@@ -127,7 +134,8 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
         cluster.callback(watchers[-1].end)
 
     def fill():
-        at_once(teams, lambda team: produce("franz_go", cluster.live("broker")[0].bootstrap, team, "none", data.path))
+        bootstrap = for_clients(cluster, cluster.live("broker")[0])
+        at_once(teams, lambda team: produce("franz_go", bootstrap, team, "none", data.path))
 
     def wait_processed(team):
         end = sum(admin.offset(cluster, team, index) for index in range(3))
@@ -163,7 +171,7 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
     return f"{len(teams)} groups, {sum(watcher.looks for watcher in watchers)} looks at their commits"
 
 
-@case("failover")
+@case("failover", SCRAM_BROKERS)
 def all_groups(cluster):
     """Groups of each family and of both protocols go on while each node is killed."""
     nodes = cluster.found(PATIENT | GROUP_SETTINGS)
@@ -182,7 +190,7 @@ def transact_through_kills(cluster, names, victims, assignment=admin.SPREAD):
     at_once(names, lambda name: transactions.lives(name, broker, cluster.folder, offsets[name], started.wait))
 
 
-@case("failover")
+@case("failover", MUTUAL_TLS)
 def all_transactions(cluster):
     """Each family commits, aborts, fences, and continues a transaction after each node was killed."""
     names = [name for name in transactions.CLIENTS if name in FAMILIES]

@@ -10,6 +10,7 @@ from cases import case
 from cluster import PATIENT, expect, say
 from disks import Disk, VolatileDisk
 from judge import HEAVY, LIGHT, Traffic, compare_replicas
+from protection import ALL_PLAIN, ALL_SCRAM, BRIEF_SCRAM, MUTUAL_TLS
 from sandbox import shell
 
 
@@ -25,7 +26,7 @@ def survive(cluster, traffic, fault, node):
         traffic.flows()
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def kills(cluster, load=LIGHT):
     """kill -9 of each node, of the active controller with an immediate start, and of all at once."""
     nodes, traffic = cluster.found(), Traffic(cluster, load=load)
@@ -57,7 +58,7 @@ def freezes(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", BRIEF_SCRAM)
 def partitions(cluster):
     """A node is cut off from all others, or from controllers only, while clients still reach it."""
     cluster.has_internal_listener = True
@@ -97,21 +98,6 @@ def one_way_partitions(cluster):
         cluster.wait_in_sync("verified", [node.id for node in cluster.live()])
         follower.is_apart = False
         traffic.flows(with_transactions=False)
-    return traffic.finish()
-
-
-@case("chaos")
-def rolling_restart(cluster):
-    """Controlled shutdown of each node, which returns with other cores and gets its leaderships back."""
-    nodes = cluster.found({"leader.imbalance.check.interval.seconds": 1, "broker.session.timeout.ms": 600_000})
-    traffic = Traffic(cluster)
-    for node in nodes:
-        with faults.stopped(cluster, node):
-            led = [place for place, it in cluster.partitions().items() if it.leader_id == node.id]
-            expect(f"partitions that {node} leads after its shutdown", led, [])
-            traffic.flows()
-            node.settings["cores"] = 3 - node.settings["cores"]
-        cluster.wait("preferred leaders", lambda: admin.has_preferred_leaders(cluster))
     return traffic.finish()
 
 
@@ -179,7 +165,7 @@ def restored_disk(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", ALL_PLAIN)
 def restored_snapshot(cluster):
     """An eligible replica returns on a snapshot that is marked as restored: it is not elected without its records."""
     cluster.settings |= PATIENT
@@ -276,7 +262,7 @@ def cut_power(cluster, disks):
     cluster.start(*disks)
 
 
-@case("chaos")
+@case("chaos", ALL_SCRAM)
 def power_cuts(cluster, rounds=2):
     """The active controller loses power, and then all nodes at once, right after a metadata change."""
     disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
@@ -366,7 +352,7 @@ def rotten_segments(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", ALL_PLAIN)
 def failed_directory(cluster):
     """One of two disks of a node fails: other nodes lead its partitions. It returns, fails again, and is given up."""
     nodes = [cluster.add(number) for number in (1, 2, 3)]
@@ -387,7 +373,7 @@ def failed_directory(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", BRIEF_SCRAM)
 def separate_roles(cluster):
     """Three controllers and three brokers. Traffic goes on while no controller runs."""
     cluster.settings["replica.lag.time.max.ms"] = 30_000

@@ -8,6 +8,7 @@ from cases import case
 from cluster import PATIENT, expect
 from judge import compare_replicas
 from nodes import CLIENT_PORT, KafkaNode
+from protection import MUTUAL_TLS
 
 ALONE = {"min.insync.replicas": 1, "segment.bytes": 1 << 20}
 
@@ -67,7 +68,7 @@ def repair_both(cluster, first, second):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def repaired_logs(cluster):
     """A replica returns after its removal, begins within a batch, follows deletions, and truncates segments."""
     cluster.settings |= PATIENT

@@ -15,6 +15,7 @@ from cases import case
 from clients import Failed
 from cluster import WAIT_SECONDS, expect
 from judge import Traffic, compare_replicas
+from protection import ALL_SCRAM, BRIEF_PLAIN, MUTUAL_TLS
 from sandbox import shell
 
 RELEASED = ROOT / "tests" / "released"
@@ -24,7 +25,7 @@ def factors(cluster, *topics):
     return {len(it.replica_nodes) for topic in topics for it in cluster.partitions(topic=topic).values()}
 
 
-@case("chaos")
+@case("chaos", ALL_SCRAM)
 def founding(cluster):
     """Three property files start a cluster. Two nodes of three found none, and say for whom they wait."""
     nodes = first, second, last = [cluster.add(number) for number in (1, 2, 3)]
@@ -127,7 +128,7 @@ def expect_no_replicas(cluster, node):
     cluster.wait(f"{node} to delete its replicas", lambda: not any(node.replica(*place) for place in places))
 
 
-@case("chaos")
+@case("chaos", BRIEF_PLAIN)
 def reassignment(cluster):
     """Replicas move to a new broker, shrink to one and grow to three, with a kill in each step."""
     cluster.found()
@@ -145,7 +146,7 @@ def reassignment(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def throttle_and_cancel(cluster):
     """A throttle on either side bounds the bytes of a move; the move is cancelled, or ends without the throttle."""
     rate, size = 20_000, 8 << 20
@@ -184,7 +185,7 @@ def throttle_and_cancel(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", ALL_SCRAM)
 def replaced_node(cluster):
     """A fourth node becomes a voter; the active controller is drained and removed; then another may die."""
     cluster.found()
@@ -225,7 +226,7 @@ def dead_node_removed(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def spare_controller(cluster):
     """The status names a controller that does not vote, and the command that makes it a voter."""
     cluster.start(cluster.add(1, controllers=[1]))

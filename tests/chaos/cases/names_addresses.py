@@ -11,6 +11,7 @@ from cases import case
 from cluster import PATIENT, expect, say
 from judge import Traffic, compare_replicas
 from nodes import CLIENT_PORT, CLUSTER_ID, CONTROLLER_PORT, INTERNAL_PORT
+from protection import MUTUAL_TLS
 from sandbox import host, shell
 
 SHARED = "controllers.test"
@@ -51,10 +52,15 @@ def add_named(cluster, names, number, servers, roles="broker,controller"):
     cluster.has_internal_listener = True
     node, name = cluster.add(number, roles), f"node{number}.test"
     names.records[name] = [node.host]
-    listeners = [f"PLAINTEXT://{node.host}:{CLIENT_PORT}", f"INTERNAL://{name}:{INTERNAL_PORT}"]
+    clients = "CLIENTS" if cluster.protection else "PLAINTEXT"
+    listeners = [f"{clients}://{node.host}:{CLIENT_PORT}", f"INTERNAL://{name}:{INTERNAL_PORT}"]
     listeners += [f"CONTROLLER://{name}:{CONTROLLER_PORT}"] if "controller" in roles else []
     node.settings["advertised.listeners"] = ",".join(listeners)
     node.settings["controller.quorum.bootstrap.servers"] = ",".join(f"{it}:{CONTROLLER_PORT}" for it in servers)
+    if cluster.protection:
+        store = cluster.authority.key_store(name, f"DNS:{name},DNS:{SHARED}")
+        node.settings |= {f"listener.name.{it}.ssl.keystore.location": store for it in ("internal", "controller")}
+        node.certified = dict.fromkeys((INTERNAL_PORT, CONTROLLER_PORT), name)
     return node
 
 
@@ -92,7 +98,7 @@ def name_server_troubles(cluster):
     return "replicated and failed over"
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def one_name_for_all(cluster):
     """One name for all controllers, in which each at first finds only itself, makes one cluster."""
     names = NameServer(cluster)

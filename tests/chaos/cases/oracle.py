@@ -11,6 +11,7 @@ from cases import case
 from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, expect, say
 from nodes import CLUSTER_ID, CONTROLLER_PORT, KafkaNode
+from protection import MUTUAL_TLS
 from sandbox import host
 
 BROKERS = (11, 12, 13, 14)
@@ -259,7 +260,7 @@ def same_image_for_long(cluster):
     return same_image(cluster, 4000)
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def standby_controller(cluster):
     """A standby answers NOT_CONTROLLER to each request that needs the active controller."""
     cluster.found(PATIENT)

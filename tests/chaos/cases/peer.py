@@ -6,14 +6,17 @@ import re
 
 import admin
 import faults
+import users
 import wire
 from cases import case
 from cases.failover import GROUP_SETTINGS, consume_through, transact_through_kills
+from cases.principals import share_credentials
 from cases.replication import elect_uncleanly, expect_waiting_for
 from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, expect, say, uuid_text
 from judge import Traffic, compare_replicas
 from nodes import CLUSTER_ID, KafkaNode, kafka_tool
+from protection import ALL_SCRAM, CERTIFICATE, MUTUAL_TLS, PLAIN, SCRAM, SCRAM_BROKERS, Protection, password_of
 
 # Node 4 is Kafka: it leads one partition and follows in two.
 MIXED = ([4, 1, 2], [1, 4, 3], [2, 3, 4])
@@ -25,13 +28,16 @@ SETTINGS = {
 # Millstream has no share groups.
 FEATURES = ("--feature", "share.version=0")
 
+# Kafka's brokers and controllers have SCRAM credentials only from the metadata, so the nodes' own needs this step.
+FIRST_USER = ("--add-scram", f"{SCRAM}=[name=node,password={password_of('node')}]")
+
 
 def under_kafka(cluster, settings=None):
     cluster.settings |= SETTINGS | (settings or {})
     brokers = [cluster.add(number, "broker", [4]) for number in (1, 2, 3)]
     kafka = cluster.add(4, controllers=[4], kind=KafkaNode)
     kafka.settings["metadata.log.max.record.bytes.between.snapshots"] = 2000
-    kafka.format("--standalone", *FEATURES)
+    kafka.format("--standalone", *FEATURES, *(FIRST_USER if cluster.protection else ()))
     return cluster.start(*brokers, kafka)
 
 
@@ -53,10 +59,11 @@ def transact_across(cluster, victims):
     transact_through_kills(cluster, ["franz_go", "confluent"], victims, MIXED)
 
 
-@case("peer")
+@case("peer", SCRAM_BROKERS)
 def kafka_controller(cluster):
     """Three Millstream brokers under Kafka's controller, with a Kafka broker as leader and as follower."""
     first, second, third, kafka = under_kafka(cluster)
+    share_credentials(cluster, first, kafka)
     admin.create(cluster, "led-by-kafka", [[4, 1]])
     admin.create(cluster, "followed-by-kafka", [[1, 4]])
     for topic, follower in (("led-by-kafka", first), ("followed-by-kafka", kafka)):
@@ -87,9 +94,10 @@ def repair_from(cluster, node, kafka):
     cluster.wait("the repair", lambda: faults.are_repaired(intact))
 
 
-@case("peer")
+@case("peer", Protection(SCRAM, CERTIFICATE, PLAIN))
 def kafka_broker(cluster):
     """A Kafka broker under Millstream's controllers, which fail over; it starts from their snapshot."""
+    cluster.has_internal_listener = True
     cluster.found(SETTINGS | PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 500})
     folder = cluster.controller().replica(METADATA_TOPIC, 0)
     cluster.wait("a snapshot", lambda: any(int(it.name[:20]) for it in folder.glob("*.checkpoint")))
@@ -99,6 +107,7 @@ def kafka_broker(cluster):
     say("Kafka forwards a request")
     topics = [admin.new_topic("forwarded", MIXED)]
     wire.checked(kafka.call("CreateTopics", 7, seconds=60, topics=topics))
+    share_credentials(cluster, cluster[1], kafka)
     repair_from(cluster, cluster[1], kafka)
     traffic = Traffic(cluster, MIXED)
     transact_across(cluster, [cluster.controller()])
@@ -129,7 +138,8 @@ def expect_output(patterns, *command):
 def describe_by_tools(cluster):
     leader = cluster.controller()
     other = cluster.others(leader)[0]
-    broker, controller = ("--bootstrap-server", other.bootstrap), ("--bootstrap-controller", other.controller_address)
+    broker = ("--bootstrap-server", other.bootstrap, *cluster.tool_options)
+    controller = ("--bootstrap-controller", other.controller_address, *cluster.tool_options)
     addresses = [node.controller_address for node in cluster.live()]
     status = [CLUSTER_ID, rf"LeaderId:\s+{leader.id}", *addresses]
     expect_output(status, "MetadataQuorumCommand", *broker, "describe", "--status")
@@ -148,7 +158,7 @@ def describe_by_tools(cluster):
 
 def retire_by_tools(cluster, node):
     """Moves the replicas of a node away, and removes it as a voter and as a broker."""
-    broker, plan = ("--bootstrap-server", cluster[1].bootstrap), cluster.folder / "plan.json"
+    broker, plan = ("--bootstrap-server", cluster[1].bootstrap, *cluster.tool_options), cluster.folder / "plan.json"
     plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "events", "partition": 0, "replicas": [1, 2]}]}))
     reassign = ("reassign.ReassignPartitionsCommand", *broker, "--reassignment-json-file", plan)
     expect_output(["Successfully started"], *reassign, "--execute", "--throttle", 1_000_000)
@@ -163,7 +173,7 @@ def retire_by_tools(cluster, node):
     expect_output(["no longer registered"], "ClusterTool", "unregister", *broker, "--id", node.id)
 
 
-@case("peer")
+@case("peer", MUTUAL_TLS)
 def kafka_tools(cluster):
     """Directories that `kafka-storage format` made, and Kafka's tools for quorum, features, brokers and moves."""
     cluster.settings |= PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 1000}
@@ -188,16 +198,17 @@ def kafka_tools(cluster):
     return summary
 
 
-@case("peer")
+@case("peer", ALL_SCRAM)
 def formatted_static_voters(cluster):
-    """The most common Kafka setup: controller.quorum.voters, and `kafka-storage format` without options."""
+    """The most common Kafka setup: controller.quorum.voters, and `kafka-storage format` with the first users."""
     nodes = [cluster.add(number) for number in (1, 2, 3)]
     voters = ",".join(f"{node.id}@{node.controller_address}" for node in nodes)
     for node in nodes:
         node.settings |= {"controller.quorum.bootstrap.servers": None, "controller.quorum.voters": voters}
-        node.format()
+        node.format(*FIRST_USER, "--add-scram", f"{SCRAM}=[name=first,password={password_of('first')}]")
     cluster.start(*nodes)
     expect("the cluster id", cluster.metadata().cluster_id, CLUSTER_ID)
+    users.wait_admitted(cluster, cluster.authority.login("first", SCRAM))
     traffic = Traffic(cluster)
     with faults.killed(cluster, cluster.controller()):
         traffic.flows()

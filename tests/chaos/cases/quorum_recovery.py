@@ -9,6 +9,7 @@ from cases import case
 from clients import Failed
 from cluster import expect
 from judge import compare_replicas
+from protection import MUTUAL_TLS
 from sandbox import shell
 
 RECORDS = [str(number) for number in range(100)]
@@ -34,7 +35,7 @@ def expect_exit(cluster, node, text):
     node.may_end = False
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def lost_majority(cluster):
     """One voter of three is recovered. An emptied node, an old voter and brokers with newer metadata return."""
     nodes = emptied, old, survivor = [cluster.add(number) for number in (1, 2, 3)]

@@ -12,6 +12,7 @@ from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, expect
 from judge import compare_replicas
 from nodes import CLIENT_PORT
+from protection import ALL_PLAIN, MUTUAL_TLS, SCRAM_BROKERS
 
 
 def three_brokers(cluster, settings=PATIENT):
@@ -37,7 +38,7 @@ def expect_waiting_for(cluster, follower, topic):
     cluster.wait("the record", lambda: shown(leader, topic, offset=end) == ["waits"])
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def divergence(cluster):
     """Records that only a killed leader had are truncated; acks=all waits for each in-sync replica."""
     first, second, third = three_brokers(cluster)
@@ -110,7 +111,7 @@ def unclean_election(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", SCRAM_BROKERS)
 def eligible_leader(cluster):
     """Below min.insync.replicas nothing is committed, so the replica that left last may lead (KIP-966)."""
     first, second, third = three_brokers(cluster)
@@ -172,7 +173,7 @@ def patient_followers(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", SCRAM_BROKERS)
 def uncontrolled_shutdown(cluster):
     """With controlled.shutdown.enable=false a broker stops without asking the controller."""
     cluster.settings |= PATIENT
@@ -185,7 +186,7 @@ def uncontrolled_shutdown(cluster):
     return "both brokers were fenced"
 
 
-@case("chaos")
+@case("chaos", ALL_PLAIN)
 def long_absence(cluster):
     """While a broker is down, topics are replaced, trimmed and compacted; a new one starts from a snapshot."""
     settings = {"metadata.log.max.record.bytes.between.snapshots": 1000, "log.cleaner.backoff.ms": 200}

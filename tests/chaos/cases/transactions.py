@@ -15,6 +15,7 @@ from cluster import PATIENT, WAIT_SECONDS, expect
 from disks import Disk
 from judge import compare_replicas
 from nodes import kafka_tool
+from protection import BRIEF_PLAIN, MUTUAL_TLS
 
 
 def open_transaction(cluster, topic, value):
@@ -39,7 +40,7 @@ def is_refused(node, topic, index):
     return admin.offer(node, topic, "x", index=index).error_code == codes.KAFKA_STORAGE_ERROR
 
 
-@case("chaos")
+@case("chaos", MUTUAL_TLS)
 def all_disks_full(cluster):
     """All three disks are full: records are refused, groups commit offsets, and an open transaction ends."""
     cluster.settings |= PATIENT
@@ -70,7 +71,7 @@ def all_disks_full(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("chaos", BRIEF_PLAIN)
 def absent_coordinator(cluster):
     """A transaction whose coordinator is down does not count as hanging, so it cannot be torn by an abort."""
     cluster.found({"transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1})
