@@ -1,9 +1,10 @@
 """TLS, SASL and the authorizer of a secured cluster: the choices of cases, certificates, and the nodes' settings."""
 
 import dataclasses
+import re
 
 from logins import Login, jaas_module
-from sandbox import shell
+from sandbox import host, shell
 
 # A listener is SSL with client certificates, or SASL_SSL with a mechanism.
 CERTIFICATE, PLAIN, SCRAM = "", "PLAIN", "SCRAM-SHA-512"
@@ -13,8 +14,9 @@ AUTHORIZER = {
     "ssl.principal.mapping.rules": "RULE:^CN=([^,]*),O=Mill$/$1/",
     "delegation.token.secret.key": "the key of all tokens",
 }
-# No fault of a process, a disk or the network may look like a mistake in the security settings.
-FALSE_ALARMS = r"(?i)warn.*(cannot connect to the node|cannot reach broker|login|certificate|TLS|denie|principal).*"
+ALARM = r"(?i)warn.*(cannot connect to the node|cannot reach broker|login|certificate|TLS|denie|principal)"
+# Cases try wrong logins and forbidden requests, and a client that is rejected by mistake fails by itself.
+REJECTED_CLIENT = rf"(the login as|denied by the ACLs).*={re.escape(host(254))}\b"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,6 +39,11 @@ ALL_SCRAM = Protection(SCRAM, SCRAM, SCRAM)
 SCRAM_BROKERS = Protection(SCRAM, SCRAM, CERTIFICATE)
 BRIEF_PLAIN = Protection(PLAIN, PLAIN, PLAIN, session_ms=3000)
 BRIEF_SCRAM = Protection(SCRAM, SCRAM, SCRAM, session_ms=3000)
+
+
+def false_alarms(log):
+    """No fault of a process, a disk or the network may look like a mistake in the security settings."""
+    return [line for line in log.splitlines() if re.search(ALARM, line) and not re.search(REJECTED_CLIENT, line)]
 
 
 def password_of(user):

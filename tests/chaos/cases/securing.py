@@ -97,6 +97,8 @@ def grant_suggested(cluster):
     path = f"{BINARY.parent}:{os.environ['PATH']}"
     shell("bash", "-e", stdin=script, env=os.environ | {"PATH": path, "MILLSTREAM_BOOTSTRAP": cluster.bootstrap})
     cluster.wait("nothing more to suggest", lambda: "acls create" not in suggested())
+    # No log shows this yet, because verify deletes its group when it ends.
+    cluster.run("acls", "create", "--principal=app", "--operation=delete", "--prefix", "--group=millstream-verify-")
 
 
 def secure(cluster):
