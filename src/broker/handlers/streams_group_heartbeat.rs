@@ -1,6 +1,8 @@
 //! StreamsGroupHeartbeat: lets a Kafka Streams thread join its group, report its topology, receive
 //! its tasks and leave (KIP-1071). Missing internal topics are created before the response is sent.
 
+use core::borrow::Borrow;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -186,7 +188,7 @@ impl Respond for Call {
             names.filter(|it| !ctx.may_create_implicitly(&self.0, it)).collect();
         if !denied.is_empty() {
             // Kafka Streams shows this text, which operators know from Kafka.
-            let problem = format!("Unauthorized to CREATE on topics {}", denied.join(", "));
+            let problem = format!("Unauthorized to CREATE on topics {}", first_few(&denied));
             explain_missing_topics(&mut beat, &problem);
             respond(ctx, &beat, to);
             return None;
@@ -246,12 +248,10 @@ impl Pending for StreamsGroupHeartbeat {
         });
         let failed: Vec<String> = failed.collect();
         if !failed.is_empty() {
-            let shown = failed[..failed.len().min(ERRORS_SHOWN)].join(", ");
-            let more = match failed.len().saturating_sub(ERRORS_SHOWN) {
-                0 => String::new(),
-                more => format!(" and {more} more"),
-            };
-            explain_missing_topics(&mut self.beat, &format!("Creation failed: {shown}{more}"));
+            explain_missing_topics(
+                &mut self.beat,
+                &format!("Creation failed: {}", first_few(&failed)),
+            );
         }
         respond(ctx, &self.beat, self.caller);
         Step::Responded
@@ -342,4 +342,13 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
         ..Default::default()
     };
     ctx.responder.respond(to.correlation_id, to.version, &response, []);
+}
+
+/// Lists a few names. All of a topology's names may exceed the length of a protocol string.
+fn first_few<T: Borrow<str>>(names: &[T]) -> String {
+    let shown = names[..names.len().min(ERRORS_SHOWN)].join(", ");
+    match names.len().saturating_sub(ERRORS_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }

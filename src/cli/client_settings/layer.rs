@@ -9,6 +9,8 @@ use crate::cli::CliError;
 use crate::config::{Secret, SecurityProtocol};
 
 const PROTOCOL: &str = "security.protocol";
+/// A profile's mechanism for a user that a source of higher rank names.
+const OTHERS_MECHANISM: &str = "sasl.mechanism.of.other.users";
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
 /// librdkafka's names, each with the name of Kafka's Java client.
@@ -102,6 +104,14 @@ impl Layer {
 
     /// Adds the properties of a source of lower rank, where this one leaves them open.
     pub(super) fn complete_from(&mut self, mut lower: Self) {
+        if self.has(USER)
+            && let Some(mechanism) = lower.properties.remove(OTHERS_MECHANISM)
+        {
+            lower.properties.insert(MECHANISM.to_owned(), mechanism);
+        }
+        if self.has(JAAS) && !self.has(USER) {
+            lower.properties.remove(PASSWORD);
+        }
         for (choosing, belonging) in CHOICES {
             let chooses = |layer: &Self| choosing.iter().any(|name| layer.has(name));
             let differs = choosing.iter().any(|name| self.get(name) != lower.get(name));

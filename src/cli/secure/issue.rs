@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::directory::{create_public, create_secret, replace_secret};
 use super::plan::{ClusterPlan, NODE_KEY_STORE, NodePort};
-use super::settings::NODE_USER;
+use super::settings::{ADMIN_USER, NODE_USER};
 use super::{IssuingOptions, SecureDirectory};
 use crate::cli::CliError;
 use crate::cli::output::print;
@@ -48,6 +48,12 @@ pub(super) struct RenewArgs {
 fn user_name(text: &str) -> Result<String, String> {
     if text == NODE_USER {
         return Err("this is the super user of the nodes; use `secure add-node`".to_owned());
+    }
+    if text == ADMIN_USER {
+        return Err(
+            "this is a super user, whose certificate no ACL could withdraw: choose another name"
+                .to_owned(),
+        );
     }
     let is_plain = text.chars().all(|it| it.is_ascii_alphanumeric() || "._@-".contains(it));
     if !is_plain || !(1..=NAME_BYTES_MAX).contains(&text.len()) {

@@ -115,6 +115,7 @@ impl SecureDirectory {
     ) -> String {
         let mut login = vec![admin_addresses(admin_ports)];
         login.extend(self.admin_login().map(|(name, value)| format!("{name}={value}")));
+        login.push("sasl.mechanism.of.other.users=SCRAM-SHA-256".to_owned());
         self.client_properties(
             "The super user, for Millstream's and Kafka's commands.",
             bootstrap,

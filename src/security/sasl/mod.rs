@@ -119,7 +119,7 @@ impl SaslServer {
     ) -> Option<Principal> {
         let mut is_valid =
             self.plain_users.as_ref().is_some_and(|users| users.check(user, password).is_ok());
-        for hash in ScramHash::ALL {
+        for hash in self.mechanisms.iter().filter_map(|(name, _)| ScramHash::of_mechanism(name)) {
             is_valid |= scram::server::check_password(hash, user, password, credentials);
         }
         is_valid.then(|| Principal::user(user))

@@ -121,7 +121,12 @@ impl AdminLogins {
                     Some(principal) => {
                         return self.authorize(&Requester { principal, host }, BASIC);
                     }
-                    None if carried.is_none() => return Err(AdminRefusal::Starting),
+                    None if carried.is_none() => {
+                        let cause = "a wrong password, or the users are not loaded yet";
+                        self.report_failure(host, Some(&user), BASIC, cause);
+                        tokio::time::sleep(settings.security.failure_delay).await;
+                        return Err(AdminRefusal::Starting);
+                    }
                     None => (BASIC, Some(user), "unknown user or wrong password"),
                 }
             }

@@ -1,6 +1,6 @@
 //! The pages of the admin port.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use http_body_util::Full;
@@ -18,6 +18,7 @@ use crate::{clock, exposition};
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Timeout for the timestamp lookups that give consumer lag in seconds. Late results are omitted.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
+const VERDICT_AGE_MAX: Duration = Duration::from_millis(200);
 /// Query parameter of `/metrics` that omits the `kafka_*` metrics, which add seven samples per
 /// partition.
 const WITHOUT_KAFKA_NAMES: &str = "exclude=kafka";
@@ -49,7 +50,8 @@ pub(super) async fn answer(
             ask(move || observer.stage(PATIENCE)).await.map(healthy)
         }
         "/ready" => ask(move || observer.stage(PATIENCE)).await.map(readiness),
-        "/in-sync" => ask(move || in_sync(&observer, has_details)).await,
+        "/in-sync" if has_details => ask(move || in_sync(&observer, true)).await,
+        "/in-sync" => ask(move || in_sync_for_strangers(&observer)).await,
         _ => {
             let pages = "there are /metrics, /status, /health, /ready and /in-sync";
             return words(StatusCode::NOT_FOUND, pages);
@@ -89,6 +91,19 @@ fn in_sync(observer: &Observer, has_details: bool) -> Option<Response<Full<Bytes
         Some(_) => words(StatusCode::SERVICE_UNAVAILABLE, "not in sync; log in for the reason"),
         None => words(StatusCode::OK, "in sync"),
     })
+}
+
+/// Repeats a recent verdict, so that clients without a login cannot keep the cores building reports.
+fn in_sync_for_strangers(observer: &Observer) -> Option<Response<Full<Bytes>>> {
+    type Verdict = Option<Response<Full<Bytes>>>;
+    static LAST: Mutex<Option<(Instant, Verdict)>> = Mutex::new(None);
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    last.take_if(|(at, _)| at.elapsed() > VERDICT_AGE_MAX);
+    let ask = || {
+        let verdict = in_sync(observer, false);
+        (Instant::now(), verdict)
+    };
+    last.get_or_insert_with(ask).1.clone()
 }
 
 /// The Prometheus page, or `None` if a core does not reply.

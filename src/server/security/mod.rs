@@ -76,8 +76,11 @@ fn admin_port_tls(settings: &BrokerSettings) -> Result<Renewable<TlsServer>, Sec
             (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
         // Health checks have no certificate, so only the port's own setting can require one.
         if options.written(name) == name && options.get(name) != Some("none") {
-            options
-                .set(name, if settings.operation.admin_needs_login { "requested" } else { "none" });
+            // Without a trust store, a certificate of any public authority would be a login.
+            let stores = ["ssl.truststore.location", "ssl.truststore.certificates"];
+            let has_trust = stores.iter().any(|it| options.get(it).is_some());
+            let is_login = has_trust && settings.operation.admin_needs_login;
+            options.set(name, if is_login { "requested" } else { "none" });
         }
         options
     };

@@ -9,6 +9,7 @@ use super::{
     alter_partition_reassignments, describe_configs, elect_leaders, list_partition_reassignments,
     refusals, unregister_broker,
 };
+use crate::acl::AclOperation;
 use crate::controller::{ActiveController, ControlError, NOT_CONTROLLER};
 use crate::protocol::ErrorCode;
 use crate::request::context::{BoxedHandler, Context, Frame, Handled, Step};
@@ -44,6 +45,10 @@ pub(crate) fn elect_leaders(
 ) -> Handled {
     match controller {
         Ok(controller) => elect_leaders::serve(ctx, frame, |id, kind| controller.elect(id, kind)),
+        // A broker that finds no controller has not authorized the request, whose answer lists topics.
+        Err(_) if !ctx.holds_on_cluster(frame.requester, AclOperation::Alter) => {
+            standby(ctx, frame)
+        }
         Err(_) => elect_leaders::serve(ctx, frame, |_, _| Err(ControlError::NotController)),
     }
 }

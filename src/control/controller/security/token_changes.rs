@@ -15,6 +15,12 @@ use crate::protocol::messages::metadata_records::{
 use crate::protocol::{Array, ErrorCode};
 use crate::types::{Instant, Now, Timestamp, Uuid};
 
+const TOKENS_PER_REQUESTER_MAX: usize = 10_000;
+const RENEWER_BYTES_MAX: usize = 4096;
+const TOO_MUCH: SecurityRefusal = SecurityRefusal::new(
+    ErrorCode::PolicyViolation,
+    "a user may request 10,000 tokens, each with 4 KiB of renewers",
+);
 const DISABLED: SecurityRefusal = SecurityRefusal::new(
     ErrorCode::DelegationTokenAuthDisabled,
     "delegation.token.secret.key is not set",
@@ -83,6 +89,7 @@ pub(super) fn change(
     }
     let find = |hmac| DelegationToken::with_hmac(image, secret, hmac).ok_or(NOT_FOUND);
     let (mut token, period_ms) = match change {
+        TokenChange::Create(new) if is_too_much(image, new) => return Err(TOO_MUCH),
         TokenChange::Create(new) => (issue(new, now, settings), limited(0, settings.expiry)),
         TokenChange::Renew { principal, hmac, period_ms } => match find(hmac)? {
             token if token.has_expired(now) => return Err(EXPIRED),
@@ -103,6 +110,14 @@ pub(super) fn change(
         store(&token, batch)?;
     }
     Ok(SecurityAnswer::TokenChanged(Box::new(token)))
+}
+
+/// Creating a token needs no permission, so a user's tokens must not fill the metadata.
+fn is_too_much(image: &Image, new: &NewToken) -> bool {
+    let own =
+        image.carried.all::<DelegationTokenRecord<'_>>().filter(|it| it.requester == new.requester);
+    new.renewers.iter().map(|it| it.len() + 1).sum::<usize>() > RENEWER_BYTES_MAX
+        || own.count() >= TOKENS_PER_REQUESTER_MAX
 }
 
 fn issue(new: &NewToken, now: Timestamp, settings: &TokenSettings) -> DelegationToken {

@@ -125,7 +125,7 @@ fn parse_module(first: JaasToken, tokens: &mut JaasTokens<'_>) -> Result<LoginMo
 }
 
 /// The value of `-Dname=value` in `KAFKA_OPTS`, which Kafka's scripts pass to Java.
-pub(super) fn java_property(name: &str) -> Option<String> {
+pub(crate) fn java_property(name: &str) -> Option<String> {
     let arguments = std::env::var("KAFKA_OPTS").ok()?;
     let value = |it: &str| {
         let value = it.strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('=')?;

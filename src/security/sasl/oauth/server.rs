@@ -86,7 +86,10 @@ impl TokenValidator {
     ) -> Result<Self, SecurityError> {
         let is_wanted =
             kafka_class(options, SERVER_HANDLER)?.is_none_or(|it| it == UNSECURED_HANDLER);
-        let Some(module) = jaas.module(MODULE).filter(|_| is_wanted) else {
+        // Kafka ignores a broker's JAAS line without the mechanism's prefix.
+        let written = options.written("sasl.jaas.config");
+        let is_ignored = jaas.place == written && !written.contains(".oauthbearer.");
+        let Some(module) = jaas.module(MODULE).filter(|_| is_wanted && !is_ignored) else {
             let problem = "OAUTHBEARER needs the URL of the identity provider's keys";
             return Err(refuse(options, KEYS_URL, problem));
         };

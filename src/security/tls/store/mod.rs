@@ -15,6 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::certificate::CertificateFacts;
 use crate::SecurityError;
 use crate::config::SecurityOptions;
+use crate::sasl::jaas::java_property;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const KEY: &str = "ssl.keystore.key";
@@ -204,6 +205,11 @@ pub(super) fn trusted(
             let origin = options.written(TRUSTED);
             Some((origin.to_owned(), pem::parse(text, &passwords, false).map_err(within(origin))?))
         }
+        None if options.get(TRUST_STORE).is_none()
+            && let Some(java) = trust_of_java() =>
+        {
+            return trusted(&java);
+        }
         None => open(options, TRUST_STORE, &passwords, false)?,
     };
     match opened {
@@ -213,6 +219,17 @@ pub(super) fn trusted(
         ))),
         opened => Ok(opened.map(|(origin, contents)| (origin, contents.trusted))),
     }
+}
+
+/// The JVM's default trust store, if `KAFKA_OPTS` names one.
+fn trust_of_java() -> Option<SecurityOptions> {
+    let mut options = SecurityOptions::default();
+    let path = java_property("javax.net.ssl.trustStore").filter(|path| !path.trim().is_empty())?;
+    options.set_as(TRUST_STORE, &path, "-Djavax.net.ssl.trustStore");
+    if let Some(password) = java_property("javax.net.ssl.trustStorePassword") {
+        options.set_as("ssl.truststore.password", &password, "-Djavax.net.ssl.trustStorePassword");
+    }
+    Some(options)
 }
 
 /// The public authorities that the system trusts. Empty on a system without a bundle, where every

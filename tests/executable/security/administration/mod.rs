@@ -1,6 +1,7 @@
 //! Authorization of administration, forwarding and the controller listener.
 
 mod cluster;
+mod denials;
 mod forwarding;
 mod listener;
 mod loading;

@@ -103,7 +103,7 @@ fn init_keeps_secrets_private_and_overwrites_nothing() {
     ] {
         has(&failure(command(&folder, line)), cause);
     }
-    for name in ["millstream-node", "../x"] {
+    for name in ["millstream-node", "admin", "../x"] {
         assert!(!finish(command(&folder, &format!("secure issue {name}")), b"").status.success());
     }
     assert!(content(folder.path()) == files);

@@ -95,6 +95,9 @@ fn owners_and_renewers_manage_a_token() {
     alone_and_forwarded(&[SECRET], |node| {
         let token = create(&mut node.login("alice"), None, Some(("User", "bob")), -1).unwrap();
         assert_eq!((token.id.len(), token.hmac.len()), (22, 64));
+        let too_long =
+            create(&mut node.login("alice"), None, Some(("User", &"b".repeat(5000))), -1);
+        assert_eq!(too_long, Err(ErrorCode::PolicyViolation));
         assert_eq!(token.periods, (24 * HOUR_MS, 7 * 24 * HOUR_MS));
         node.restart(&[SECRET]);
         let [alice, bob, eve] = &mut ["alice", "bob", "eve"].map(|user| node.login(user));
