@@ -113,7 +113,8 @@ async def storm(folder: Path) -> None:
     counts = {bound: count - before.get(bound, 0) for bound, count in turns().items()}
     total = max(counts.values())
     longest = min(bound for bound, count in counts.items() if count == total)
-    print(f"{len(writers)} logins in {seconds:.2f} s; {total} turns, all within {longest * 1e3} ms")
+    print(f"{len(writers)} logins in {seconds:.2f} s")
+    print(f"{total} turns, all within {longest * 1e3:.1f} ms")
 
 
 def main() -> None:

@@ -123,7 +123,8 @@ fn produce_with_acls() {
         world.request(&world::frame(3, &CreateAclsRequest { creations: Array::new(some) }));
     }
     let produce = world::produce();
-    (0..WARM_UP).for_each(|_| world.request(&produce));
+    // The ACLs are written to a snapshot once, when the write-ahead log moves on to its next file.
+    (0..WARM_UP + REQUESTS).for_each(|_| world.request(&produce));
     counted(&mut world, &[produce], REQUESTS);
     assert_eq!(world.shard().image().carried.acls().iter().count(), all.len());
     assert_eq!(world.shard().metrics().errors().count(), 0, "no produce is denied");

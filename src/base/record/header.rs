@@ -210,20 +210,24 @@ impl BatchHeader {
     }
 
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
+        #[inline(always)]
+        fn put<const N: usize>(bytes: &mut [u8; HEADER_BYTES], at: usize, field: [u8; N]) {
+            *bytes[at..].first_chunk_mut().expect("fields lie within the header") = field;
+        }
         let mut bytes = [0; HEADER_BYTES];
-        bytes[..8].copy_from_slice(&self.base_offset.get().to_be_bytes());
-        bytes[8..12].copy_from_slice(&self.batch_length.to_be_bytes());
-        bytes[12..16].copy_from_slice(&self.leader_epoch.get().to_be_bytes());
+        put(&mut bytes, 0, self.base_offset.get().to_be_bytes());
+        put(&mut bytes, 8, self.batch_length.to_be_bytes());
+        put(&mut bytes, 12, self.leader_epoch.get().to_be_bytes());
         bytes[MAGIC_AT] = MAGIC;
-        bytes[17..21].copy_from_slice(&self.crc.to_be_bytes());
-        bytes[21..23].copy_from_slice(&self.attributes.get().to_be_bytes());
-        bytes[23..27].copy_from_slice(&self.last_offset_delta.to_be_bytes());
-        bytes[27..35].copy_from_slice(&self.base_timestamp.get().to_be_bytes());
-        bytes[35..43].copy_from_slice(&self.max_timestamp.get().to_be_bytes());
-        bytes[43..51].copy_from_slice(&self.producer_id.get().to_be_bytes());
-        bytes[51..53].copy_from_slice(&self.producer_epoch.get().to_be_bytes());
-        bytes[53..57].copy_from_slice(&self.base_sequence.to_be_bytes());
-        bytes[57..61].copy_from_slice(&self.record_count.to_be_bytes());
+        put(&mut bytes, 17, self.crc.to_be_bytes());
+        put(&mut bytes, 21, self.attributes.get().to_be_bytes());
+        put(&mut bytes, 23, self.last_offset_delta.to_be_bytes());
+        put(&mut bytes, 27, self.base_timestamp.get().to_be_bytes());
+        put(&mut bytes, 35, self.max_timestamp.get().to_be_bytes());
+        put(&mut bytes, 43, self.producer_id.get().to_be_bytes());
+        put(&mut bytes, 51, self.producer_epoch.get().to_be_bytes());
+        put(&mut bytes, 53, self.base_sequence.to_be_bytes());
+        put(&mut bytes, 57, self.record_count.to_be_bytes());
         bytes
     }
 

@@ -21,6 +21,9 @@ use crate::types::{ConnectionId, Now, ShardId};
 impl Shard {
     /// Moves the connections with new bytes to send into `out`.
     pub fn take_flushes(&mut self, out: &mut Vec<ConnectionId>) {
+        if self.effects.flushes.is_empty() {
+            return;
+        }
         for connection in self.effects.flushes.drain(..) {
             if let Some(open) = self.connections.get_mut(connection) {
                 open.flushing = false;

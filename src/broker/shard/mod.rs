@@ -341,16 +341,13 @@ impl Shard {
         self.backlog.end_turn();
     }
 
-    #[inline]
+    #[inline(always)]
     fn security_deadline(&self) -> Option<Instant> {
         if !self.parts.settings.security.is_used {
             return None;
         }
         let tokens = self.director.as_ref().and_then(Director::deadline);
-        [self.logins.deadline(), self.parts.authorizer.audit.deadline(), tokens]
-            .into_iter()
-            .flatten()
-            .min()
+        earlier(earlier(self.logins.deadline(), self.parts.authorizer.audit.deadline()), tokens)
     }
 
     /// When [`Input::TurnEnded`] is due even without other input.
@@ -358,23 +355,28 @@ impl Shard {
         if self.has_backlog() {
             return Some(Instant::new(0));
         }
-        let deadlines = [
-            self.operations.deadline(),
-            self.connections.deadline(),
-            self.parts.store.deadline(),
-            self.coordinators.deadline(),
-            self.lookups.deadline(),
-            self.throttle.deadline(),
-            self.admission.deadline(),
-            self.balancing.deadline(&self.connections, &self.parts),
-        ];
-        let mut deadline = deadlines.into_iter().flatten().min();
-        if let Some(due) = self.security_deadline() {
-            deadline = Some(deadline.map_or(due, |other| other.min(due)));
-        }
+        let mut deadline = earlier(self.operations.deadline(), self.connections.deadline());
+        deadline = earlier(deadline, self.parts.store.deadline());
+        deadline = earlier(deadline, self.coordinators.deadline());
+        deadline = earlier(deadline, self.lookups.deadline());
+        deadline = earlier(deadline, self.throttle.deadline());
+        deadline = earlier(deadline, self.admission.deadline());
+        deadline = earlier(deadline, self.balancing.deadline(&self.connections, &self.parts));
+        deadline = earlier(deadline, self.security_deadline());
         if !self.parts.cluster.is_member {
             return deadline;
         }
         deadline.into_iter().chain(self.cluster_deadline()).min()
+    }
+}
+
+/// The earlier of two deadlines. It runs in every turn, and takes fewer instructions than an
+/// iterator's `min`.
+#[inline(always)]
+fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) if other.get() < one.get() => Some(other),
+        (None, other) => other,
+        (one, _) => one,
     }
 }

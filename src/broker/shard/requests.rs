@@ -294,9 +294,10 @@ impl Shard {
         if open.must_wait(gate::access(asked.api)) {
             return Flow::Again;
         }
-        let admitted = open.session.check_login(now.instant, &asked).and_then(|()| {
-            self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false)
-        });
+        let admitted = match open.session.check_login(now.instant, &asked) {
+            Ok(()) => self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false),
+            Err(refusal) => Err(refusal),
+        };
         let Ok(Route::Local(handler)) = admitted else {
             return self.divert(now, connection, &asked, (frame, body), admitted);
         };
@@ -425,6 +426,7 @@ impl Shard {
         self.resume(now, connection);
     }
 
+    #[inline(always)]
     fn wait(
         &mut self,
         now: Now,

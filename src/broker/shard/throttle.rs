@@ -93,7 +93,7 @@ impl Throttle {
     }
 
     /// Charges a request to its client's quotas.
-    #[inline]
+    #[inline(always)]
     pub(super) fn charge_request(
         &mut self,
         now: Now,

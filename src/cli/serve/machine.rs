@@ -5,8 +5,12 @@ use std::net::{Ipv6Addr, TcpListener, ToSocketAddrs as _};
 use std::path::Path;
 use std::thread;
 
+use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use rustix::system::{sysinfo, uname};
+
+/// A table for this many descriptors takes half a MiB of kernel memory.
+const DESCRIPTORS_RESERVED: u64 = 65_536;
 
 /// Returns the number of processors that this process may use.
 pub(crate) fn cores() -> u16 {
@@ -68,6 +72,16 @@ pub(crate) fn raise_descriptor_limit() {
     limit.current = limit.maximum;
     // Ignore a failure: the broker still works, with fewer connections.
     let _ = setrlimit(Resource::Nofile, limit);
+}
+
+/// Makes the kernel allocate the descriptor table now. Each time that the table of a process with
+/// threads grows, the thread that needs the room waits for an RCU grace period: a shard then stalls
+/// for up to 70 ms while many clients connect.
+pub(super) fn reserve_descriptors() {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let last = limit.min(DESCRIPTORS_RESERVED) as i32 - 1;
+    // The table keeps its size when the duplicate is closed.
+    drop(fcntl_dupfd_cloexec(std::io::stderr(), last));
 }
 
 #[cfg(test)]

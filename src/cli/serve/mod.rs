@@ -126,6 +126,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     let voice = Voice::of(&start);
     start.notices.iter().for_each(|notice| voice.notice(notice));
     machine::raise_descriptor_limit();
+    machine::reserve_descriptors();
     let findings = check::look(Path::new(&start.root));
     for finding in findings.iter().filter(|finding| finding.grade == Grade::Bad) {
         voice.notice(&finding.to_notice());

@@ -143,20 +143,18 @@ pub(crate) struct Commit {
 
 impl Commit {
     pub(crate) fn encode(&self, identity: FileIdentity) -> [u8; COMMIT_HEADER_BYTES] {
-        let make = |crc| {
-            CommitHeader::new(
-                crc,
-                self.entries,
-                COMMIT_MAGIC,
-                identity.wal_id,
-                identity.generation,
-                self.first_lsn.get(),
-                self.durable_lsn.get(),
-                self.bytes as u64,
-            )
-        };
-        let unsigned = make(0);
-        make(crc32c(&unsigned.0[CRC_BYTES..])).0
+        let mut header = CommitHeader::new(
+            0,
+            self.entries,
+            COMMIT_MAGIC,
+            identity.wal_id,
+            identity.generation,
+            self.first_lsn.get(),
+            self.durable_lsn.get(),
+            self.bytes as u64,
+        );
+        header.set_crc(crc32c(&header.0[CRC_BYTES..]));
+        header.0
     }
 
     /// Parses the commit at the start of `block`, if it belongs to `identity`.
@@ -203,30 +201,28 @@ pub(crate) fn entry_header(
     let covered = covered_bytes(meta.kind, head.len() + body.len());
     let length = u32::try_from(head.len() + body.len()).expect("payloads stay below 4 GiB");
     let (high, low) = meta.partition.topic.halves();
-    let make = |crc| {
-        EntryHeader::new(
-            crc,
-            length,
-            identity.wal_id,
-            identity.generation,
-            lsn.get(),
-            high,
-            low,
-            meta.partition.partition.get(),
-            u32::try_from(covered).expect("below the payload's length"),
-            meta.sequence.get(),
-            meta.segment_base_offset.get(),
-            meta.position.get(),
-            meta.kind as u8,
-        )
-    };
-    let unsigned = make(0);
+    let mut header = EntryHeader::new(
+        0,
+        length,
+        identity.wal_id,
+        identity.generation,
+        lsn.get(),
+        high,
+        low,
+        meta.partition.partition.get(),
+        u32::try_from(covered).expect("below the payload's length"),
+        meta.sequence.get(),
+        meta.segment_base_offset.get(),
+        meta.position.get(),
+        meta.kind as u8,
+    );
     let mut crc = Crc32c::new();
-    crc.update(&unsigned.0[CRC_BYTES..]);
+    crc.update(&header.0[CRC_BYTES..]);
     let from_head = covered.min(head.len());
     crc.update(&head[..from_head]);
     crc.update(&body[..covered - from_head]);
-    make(crc.value()).0
+    header.set_crc(crc.value());
+    header.0
 }
 
 fn covered_bytes(kind: EntryKind, payload_bytes: usize) -> usize {

@@ -260,9 +260,11 @@ impl Files {
     /// are counted too. Without this check, each quick restart would add another WAL, and the data
     /// to replay would grow without bound.
     fn waits_for_earlier(&self, bytes: u64) -> bool {
+        if self.earlier_bytes == 0 {
+            return false;
+        }
         let reserved: u64 = self.live.iter().map(|live| live.reserved).sum();
-        let taken = self.earlier_bytes + self.live_bytes() + reserved;
-        self.earlier_bytes > 0 && taken + bytes > self.bytes_max()
+        self.earlier_bytes + self.live_bytes() + reserved + bytes > self.bytes_max()
     }
 
     pub(super) fn set_earlier_bytes(&mut self, bytes: u64) {
