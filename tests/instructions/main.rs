@@ -33,6 +33,8 @@ const REQUESTS: usize = 10_000;
 const TOGETHER: usize = 8;
 /// Allowed growth of a case's count over the baseline.
 const PERCENT_MAX: u64 = 3;
+/// This case has no baseline: it is compared with `produce` of the same run.
+const WITH_ACLS: &str = "produce-acls";
 const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions/kept.json");
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -57,7 +59,7 @@ struct Kept {
 
 const CASES: [(&str, fn()); 4] = [
     ("produce", produce),
-    ("produce-acls", produce_with_acls),
+    (WITH_ACLS, produce_with_acls),
     ("produce-together", produce_together),
     ("fetch", fetch),
 ];
@@ -210,11 +212,13 @@ fn compiler() -> Result<String> {
 }
 
 fn check() -> Result<()> {
-    let (kept, counts, compiler) = (kept()?, count()?, compiler()?);
+    let (kept, mut counts, compiler) = (kept()?, count()?, compiler()?);
+    let with_acls = counts.remove(WITH_ACLS).ok_or("every case is counted")?;
     let before = kept.profiles.get(PROFILE).ok_or("nothing was kept of this profile: --renew")?;
     let (text, grew) = compare(before, &counts);
     print!("{text}");
-    if counts["produce-acls"] * 100 > counts["produce"] * (100 + PERCENT_MAX) {
+    println!("{WITH_ACLS}: {with_acls}");
+    if with_acls * 100 > counts["produce"] * (100 + PERCENT_MAX) {
         return Err(format!("ACLs cost a produce more than {PERCENT_MAX} %").into());
     }
     if compiler != kept.compiler {
@@ -255,7 +259,9 @@ fn renew() -> Result<()> {
     let compiler = compiler()?;
     let mut kept = kept().ok().filter(|kept| kept.compiler == compiler).unwrap_or_default();
     kept.compiler = compiler;
-    kept.profiles.insert(PROFILE.to_owned(), count()?);
+    let mut counts = count()?;
+    counts.remove(WITH_ACLS);
+    kept.profiles.insert(PROFILE.to_owned(), counts);
     let text = serde_json::to_string_pretty(&kept)? + "\n";
     print!("{text}");
     Ok(fs::write(Path::new(KEPT), text)?)
