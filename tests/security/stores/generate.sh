@@ -7,8 +7,8 @@ trap 'rm -r "$work"' EXIT
 rm -f ./*.jks ./*.jceks ./*.p12
 
 days=36500
-store=store-secret
-key=key-secret
+store='store-secret'
+key='key-secret'
 names=subjectAltName=DNS:localhost,IP:127.0.0.1
 curve=(-newkey ec -pkeyopt ec_paramgen_curve:P-256)
 
