@@ -54,7 +54,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a CreateAcls request that cannot be decoded");
     };
     let codes = || creations.iter().map(|creation| codes_of(&creation));
-    if codes().any(|it| it.has(UNKNOWN)) {
+    if ctx.has_authorizer() && codes().any(|it| it.has(UNKNOWN)) {
         return Handled::Close("a CreateAcls request with the code UNKNOWN");
     }
     let has_filter = codes().any(|it| it.has(ANY) || it.pattern == MATCH);

@@ -36,7 +36,7 @@ pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     else {
         return Handled::Close("a DeleteAcls request that cannot be decoded");
     };
-    if filters.iter().any(|filter| codes_of(&filter).has(UNKNOWN)) {
+    if ctx.has_authorizer() && filters.iter().any(|filter| codes_of(&filter).has(UNKNOWN)) {
         return Handled::Close("a DeleteAcls request with the code UNKNOWN");
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Alter) {

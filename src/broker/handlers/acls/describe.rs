@@ -18,7 +18,7 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         operation: request.operation,
         effect: request.permission_type,
     };
-    if codes.has(UNKNOWN) {
+    if ctx.has_authorizer() && codes.has(UNKNOWN) {
         return Handled::Close("a DescribeAcls request with the code UNKNOWN");
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Describe) {

@@ -12,7 +12,8 @@ use crate::controller::{AclFilter, AclPatternFilter, AclSelector, SecurityRefusa
 use crate::protocol::ErrorCode;
 use crate::request::context::{Context, Frame};
 
-/// Kafka closes the connection if a request has this code in any field.
+/// Kafka closes the connection if a request has this code in any field. Without an authorizer the
+/// answer is SECURITY_DISABLED, as it is in earlier releases.
 const UNKNOWN: i8 = 0;
 const ANY: i8 = 1;
 /// The pattern type of [`AclPatternFilter::Match`].

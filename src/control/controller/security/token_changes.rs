@@ -171,7 +171,8 @@ impl TokenSweep {
         has_tokens.then(|| self.swept_at.map_or(Instant::new(0), |at| at.after(self.pause)))
     }
 
-    /// Returns the command of a sweep, if one is due.
+    /// Returns the command of a sweep, if one is due. A node without a secret key has tokens turned
+    /// off, and leaves the stored ones alone.
     #[inline]
     pub fn take_due(
         &mut self,
@@ -180,7 +181,8 @@ impl TokenSweep {
         settings: &TokenSettings,
     ) -> Option<Command> {
         self.deadline(image).filter(|due| *due <= now.instant)?;
-        Some(self.begin(now, image, settings))
+        let command = self.begin(now, image, settings);
+        settings.secret.is_some().then_some(command)
     }
 
     fn begin(&mut self, now: Now, image: &Image, settings: &TokenSettings) -> Command {
