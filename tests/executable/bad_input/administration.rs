@@ -2,13 +2,13 @@
 
 use millstream::protocol::messages::{
     alter_client_quotas, alter_configs, alter_partition_reassignments, alter_replica_log_dirs,
-    create_acls, create_delegation_token, create_partitions, delete_acls, describe_acls,
-    describe_client_quotas, describe_delegation_token, describe_log_dirs, describe_producers,
-    describe_quorum, describe_topic_partitions, describe_transactions,
-    describe_user_scram_credentials, elect_leaders, expire_delegation_token,
+    alter_user_scram_credentials, create_acls, create_delegation_token, create_partitions,
+    delete_acls, describe_acls, describe_client_quotas, describe_delegation_token,
+    describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, describe_user_scram_credentials, elect_leaders, expire_delegation_token,
     get_telemetry_subscriptions, incremental_alter_configs, list_config_resources,
     list_partition_reassignments, list_transactions, push_telemetry, renew_delegation_token,
-    unregister_broker, update_features,
+    sasl_authenticate, sasl_handshake, unregister_broker, update_features,
 };
 use millstream::protocol::{ApiKey, Array};
 use millstream_testing::client::request;
@@ -46,6 +46,8 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             AlterPartitionReassignments:
                 alter_partition_reassignments::AlterPartitionReassignmentsRequest,
             AlterReplicaLogDirs: alter_replica_log_dirs::AlterReplicaLogDirsRequest,
+            AlterUserScramCredentials:
+                alter_user_scram_credentials::AlterUserScramCredentialsRequest,
             CreateAcls: create_acls::CreateAclsRequest,
             CreateDelegationToken: create_delegation_token::CreateDelegationTokenRequest,
             DeleteAcls: delete_acls::DeleteAclsRequest,
@@ -68,6 +70,8 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             ListTransactions: list_transactions::ListTransactionsRequest,
             PushTelemetry: push_telemetry::PushTelemetryRequest,
             RenewDelegationToken: renew_delegation_token::RenewDelegationTokenRequest,
+            SaslAuthenticate: sasl_authenticate::SaslAuthenticateRequest,
+            SaslHandshake: sasl_handshake::SaslHandshakeRequest,
             UnregisterBroker: unregister_broker::UnregisterBrokerRequest,
             UpdateFeatures: update_features::UpdateFeaturesRequest,
         ),

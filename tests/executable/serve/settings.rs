@@ -60,12 +60,9 @@ fn an_authorizer_is_not_passed_over() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          allow.everyone.if.no.acl.found=false\nsuper.users=User:admin\n",
     );
-    let errors = refused(&folder, &FILE);
-    for name in ["authorizer.class.name", "allow.everyone.if.no.acl.found", "super.users"] {
-        assert!(errors.contains(&format!("{name}=")), "{name}: {errors}");
-    }
-    assert!(errors.contains("every client may do everything: remove this"), "{errors}");
-    assert!(!folder.has("millstream-data"));
+    let broker = started(&folder, &FILE);
+    assert_eq!(create_topic(broker.address, "t", 1, &[]).unwrap_err().0, 29);
+    broker.stop_cleanly();
 }
 
 #[test]

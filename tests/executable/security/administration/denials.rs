@@ -59,7 +59,7 @@ fn many_denied_streams_topics_fit_into_the_response() {
     };
     eventually("the denial", || {
         let is_denial =
-            |detail: &str| detail.contains("Unauthorized") && detail.ends_with("and 197 more");
+            |detail: &str| detail.contains("Unauthorized") && detail.ends_with("and 197 more.");
         bob.ask(0, &request, |it| {
             it.status.unwrap_or_default().iter().any(|it| is_denial(it.status_detail))
         })

@@ -115,10 +115,12 @@ fn a_nodes_own_account_is_valid_on_its_listener_until_a_credential_is_stored() {
 
 #[test]
 fn the_admin_port_checks_plain_and_scram_passwords() {
-    let server = server(PLAIN);
+    let server = server(&format!("{PLAIN}\nsasl.enabled.mechanisms=PLAIN,{SHA_256}"));
     let is_valid = |user, password| server.check_password(user, password, &Metadata).is_some();
     assert!(is_valid("ann", "pw") && is_valid("a,b=c", "pencil"));
     assert!(!is_valid("ann", "pencil") && !is_valid("a,b=c", "pw") && !is_valid("none", ""));
+    let without_scram = super::server(PLAIN);
+    assert!(without_scram.check_password("a,b=c", "pencil", &Metadata).is_none());
 }
 
 #[test]
