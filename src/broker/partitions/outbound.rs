@@ -7,6 +7,7 @@ use super::host_questions::{CoordinatorQuestion, CoordinatorRequest};
 use super::job::Job;
 use super::questions::Ask;
 use crate::controller::Command;
+use crate::coordinator::share::ShareRequest;
 use crate::io::{Buffer, MemoryRange};
 use crate::store::Reply;
 use crate::trace::Event;
@@ -46,6 +47,8 @@ pub struct Outbound {
     pub questions: Vec<Question>,
     /// Requests for coordinators on any shard, including this one.
     pub coordinator_questions: Vec<CoordinatorQuestion>,
+    /// Requests for share coordinators, on this broker or another.
+    pub share_questions: Vec<(ShareRequest, Reply)>,
     /// Requests for partitions that are moving between shards, oldest first.
     pub held: VecDeque<HeldQuestion>,
     /// Number of pending jobs that search for a record.
@@ -75,6 +78,7 @@ impl Outbound {
         Self {
             questions: Vec::new(),
             coordinator_questions: Vec::new(),
+            share_questions: Vec::new(),
             held: VecDeque::new(),
             record_searches: 0,
             commands: Vec::new(),
@@ -109,6 +113,14 @@ impl Outbound {
     /// is always asynchronous.
     pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
         self.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
+    }
+
+    /// Queues a request for the share coordinator of its key, wherever that runs. Exactly one
+    /// `Answer::ShareState` arrives at `reply`, always asynchronously. The internal topic is created
+    /// if it is missing, and the request is retried for a few seconds while its coordinator loads
+    /// or moves.
+    pub fn ask_share_state(&mut self, request: ShareRequest, reply: Reply) {
+        self.share_questions.push((request, reply));
     }
 
     /// Whether any controller command or coordinator question is queued.

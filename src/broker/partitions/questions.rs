@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::coordinator::group;
+use crate::coordinator::share::ShareResponse;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
 use crate::log::{AbortedTransaction, Parts, TimestampTarget};
@@ -206,6 +207,8 @@ pub enum Answer {
     /// Answers [`super::CoordinatorRequest::Groups`].
     Group(Box<group::Response>),
     Transaction(Box<TransactionResponse>),
+    /// Answers [`super::Outbound::ask_share_state`].
+    ShareState(Box<ShareResponse>),
     /// Answers [`Ask::Size`].
     Size(Result<PartitionSize, AskError>),
     /// Answers [`Ask::Producers`], sorted by producer id.

@@ -4,6 +4,7 @@
 mod framing;
 pub mod group;
 pub mod re2;
+pub mod share;
 pub mod transaction;
 
 use crate::types::{ProducerEpoch, ProducerId};
