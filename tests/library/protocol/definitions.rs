@@ -11,16 +11,8 @@ use super::compile::tree::{Default, Field, Kind, Message, Module, Role, Struct, 
 use super::compile::versions::Versions;
 use super::oracle;
 
-/// APIs that we do not define: those between Kafka's nodes for share groups, and one for a later
-/// `metadata.version`.
-const NOT_DEFINED: [&str; 6] = [
-    "DeleteShareGroupState",
-    "InitializeShareGroupState",
-    "ReadShareGroupState",
-    "ReadShareGroupStateSummary",
-    "UnregisterController",
-    "WriteShareGroupState",
-];
+/// An API of a later `metadata.version`.
+const NOT_DEFINED: [&str; 1] = ["UnregisterController"];
 
 fn modules() -> Vec<Module> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("schema/kafka");

@@ -63,6 +63,7 @@ public final class Oracle {
         "org.apache.kafka.common.message.%s",
         "org.apache.kafka.common.metadata.%s",
         "org.apache.kafka.coordinator.group.generated.%s",
+        "org.apache.kafka.coordinator.share.generated.%s",
         "org.apache.kafka.coordinator.transaction.generated.%s",
     };
     private static final Map<String, Class<?>> CLASSES = new HashMap<>();
