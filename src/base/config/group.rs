@@ -32,6 +32,8 @@ pub(super) const RANGED: &[&str] = &[
 /// The group types whose session timeout must exceed the heartbeat interval.
 pub(super) const WITH_SESSIONS: &[&str] = &["consumer", "share", "streams"];
 
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
 /// Settings common to consumer, share and streams groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberSettings {
@@ -67,6 +69,10 @@ pub struct ShareGroupSettings {
     pub read_committed: bool,
     /// Whether a consumer may renew its lock on a record.
     pub renewable: bool,
+    /// Whether the group names a topic for dead letters. See [`dead_letter_topic`].
+    pub has_dead_letter_topic: bool,
+    /// Whether a dead letter has the key and value of its record.
+    pub copies_dead_letters: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,6 +126,12 @@ impl GroupSettings {
             },
         })
     }
+}
+
+/// The topic for dead letters that a group's overrides name. It is not a field of
+/// [`GroupSettings`], so that those stay cheap to copy.
+pub fn dead_letter_topic(overrides: &BTreeMap<String, String>) -> Option<&str> {
+    overrides.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty())
 }
 
 /// Looks up a group setting: the override, else the broker's value, else the default.
@@ -209,6 +221,11 @@ fn members(reader: &Reader<'_>, kind: &str) -> Result<MemberSettings, SettingErr
 fn share(reader: &Reader<'_>) -> Result<ShareGroupSettings, SettingError> {
     let reset = reader.text("share.auto.offset.reset")?;
     let duration = reset.strip_prefix("by_duration:").and_then(iso_duration::parse);
+    let dead_letter_topic = reader.text(DEAD_LETTER_TOPIC)?;
+    if dead_letter_topic.starts_with("__") {
+        let problem = "expected a name that does not start with __, which marks internal topics";
+        return Err(reader.refuse(DEAD_LETTER_TOPIC, problem.to_owned()));
+    }
     Ok(ShareGroupSettings {
         members: members(reader, "share")?,
         record_lock: reader.millis("share.record.lock.duration.ms")?,
@@ -221,5 +238,7 @@ fn share(reader: &Reader<'_>) -> Result<ShareGroupSettings, SettingError> {
         },
         read_committed: reader.text("share.isolation.level")? == "read_committed",
         renewable: reader.boolean("share.renew.acknowledge.enable")?,
+        has_dead_letter_topic: !dead_letter_topic.is_empty(),
+        copies_dead_letters: reader.boolean("errors.deadletterqueue.copy.record.enable")?,
     })
 }

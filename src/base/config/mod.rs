@@ -27,10 +27,11 @@ mod value;
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, AuditSettings, AuthorizerSettings, BrokerSettings, ClassicGroups, ClusterSettings,
-    CompactionSettings, ConsumerGroups, ListenerSecurity, LogFormat, Machine, NetworkSettings,
-    OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
-    ReplicationSettings, Resolved, SecuritySettings, Sources, StorageSettings, StreamsGroups,
-    TokenSettings, TopicCreation, TransactionSettings, Validation,
+    CompactionSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine,
+    NetworkSettings, OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
+    ReplicationSettings, Resolved, SecuritySettings, ShareCoordinatorSettings, ShareGroups,
+    Sources, StorageSettings, StreamsGroups, TokenSettings, TopicCreation, TransactionSettings,
+    Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
@@ -46,6 +47,7 @@ pub use describe::{
 pub use error::{Notice, Place, SettingError, SettingErrors};
 pub use group::{
     GroupSettings, MemberSettings, OffsetReset, ShareGroupSettings, StreamsGroupSettings,
+    dead_letter_topic,
 };
 pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
 pub use nearest::nearest;

@@ -143,6 +143,8 @@ pub struct TopicSettings {
     pub leader_throttled: ThrottledReplicas,
     /// Replicas that are throttled on the follower side.
     pub follower_throttled: ThrottledReplicas,
+    /// Whether share groups may write their dead letters to the topic.
+    pub takes_dead_letters: bool,
 }
 
 impl TopicSettings {
@@ -195,6 +197,7 @@ impl TopicSettings {
                 &reader,
                 "follower.replication.throttled.replicas",
             )?,
+            takes_dead_letters: reader.boolean("errors.deadletterqueue.group.enable")?,
         })
     }
 }

@@ -42,6 +42,13 @@ pub fn known_features(is_member: bool) -> impl Iterator<Item = Feature> {
 /// Level 1 enables groups of the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
+/// The feature of share groups, with the levels [`SHARE_GROUPS_LEVEL`] and [`DEAD_LETTERS_LEVEL`].
+pub const SHARE_VERSION: &str = "share.version";
+/// The level of [`SHARE_VERSION`] that enables share groups (KIP-932).
+pub const SHARE_GROUPS_LEVEL: i16 = 1;
+/// The level of [`SHARE_VERSION`] that enables dead letters (KIP-1191). Kafka 4.3 does not know it.
+pub const DEAD_LETTERS_LEVEL: i16 = 2;
+
 /// Level 1 enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 

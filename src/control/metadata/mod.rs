@@ -19,9 +19,9 @@ mod topic_table;
 
 pub use self::admission::add_listeners_advice;
 pub use self::feature::{
-    ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, STREAMS_VERSION, TRANSACTION_VERSION, known_features,
-    supported_features,
+    DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION,
+    METADATA_VERSION, MILLSTREAM_REPLICATION, SHARE_GROUPS_LEVEL, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, known_features, supported_features,
 };
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};

@@ -5,6 +5,8 @@ use crate::config::reader::Reader;
 
 const NO_TRANSACTIONS: &str =
     "this cluster has only one broker, so transactional producers cannot start: set it to 1";
+const NO_SHARING: &str =
+    "this cluster has only one broker, so share groups get no records: set it to 1";
 
 /// Replica-count settings, each with the warning that a standalone broker gives for a value above
 /// 1.
@@ -20,6 +22,8 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     ("transaction.state.log.replication.factor", NO_TRANSACTIONS),
     ("transaction.state.log.min.isr", NO_TRANSACTIONS),
+    ("share.coordinator.state.topic.replication.factor", NO_SHARING),
+    ("share.coordinator.state.topic.min.isr", NO_SHARING),
     (
         "min.insync.replicas",
         "this cluster has only one broker, so records with acks=all are refused: set it to 1",

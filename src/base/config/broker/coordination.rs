@@ -139,12 +139,11 @@ pub(super) fn offsets(reader: &Reader<'_>) -> Result<OffsetSettings, SettingErro
     })
 }
 
-/// Reads the id of the offsets topic's compression codec. Kafka's codec ids are 0 to 4.
-pub(super) fn offsets_codec(reader: &Reader<'_>) -> Result<u8, SettingError> {
-    const NAME: &str = "offsets.topic.compression.codec";
-    let codec: u8 = reader.whole(NAME)?;
+/// Reads the id of an internal topic's compression codec. Kafka's codec ids are 0 to 4.
+pub(super) fn codec(reader: &Reader<'_>, name: &str) -> Result<u8, SettingError> {
+    let codec: u8 = reader.whole(name)?;
     if codec > 4 {
-        return Err(reader.refuse(NAME, "expected a number from 0 to 4".to_owned()));
+        return Err(reader.refuse(name, "expected a number from 0 to 4".to_owned()));
     }
     Ok(codec)
 }

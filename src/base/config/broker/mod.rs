@@ -11,6 +11,7 @@ mod operation;
 mod quotas;
 mod replicas;
 mod security;
+mod sharing;
 mod solitude;
 mod sources;
 mod storage;
@@ -28,6 +29,7 @@ pub use self::replicas::ReplicationSettings;
 pub use self::security::{
     AuditSettings, AuthorizerSettings, ListenerSecurity, Outgoing, SecuritySettings, TokenSettings,
 };
+pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups};
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
 use super::alteration::fitting;
@@ -90,6 +92,9 @@ pub struct BrokerSettings {
     pub classic_groups: ClassicGroups,
     pub consumer_groups: ConsumerGroups,
     pub streams_groups: StreamsGroups,
+    pub share_groups: ShareGroups,
+    pub share_coordinator: ShareCoordinatorSettings,
+    pub dead_letters: DeadLetterTopics,
     pub transactions: TransactionSettings,
     pub quotas: QuotaSettings,
     /// The settings of a group without overrides.
@@ -231,10 +236,13 @@ impl BrokerSettings {
             topic_creation: topic_creation(&reader)?,
             topic_defaults: topic_defaults(&reader, &layers)?,
             offsets: coordination::offsets(&reader)?,
-            offsets_codec: coordination::offsets_codec(&reader)?,
+            offsets_codec: coordination::codec(&reader, "offsets.topic.compression.codec")?,
             classic_groups: coordination::classic_groups(&reader)?,
             consumer_groups: coordination::consumer_groups(&reader)?,
             streams_groups: coordination::streams_groups(&reader)?,
+            share_groups: sharing::groups(&reader)?,
+            share_coordinator: sharing::coordinator(&reader)?,
+            dead_letters: sharing::dead_letters(&reader)?,
             transactions: coordination::transactions(&reader)?,
             quotas: quotas::read(&reader)?,
             group_defaults: GroupSettings::over(&layers, &BTreeMap::new())?,

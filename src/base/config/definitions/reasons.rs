@@ -59,7 +59,7 @@ pub(super) const ON_DEMAND: Effect =
     NoEffect("a node gets a new token or ticket when a connection needs one");
 pub(super) const SCOPES: Effect =
     NoEffect("ACLs decide by the subject of a token, not by its scope");
-pub(super) const SHARE: Effect = NoEffect("there are no share groups yet");
+pub(super) const ONE_ASSIGNOR: Effect = NoEffect("share groups always use the simple assignor");
 pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served");
 pub(super) const TIERED: Effect = NoEffect("there is no tiered storage yet");
 pub(super) const TLS_VERSIONS: Effect = NoEffect("see ssl.enabled.protocols instead");

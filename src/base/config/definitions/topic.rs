@@ -108,6 +108,8 @@ pub(super) static ROWS: &[Definition] = &[
         Effective,
         "The replicas whose replication is throttled on the follower side, as partition:broker; * \
          means all replicas."),
+    inheriting("errors.deadletterqueue.group.enable", Boolean, Some("false"), Any, &[], Effective,
+        "Whether share groups may write their dead letters to the topic."),
     inheriting("remote.storage.enable", Boolean, Some("false"), Any, &[], TIERED_TOPIC,
         "Whether the topic's closed segments are copied to tiered storage."),
     inheriting("remote.log.copy.disable", Boolean, Some("false"), Any, &[], TIERED,
