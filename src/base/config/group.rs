@@ -116,9 +116,15 @@ impl GroupSettings {
         check_ranges(&reader, layers)?;
         check_sessions(&reader)?;
         let standby_replicas = reader.whole("streams.num.standby.replicas")?;
+        let share = share(&reader)?;
+        #[cfg(feature = "simulation")]
+        let share = ShareGroupSettings {
+            record_lock: layers.record_lock.unwrap_or(share.record_lock),
+            ..share
+        };
         Ok(Self {
             consumer: members(&reader, "consumer")?,
-            share: share(&reader)?,
+            share,
             streams: StreamsGroupSettings {
                 members: members(&reader, "streams")?,
                 initial_rebalance_delay: reader.millis("streams.initial.rebalance.delay.ms")?,

@@ -29,6 +29,9 @@ pub(super) struct Layers {
     /// Records which values in `fixed` came from config providers, so that messages can redact
     /// them.
     provided: Provided,
+    /// Replaces `share.record.lock.duration.ms` of every group.
+    #[cfg(feature = "simulation")]
+    pub(super) record_lock: Option<core::time::Duration>,
 }
 
 impl Layers {
@@ -58,8 +61,7 @@ impl Layers {
             effective.insert(name.clone(), given);
         }
         let (for_all, for_this) = (for_all.clone(), for_this.clone());
-        let (computed, fixed) = (self.computed.clone(), self.fixed.clone());
-        Self { computed, fixed, for_all, for_this, effective, provided: self.provided.clone() }
+        Self { for_all, for_this, effective, ..self.clone() }
     }
 
     /// Returns a copy with a different default for `name`.

@@ -186,6 +186,16 @@ impl BrokerSettings {
         self.over(layers).expect("only a default has changed")
     }
 
+    /// Returns these settings with a record lock for all share groups that may be below the minimum
+    /// for users, so that locks expire in a simulation.
+    #[cfg(feature = "simulation")]
+    #[must_use]
+    pub fn with_record_lock(&self, lock: core::time::Duration) -> Self {
+        let mut layers = self.layers.clone();
+        layers.record_lock = Some(lock);
+        self.over(layers).expect("no checked value has changed")
+    }
+
     /// Whether the file, the command line or an alteration gives this setting a value.
     pub fn is_set(&self, name: &str) -> bool {
         self.layers.given(name).is_some()
