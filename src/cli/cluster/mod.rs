@@ -2,6 +2,7 @@
 
 mod brokers;
 mod dev;
+mod features;
 mod health;
 mod overview;
 mod recover;
@@ -36,6 +37,8 @@ enum ClusterAction {
     ElectLeaders(brokers::ElectArgs),
     AddVoter(voters::AddVoterArgs),
     RemoveVoter(voters::RemoveVoterArgs),
+    Features(features::FeaturesArgs),
+    SetFeature(features::SetFeatureArgs),
     Recover(recover::RecoverArgs),
 }
 
@@ -55,6 +58,8 @@ pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
         ClusterAction::ElectLeaders(args) => brokers::elect(args),
         ClusterAction::AddVoter(args) => voters::add(args),
         ClusterAction::RemoveVoter(args) => voters::remove(args),
+        ClusterAction::Features(args) => features::list(args),
+        ClusterAction::SetFeature(args) => features::set(args),
         ClusterAction::Recover(args) => recover::run(args),
     }
 }

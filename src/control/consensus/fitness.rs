@@ -12,7 +12,7 @@ pub struct VoterFitness {
     /// End offset of the records that these facts are based on.
     pub end: Offset,
     /// A feature level of the cluster that this release does not support, such as
-    /// `share.version=1`.
+    /// `share.version=3`.
     pub lacking_feature: Option<(String, i16)>,
     /// For each registered controller, whether it runs Millstream rather than Kafka. `None` turns
     /// off the check that keeps this node from becoming a voter under a Kafka leader.

@@ -55,7 +55,7 @@ impl fmt::Display for FeatureUpdateError {
     }
 }
 
-/// Returns records that set each feature without a level to its highest level, at the startup of a
+/// Returns records that set each feature without a level to its default level, at the startup of a
 /// standalone broker. A cluster instead gets its levels at bootstrap, and afterwards only through
 /// `UpdateFeatures`.
 pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = MetadataRecord> {
@@ -64,7 +64,7 @@ pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = M
         FEATURES.iter().filter(move |it| is_supported && !image.features.contains_key(it.name));
     missing.map(|feature| MetadataRecord::Feature {
         name: feature.name.to_owned(),
-        level: feature.level_max,
+        level: feature.default_level(),
     })
 }
 

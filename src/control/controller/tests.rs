@@ -519,10 +519,10 @@ fn the_topic_of_groups_does_not_grow() {
 #[test]
 fn features_have_levels_from_the_first_start_on() {
     let mut cluster = Cluster::new(&[]);
-    let [groups, Feature { name, level_min, level_max }, streams, transactions] = FEATURES;
+    let [groups, Feature { name, level_min, level_max }, share, streams, transactions] = FEATURES;
     let levels =
-        [groups, streams, transactions].map(|feature| cluster.image.features[feature.name]);
-    assert_eq!(levels, [1, 1, 2]);
+        [groups, share, streams, transactions].map(|feature| cluster.image.features[feature.name]);
+    assert_eq!(levels, [1, 1, 1, 2]);
     assert_eq!(cluster.feature(groups.name, 0, true), Ok(()), "a cluster may be without it");
     assert_eq!(cluster.image.features[name], level_max);
     let told = cluster.feature(name, level_min, false).unwrap_err();
@@ -533,7 +533,8 @@ fn features_have_levels_from_the_first_start_on() {
     for (name, level, words) in [
         (name, level_max + 1, "has no level"),
         (name, 0, "cannot be disabled"),
-        ("share.version", 1, "does not know the feature"),
+        (share.name, 3, "has no level"),
+        ("later.version", 1, "does not know the feature"),
     ] {
         let told = cluster.feature(name, level, true).unwrap_err();
         assert!(told.contains(words), "{name} {level}: {told}");
@@ -543,8 +544,13 @@ fn features_have_levels_from_the_first_start_on() {
 
 #[test]
 fn the_start_of_an_upgraded_broker_enables_a_feature_only_if_it_is_the_only_broker() {
-    let name = crate::metadata::TRANSACTION_VERSION;
-    for (starting, level) in [(1, Some(&2)), (2, None)] {
+    use crate::metadata::{SHARE_VERSION, TRANSACTION_VERSION};
+    for (name, starting, level) in [
+        (TRANSACTION_VERSION, 1, Some(&2)),
+        (TRANSACTION_VERSION, 2, None),
+        (SHARE_VERSION, 1, Some(&1)),
+        (SHARE_VERSION, 2, None),
+    ] {
         let mut cluster = Cluster::new(&[]);
         cluster.image.features.remove(name);
         let known = cluster.image.brokers[&NodeId::new(1)].clone();

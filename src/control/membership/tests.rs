@@ -271,13 +271,13 @@ fn a_node_that_is_too_old_for_its_cluster_says_so() {
 #[test]
 fn a_refusal_for_a_feature_names_the_feature_and_the_cure() {
     let mut cluster = Image::new(Uuid::ZERO);
-    cluster.features.insert("share.version".to_owned(), 1);
+    cluster.features.insert("later.version".to_owned(), 1);
     let [(0, LifecycleNotice::Fatal(text))] =
         &refusals(&cluster, ErrorCode::UnsupportedVersion)[..]
     else {
         panic!("the broker does not end at once")
     };
-    assert!(text.contains("downgrade --feature share.version=0"), "{text}");
+    assert!(text.contains("downgrade --feature later.version=0"), "{text}");
 }
 
 #[test]

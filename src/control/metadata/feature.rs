@@ -7,17 +7,34 @@ pub struct Feature {
     pub name: &'static str,
     /// The lowest supported level; 0 means disabled.
     pub level_min: i16,
-    /// The highest supported level, which new clusters use.
+    /// The highest supported level.
     pub level_max: i16,
+}
+
+impl Feature {
+    /// The level that a cluster gets without a command: the highest one that Kafka 4.3 nodes
+    /// support too.
+    pub fn default_level(&self) -> i16 {
+        if self.name == SHARE_VERSION { SHARE_GROUPS_LEVEL } else { self.level_max }
+    }
+}
+
+/// The warning for an operator who raises a feature to `level`, if that level has a price.
+pub fn consequence_of_level(name: &str, level: i16) -> Option<&'static str> {
+    (name == SHARE_VERSION && level == DEAD_LETTERS_LEVEL).then_some(
+        "share.version=2 enables dead letters, and shuts out Kafka 4.3 nodes: they support only \
+         level 1, and can no longer join this cluster",
+    )
 }
 
 /// The features that every broker has, standalone or in a cluster. Clients choose protocols based
 /// on these, so only fully implemented features are listed.
 ///
 /// The levels of `metadata.version` are the same as in Kafka 4.3, from 3.3-IV3 to 4.3-IV0.
-pub const FEATURES: [Feature; 4] = [
+pub const FEATURES: [Feature; 5] = [
     Feature { name: GROUP_VERSION, level_min: 0, level_max: 1 },
     Feature { name: METADATA_VERSION, level_min: 7, level_max: 30 },
+    Feature { name: SHARE_VERSION, level_min: 0, level_max: DEAD_LETTERS_LEVEL },
     Feature { name: STREAMS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: TRANSACTION_VERSION, level_min: 0, level_max: 2 },
 ];

@@ -13,6 +13,7 @@ mod consumer_groups;
 mod coordinator;
 mod denial;
 mod failure;
+pub mod features;
 mod fetcher;
 pub mod groups;
 pub mod load;

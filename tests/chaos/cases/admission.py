@@ -76,15 +76,9 @@ def lacking_listener(cluster):
     return compare_replicas(cluster)
 
 
-def expect_end(cluster, node, pattern):
-    cluster.wait(f"{node} to end", node.has_ended)
-    expect(f"exit code and message of {node}", (node.process.returncode, bool(node.says(pattern))), (1, True))
-    node.kill()
-
-
 @case("peer")
 def kafka_defaults_and_acls(cluster):
-    """Under a Kafka controller with default features a broker names the cure, and warns of ACLs that it ignores."""
+    """Under a Kafka controller with default features a broker joins, and warns of ACLs that it ignores."""
     cluster.settings |= PATIENT
     kafka, node = cluster.add(4, "controller", [4], KafkaNode), cluster.add(1, "broker", [4])
     kafka.settings |= {
@@ -93,10 +87,7 @@ def kafka_defaults_and_acls(cluster):
     }
     kafka.format("--standalone")
     cluster.start(kafka)
-    controller, node.may_end = ("--bootstrap-controller", kafka.controller_address), True
-    node.start()
-    expect_end(cluster, node, "downgrade --feature share.version=0")
-    kafka_tool("FeatureCommand", *controller, "downgrade", "--feature", "share.version=0")
+    controller = ("--bootstrap-controller", kafka.controller_address)
     cluster.start(node)
     admin.create(cluster, "closed", [[1]])
     admin.write(cluster, "closed", "hidden")
@@ -104,4 +95,4 @@ def kafka_defaults_and_acls(cluster):
     kafka_tool("AclCommand", *controller, "--add", *rule)
     cluster.wait(f"{node} to warn", lambda: node.says("has ACLs, but this node has no authorizer"))
     expect("the records", admin.read(cluster, "closed"), ["hidden"])
-    return "refused for share.version, admitted after the cure, and warned of an ACL"
+    return "admitted with default features, and warned of an ACL"

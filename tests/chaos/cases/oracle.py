@@ -234,7 +234,7 @@ def same_image(cluster, count=400):
         "unclean.leader.election.interval.ms": 3_600_000, "controller.quorum.append.linger.ms": 1,
     }
     for node in (cluster.add(1, "controller", [1], KafkaNode), cluster.add(3, "controller", [3])):
-        node.format("--standalone", "--feature", "share.version=0")
+        node.format("--standalone")
         cluster.start(node)
         cluster.wait("the controller", lambda: wire.checked(node.call("ListPartitionReassignments", 0, CONTROLLER_PORT)))
         node.is_apart = True

@@ -25,9 +25,6 @@ SETTINGS = {
     "broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 10_000, "replica.fetch.backoff.ms": 200,
     "offsets.topic.num.partitions": 4, "transaction.state.log.num.partitions": 4,
 }
-# Millstream has no share groups.
-FEATURES = ("--feature", "share.version=0")
-
 # Kafka's brokers and controllers have SCRAM credentials only from the metadata, so the nodes' own needs this step.
 FIRST_USER = ("--add-scram", f"{SCRAM}=[name=node,password={password_of('node')}]")
 
@@ -37,7 +34,7 @@ def under_kafka(cluster, settings=None):
     brokers = [cluster.add(number, "broker", [4]) for number in (1, 2, 3)]
     kafka = cluster.add(4, controllers=[4], kind=KafkaNode)
     kafka.settings["metadata.log.max.record.bytes.between.snapshots"] = 2000
-    kafka.format("--standalone", *FEATURES, *(FIRST_USER if cluster.protection else ()))
+    kafka.format("--standalone", *(FIRST_USER if cluster.protection else ()))
     return cluster.start(*brokers, kafka)
 
 
@@ -149,6 +146,7 @@ def describe_by_tools(cluster):
     ]
     expect_output(rows, "MetadataQuorumCommand", *controller, "describe", "--replication")
     levels = {"metadata.version": "4.3-IV0", "kraft.version": 1, "transaction.version": 2, "streams.version": 0}
+    levels["share.version"] = 1
     for target in (broker, controller):
         rows = [rf"{name}\s.*FinalizedVersionLevel: {level}" for name, level in levels.items()]
         expect_output(rows, "FeatureCommand", *target, "describe")

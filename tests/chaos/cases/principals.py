@@ -67,7 +67,7 @@ def mixed_quorum(cluster):
     cluster.settings |= PATIENT | {"default.replication.factor": 2, "transaction.state.log.replication.factor": 2}
     cluster.settings |= {"offsets.topic.replication.factor": 2}
     kafka = cluster.add(3, "controller", kind=KafkaNode)
-    kafka.format("--standalone", "--feature", "share.version=0")
+    kafka.format("--standalone")
     cluster.start(kafka)
     ours = [cluster.add(number) for number in (1, 2)]
     for node in ours:

@@ -33,6 +33,32 @@ fn settings_are_described() {
     assert!(message.contains("`millstream topics list`"), "{message}");
 }
 
+#[test]
+fn dead_letters_come_by_a_command_that_says_whom_they_shut_out() {
+    let mut broker = Node::start();
+    let share = |broker: &Node| {
+        let all = json(&broker.run(&["cluster", "features", "--json"]));
+        let row = all.as_array().unwrap().iter().find(|row| row["feature"] == "share.version");
+        ["level", "supported_max"].map(|field| row.unwrap()[field].as_i64().unwrap())
+    };
+    assert_eq!(share(&broker), [1, 2]);
+    let raised = finish(broker.command(&["cluster", "set-feature", "share.version=2"]), b"");
+    assert!(raised.status.success() && text(raised.stderr).contains("shuts out Kafka 4.3 nodes"));
+    broker.stop();
+    broker.restart();
+    assert_eq!(share(&broker), [2, 2]);
+    for (level, words) in [
+        ("share.version=1", "add --downgrade"),
+        ("share.version=3", "has no level 3"),
+        ("later.version=1", "does not know the feature"),
+    ] {
+        let message = broker.refuse(&["cluster", "set-feature", level]);
+        assert!(message.contains(words), "{message}");
+    }
+    broker.run(&["cluster", "set-feature", "share.version=1", "--downgrade"]);
+    assert_eq!(share(&broker), [1, 2]);
+}
+
 /// Each row is a command and a part of its expected output or error message.
 #[test]
 fn what_is_altered_and_deleted_is_said_and_done() {

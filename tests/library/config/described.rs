@@ -82,7 +82,9 @@ fn everything_is_described_as_by_kafka() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let rest: Vec<_> = ours.keys().map(|(_, name)| name.as_str()).collect();
+    let rest = ours.keys().map(|(_, name)| name.as_str());
+    let (of_4_4, rest): (Vec<_>, Vec<_>) = rest.partition(|name| name.contains("deadletterqueue"));
+    assert_eq!(of_4_4.len(), 8, "the settings of dead letters: {of_4_4:?}");
     assert_eq!(rest.len(), 33, "only our own settings are left: {rest:?}");
 }
 

@@ -36,6 +36,35 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("group.consumer.min.assignment.interval.ms", "1001", &[]),
     ("group.consumer.heartbeat.interval.ms", "6000", &[]),
     ("group.consumer.session.timeout.ms", "50000", &[]),
+    ("group.share.max.session.timeout.ms", "44999", &[]),
+    ("group.share.max.heartbeat.interval.ms", "4999", &[]),
+    ("group.share.max.assignment.interval.ms", "999", &[]),
+    ("group.share.min.assignment.interval.ms", "1001", &[]),
+    ("group.share.heartbeat.interval.ms", "6000", &[]),
+    ("group.share.session.timeout.ms", "50000", &[]),
+    (
+        "group.share.min.record.lock.duration.ms",
+        "30000",
+        &["group.share.record.lock.duration.ms=20000"],
+    ),
+    (
+        "group.share.max.record.lock.duration.ms",
+        "30000",
+        &["group.share.record.lock.duration.ms=40000"],
+    ),
+    ("group.share.min.delivery.count.limit", "3", &["group.share.delivery.count.limit=2"]),
+    ("group.share.max.delivery.count.limit", "5", &["group.share.delivery.count.limit=6"]),
+    (
+        "group.share.min.partition.max.record.locks",
+        "2000",
+        &["group.share.partition.max.record.locks=1000"],
+    ),
+    (
+        "group.share.max.partition.max.record.locks",
+        "2000",
+        &["group.share.partition.max.record.locks=3000"],
+    ),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "5", &[]),
     ("group.streams.max.session.timeout.ms", "44999", &[]),
     ("group.streams.max.heartbeat.interval.ms", "4999", &[]),
     ("group.streams.max.assignment.interval.ms", "999", &[]),
@@ -126,7 +155,7 @@ fn effective_broker_settings_change_brokers() {
         overrides.push(&setting);
         assert_ne!(amount(&overrides), amount(beside), "{setting}");
         let refused = given(&overrides).is_err();
-        let is_bound = ["group.consumer.m", "group.streams.m"]
+        let is_bound = ["group.consumer.m", "group.share.m", "group.streams.m"]
             .iter()
             .any(|bounds| definition.name.starts_with(bounds));
         let by_others = [

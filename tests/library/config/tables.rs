@@ -45,6 +45,15 @@ const OWN: &[&str] = &[
     "wal.file.bytes",
 ];
 
+/// Settings that Kafka has from 4.4 on.
+const OF_DEAD_LETTERS: &[&str] = &[
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.copy.record.enable",
+    "errors.deadletterqueue.group.enable",
+    "errors.deadletterqueue.topic.name",
+    "errors.deadletterqueue.topic.name.prefix",
+];
+
 /// Defaults that differ from Kafka's, so that a broker starts without a configuration file.
 const OWN_DEFAULTS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
@@ -91,7 +100,8 @@ fn every_setting_of_kafka_is_there_as_kafka_has_it() {
     for resource in ["broker", "broker-quota", "topic", "group", "client-metrics", "ip-quota"] {
         for definition in table(resource) {
             let is_kafkas = known.contains(&(resource, definition.name));
-            assert_ne!(is_kafkas, OWN.contains(&definition.name), "{}", definition.name);
+            let is_added = [OWN, OF_DEAD_LETTERS].iter().any(|it| it.contains(&definition.name));
+            assert_ne!(is_kafkas, is_added, "{}", definition.name);
         }
     }
 }

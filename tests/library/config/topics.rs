@@ -146,6 +146,11 @@ fn groups_stay_in_the_ranges_of_their_broker() {
             "expected at most group.consumer.max.session.timeout.ms, which is 50000",
         ),
         (
+            "errors.deadletterqueue.topic.name",
+            "__consumer_offsets",
+            "expected a name that does not start with __, which marks internal topics",
+        ),
+        (
             "streams.num.standby.replicas",
             "3",
             "expected at most group.streams.max.standby.replicas, which is 2",

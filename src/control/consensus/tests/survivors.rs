@@ -198,7 +198,7 @@ fn a_changed_voter_list_is_reported() {
 fn fitness(leader_is_millstream: bool, lacks_feature: bool) -> VoterFitness {
     VoterFitness {
         end: Offset::new(i64::MAX),
-        lacking_feature: lacks_feature.then(|| ("share.version".to_owned(), 1)),
+        lacking_feature: lacks_feature.then(|| ("share.version".to_owned(), 3)),
         is_millstream: Some([(NodeId::new(0), leader_is_millstream)].into()),
     }
 }
@@ -206,7 +206,7 @@ fn fitness(leader_is_millstream: bool, lacks_feature: bool) -> VoterFitness {
 #[test]
 fn a_controller_joins_neither_kafka_nor_a_cluster_that_it_cannot_lead() {
     for (unfit, text) in
-        [(fitness(false, false), "a Kafka controller"), (fitness(true, true), "share.version=1")]
+        [(fitness(false, false), "a Kafka controller"), (fitness(true, true), "share.version=3")]
     {
         let mut world = cluster(0, 1, 0);
         let new = world.add_node(0);

@@ -31,7 +31,7 @@ use super::{
 use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder, resource_type,
+    MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder, consequence_of_level, resource_type,
 };
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -216,6 +216,7 @@ impl ActiveController {
             super::decide(image, &policy, &mut self.prng, command)
         };
         self.write_records(&decision.records);
+        self.events.extend(decision.records.iter().filter_map(consequence));
         let has_new_rules =
             matches!(command, Command::AlterSettings { .. } | Command::UpdateFeatures { .. });
         if has_new_rules && !decision.records.is_empty() {
@@ -279,8 +280,8 @@ impl ActiveController {
     }
 
     /// Writes the cluster's initial feature levels. They come from `formatted`, the records of
-    /// Kafka's `storage format`, clamped to the supported range. Without such records, the highest
-    /// supported levels are used. Unusable records are ignored: the caller has made sure with
+    /// Kafka's `storage format`, clamped to the supported range. Without such records, the default
+    /// levels are used. Unusable records are ignored: the caller has made sure with
     /// `check_formatted_records` that no carried record is among them.
     fn bootstrap(&mut self, formatted: &[Vec<u8>]) {
         let mut loader = Loader::new(self.head().cluster_id);
@@ -290,7 +291,7 @@ impl ActiveController {
         let (mut image, supported) = (Image::clone(loader.image()), supported_features());
         if image.feature_level(METADATA_VERSION) == 0 {
             let all = supported.iter().filter(|it| it.name != MILLSTREAM_REPLICATION);
-            image.features = all.map(|it| (it.name.to_owned(), it.level_max)).collect_tree();
+            image.features = all.map(|it| (it.name.to_owned(), it.default_level())).collect_tree();
         }
         for (name, level) in &mut image.features {
             let feature = supported.iter().find(|it| it.name == name);
@@ -323,6 +324,12 @@ impl ActiveController {
         records.extend((!has_it("")).then(|| record("", Some(self.defaults.in_sync_min))));
         self.write_records(&records);
     }
+}
+
+/// The warning to log for a new feature level, since a response that succeeds has no message.
+fn consequence(record: &MetadataRecord) -> Option<Event> {
+    let MetadataRecord::Feature { name, level } = record else { return None };
+    consequence_of_level(name, *level).map(|text| Event::ClusterProblem(text.to_owned()))
 }
 
 fn in_sync_min_record(resource_type: i8, resource: &str, value: Option<usize>) -> MetadataRecord {

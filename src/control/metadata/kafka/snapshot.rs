@@ -40,7 +40,7 @@ impl Image {
         // Reset `metadata.version`: a standalone broker's level says nothing about its records.
         image.features.remove(METADATA_VERSION);
         for feature in FEATURES {
-            image.features.entry(feature.name.to_owned()).or_insert(feature.level_max);
+            image.features.entry(feature.name.to_owned()).or_insert(feature.default_level());
         }
         // Enable KIP-966, or the last in-sync replica could lead again after losing records.
         image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::controller::Reachability;
 use crate::metadata::{
-    ControllerNode, OFFSETS_TOPIC, RESTORED_EPOCH, STREAMS_VERSION, TRANSACTIONS_TOPIC,
+    ControllerNode, OFFSETS_TOPIC, RESTORED_EPOCH, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTIONS_TOPIC,
 };
 use crate::types::LeaderEpoch;
 
@@ -66,11 +67,12 @@ impl ControlBench {
 #[test]
 fn a_formatted_cluster_gets_the_supported_part_of_its_features() {
     let mut bench = ControlBench::new(TWO_IN_SYNC);
-    assert_eq!(bench.controller.head().features.len(), 5);
+    assert_eq!(bench.controller.head().features.len(), 6);
+    assert_eq!(bench.controller.head().feature_level(SHARE_VERSION), 1);
     let pinned = bench.controller.head().settings(resource_type::BROKER, "").unwrap();
     assert_eq!(pinned[IN_SYNC_MIN_SETTING], "2");
     let mut formatted = Image::new(CLUSTER);
-    formatted.features = [(METADATA_VERSION.into(), 14), ("share.version".into(), 1)].into();
+    formatted.features = [(METADATA_VERSION.into(), 14), ("later.version".into(), 1)].into();
     // The previous controller lost leadership during its bootstrap transaction.
     bench.append(&[vec![1, 23, 0, 0]]);
     bench.fail_over(&formatted.kafka_records());
@@ -467,6 +469,20 @@ fn internal_topics_grow_to_three_replicas_unless_their_factor_is_set() {
     let mut bench = ControlBench::with_brokers(4, &[]);
     bench.create(OFFSETS_TOPIC, 1, -1).unwrap();
     assert_eq!(bench.partitions(OFFSETS_TOPIC)[0].replicas.len(), 3);
+}
+
+#[test]
+fn dead_letters_and_kafka_4_3_brokers_exclude_each_other() {
+    let as_kafka = |it: &mut Broker| _ = it.features.insert(SHARE_VERSION.into(), (0, 1));
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    bench.set_feature(SHARE_VERSION, 2).unwrap();
+    let mut kafka = bench.process(2);
+    as_kafka(&mut kafka);
+    let refusal = bench.register(&kafka).unwrap_err().to_string();
+    assert!(refusal.contains("downgrade --feature share.version=1"), "{refusal}");
+    bench.set_feature(SHARE_VERSION, 1).unwrap();
+    bench.start_as(2, as_kafka);
+    assert!(bench.set_feature(SHARE_VERSION, 2).unwrap_err().contains("broker 2 supports 0 to 1"));
 }
 
 #[test]
