@@ -140,6 +140,10 @@ bugs! {
     AssignTaken,
     /// Keeps members whose sessions have expired.
     KeepDeadMembers,
+    /// At restart, forgets which partitions of a share group have state, and initializes them again.
+    ForgetInitializedPartitions,
+    /// Assigns a share group's partitions only as far as they divide evenly among its members.
+    LeaveSharePartitionsUnassigned,
     /// Completes a move to another log directory before the copy is synced.
     MoveUnsynced,
     /// Loses records appended while a partition was being copied to another log directory.

@@ -24,9 +24,9 @@ use crate::handlers::{
     describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, streams_group_describe,
-    streams_group_heartbeat, sync_group, telemetry, txn_offset_commit, unregister_broker,
-    update_features, write_txn_markers,
+    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_groups,
+    streams_group_describe, streams_group_heartbeat, sync_group, telemetry, txn_offset_commit,
+    unregister_broker, update_features, write_txn_markers,
 };
 use crate::protocol::ApiKey;
 use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
@@ -448,6 +448,13 @@ static TABLE: &[Row] = &[
         .guarded(Alter)
         .forwarded(0..=0, raft_voters::remove)
         .quorum(),
+    row(ApiKey::ShareGroupHeartbeat, Writes(Groups))
+        .data_path()
+        .needs(Read, Group)
+        .local(1..=1, share_groups::heartbeat::handle),
+    row(ApiKey::ShareGroupDescribe, Reads(Groups))
+        .needs(Describe, Group)
+        .local(1..=1, share_groups::describe::handle),
     row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
         .data_path()
         .needs(Read, Group)
@@ -455,6 +462,12 @@ static TABLE: &[Row] = &[
     row(ApiKey::StreamsGroupDescribe, Reads(Groups))
         .needs(Describe, Group)
         .local(0..=0, streams_group_describe::handle),
+    row(ApiKey::AlterShareGroupOffsets, Changes)
+        .needs(Read, Group)
+        .local(0..=0, share_groups::alter_offsets::handle),
+    row(ApiKey::DeleteShareGroupOffsets, Changes)
+        .needs(Delete, Group)
+        .local(0..=0, share_groups::delete_offsets::handle),
     of_nodes(ApiKey::Vote).quorum(),
     of_nodes(ApiKey::BeginQuorumEpoch).quorum(),
     of_nodes(ApiKey::EndQuorumEpoch).quorum(),

@@ -1,18 +1,26 @@
-//! DeleteGroups: deletes empty groups and their offsets.
+//! DeleteGroups: deletes empty groups and their offsets. Share groups take a second request to
+//! their coordinator, which deletes their state at the share coordinators first.
 
 use crate::acl::AclOperation;
-use crate::coordinator::group::{Request, Response};
+use crate::coordinator::group::{GroupError, Request, Response, ShareStateChange};
+use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
-use crate::protocol::{Array, Message as _};
-use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, NextWait};
+use crate::request::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond, in_order};
 use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct DeleteGroups {
     places: Vec<usize>,
+}
+
+/// The results of all groups, while the share groups among them are being deleted.
+#[derive(Debug)]
+struct DeleteShareGroups {
+    groups: Vec<(String, Result<(), GroupError>)>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -24,21 +32,55 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.ask_about_groups(frame, AclOperation::Delete, groups, question, api)
 }
 
-impl Respond for DeleteGroups {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+impl DeleteGroups {
+    fn results(&self, answers: Vec<Response>) -> DeleteShareGroups {
         let deleted = answers.into_iter().flat_map(|answer| match answer {
             Response::Delete(groups) => groups,
             other => unreachable!("a deletion was answered by {other:?}"),
         });
-        let groups = in_order(&self.places, deleted);
-        let results: Vec<DeletableGroupResult<'_>> = groups
-            .iter()
-            .map(|(group_id, result)| DeletableGroupResult {
-                group_id,
-                error_code: result.err().map_or(0, |error| group_error_code(error).code()),
-                error_message: None,
-            })
-            .collect();
+        DeleteShareGroups { groups: in_order(&self.places, deleted) }
+    }
+}
+
+impl Respond for DeleteGroups {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        self.results(answers).respond(ctx, Vec::new(), to);
+    }
+
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) -> NextWait {
+        let next = self.results(answers);
+        let shares = next.groups.iter().filter(|(_, it)| *it == Err(GroupError::IsShareGroup));
+        let questions = shares.take(QUESTIONS_MAX).map(|(group, _)| {
+            let change = ShareStateChange::DeleteGroup;
+            let request = Request::ChangeShareState { group: group.clone(), change };
+            (ctx.partition_of_group(group), CoordinatorRequest::Groups(Box::new(request)))
+        });
+        let questions: Vec<_> = questions.collect();
+        ctx.call_coordinators(to, questions, CallingApi::Groups(Box::new(next)))
+    }
+}
+
+impl Respond for DeleteShareGroups {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        let mut of_shares = answers.into_iter().map(|answer| match answer {
+            Response::ChangeShareState(Ok(outcome)) => {
+                outcome.failures.values().next().map_or(ErrorCode::None, |failure| failure.code)
+            }
+            Response::ChangeShareState(Err(refused)) => group_error_code(refused.error),
+            other => unreachable!("a deletion was answered by {other:?}"),
+        });
+        let results = self.groups.iter().map(|(group_id, result)| {
+            let code = match result {
+                Ok(()) => ErrorCode::None,
+                // The client retries the groups beyond `QUESTIONS_MAX`.
+                Err(GroupError::IsShareGroup) => {
+                    of_shares.next().unwrap_or(ErrorCode::CoordinatorLoadInProgress)
+                }
+                Err(error) => group_error_code(*error),
+            };
+            DeletableGroupResult { group_id, error_code: code.code(), error_message: None }
+        });
+        let results: Vec<_> = results.collect();
         let response = DeleteGroupsResponse { results: Array::new(&results), ..Default::default() };
         ctx.responder.respond(to.correlation_id, to.version, &response, []);
     }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream::config::{
-    Assignor, BrokerSettings, ClassicGroups, ConsumerGroups, GroupSettings, Machine,
-    OffsetSettings, Sources, StreamsGroups,
+    Assignor, BrokerSettings, ClassicGroups, ConsumerGroups, Machine, OffsetSettings, ShareGroups,
+    Sources, StreamsGroups,
 };
 use millstream::coordinator::group::{
     AppendFailure, AppendId, Effect, GroupRecord, Groups, ReplyId, Request, Response, Settings,
-    SettingsOfGroups,
+    SettingsOfGroups, StateCall,
 };
+use millstream::coordinator::share::{ShareFailure, ShareRequest};
 use millstream::prng::Prng;
 use millstream::types::{Instant, Now, ProducerId, Timestamp, TrustedClock, Uuid};
 
@@ -19,14 +20,14 @@ use super::cluster::Cluster;
 
 pub const START_MILLIS: u64 = 1_700_000_000_000;
 
-/// The group settings of a broker with default configuration.
-fn group_defaults() -> GroupSettings {
+fn broker_defaults() -> BrokerSettings {
     let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
     let sources = Sources { file: None, overrides: &[], machine, strict: true };
-    BrokerSettings::resolve(&sources).unwrap().settings.group_defaults
+    BrokerSettings::resolve(&sources).unwrap().settings
 }
 
 pub fn settings() -> Settings {
+    let broker = broker_defaults();
     Settings {
         classic: ClassicGroups {
             session_timeout_min: Duration::from_secs(6),
@@ -43,7 +44,8 @@ pub fn settings() -> Settings {
             downgrade: true,
         }),
         streams: StreamsGroups { members_max: 1000, served: true },
-        groups: SettingsOfGroups { defaults: group_defaults(), own: Arc::default() },
+        share: ShareGroups { members_max: 1000, ..broker.share_groups },
+        groups: SettingsOfGroups { defaults: broker.group_defaults, own: Arc::default() },
         offsets: OffsetSettings {
             partitions: 50,
             replication_factor: None,
@@ -77,6 +79,8 @@ pub struct Life {
     log: Vec<Logged>,
     /// Pending appends, oldest first.
     pub appends: VecDeque<(AppendId, Vec<GroupRecord>)>,
+    /// Unanswered calls to share coordinators, oldest first.
+    pub calls: VecDeque<(StateCall, ShareRequest)>,
     pub answers: Vec<(ReplyId, Response)>,
     pub millis: u64,
     /// How far the wall clock is ahead of the elapsed time.
@@ -101,6 +105,7 @@ impl Life {
             groups,
             log: Vec::new(),
             appends: VecDeque::new(),
+            calls: VecDeque::new(),
             answers: Vec::new(),
             millis: 0,
             ahead_millis: 0,
@@ -128,6 +133,7 @@ impl Life {
         for effect in out {
             match effect {
                 Effect::Respond { reply, response } => self.answers.push((reply, response)),
+                Effect::AskShareState(call) => self.calls.push_back(*call),
                 Effect::Append { id, records } => self.appends.push_back((id, records)),
             }
         }
@@ -150,6 +156,10 @@ impl Life {
             None => Logged::Plain(record),
         }));
         self.call(|groups, now, out| groups.appended(now, id, Ok(()), out));
+    }
+
+    pub fn answer_call(&mut self, call: &StateCall, result: Result<(), ShareFailure>) {
+        self.call(|groups, now, out| groups.share_state_answered(now, call, result, out));
     }
 
     /// Makes a transaction marker durable, ahead of all pending appends.
@@ -246,6 +256,7 @@ impl Life {
         before.unload(&mut out);
         self.take(out);
         self.appends.clear();
+        self.calls.clear();
         self.call(|groups, now, out| groups.loaded(now, out));
     }
 }

@@ -7,7 +7,9 @@ mod large;
 mod life;
 mod random;
 mod random_consumers;
+mod random_shares;
 mod random_streams;
+mod shares;
 mod show;
 mod steps;
 mod streams;
@@ -69,6 +71,11 @@ fn random_consumers_share_partitions_and_nobody_has_another_ones() {
 #[test]
 fn random_threads_share_tasks_and_nobody_does_another_ones() {
     seeds().for_each(random_streams::live);
+}
+
+#[test]
+fn random_share_groups_assign_only_partitions_with_state_and_never_reset_them() {
+    seeds().for_each(random_shares::live);
 }
 
 #[test]

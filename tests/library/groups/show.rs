@@ -11,6 +11,7 @@ use millstream::types::PartitionIndex;
 
 use super::cluster::Cluster;
 use super::consumers;
+use super::shares;
 use super::streams;
 
 /// `a#1` for the first member id that client `a` got, and so on.
@@ -83,7 +84,7 @@ pub fn show(names: &mut Names, cluster: &Cluster, response: &Response) -> Vec<St
                 format!("{id} instance {instance}: {result}")
             })
             .collect(),
-        Response::ConsumerHeartbeat(answer) => {
+        Response::ConsumerHeartbeat(answer) | Response::ShareHeartbeat(answer) => {
             vec![consumers::show_heartbeat(names, cluster, answer)]
         }
         Response::DescribeConsumers(groups) => {
@@ -93,6 +94,11 @@ pub fn show(names: &mut Names, cluster: &Cluster, response: &Response) -> Vec<St
         Response::DescribeStreams(groups) => {
             groups.iter().flat_map(|group| streams::show_described(names, group)).collect()
         }
+        Response::DescribeShares(groups) => {
+            groups.iter().flat_map(shares::show_described).collect()
+        }
+        Response::ChangeShareState(answer) => vec![shares::show_outcome(cluster, answer)],
+        Response::SharePartitions(topics) => vec![shares::show_topics(topics.as_ref().unwrap())],
         Response::Commit(topics) => topics.iter().flat_map(show_committed).collect(),
         Response::Fetch(groups) => groups.iter().flat_map(show_fetched).collect(),
         Response::DeleteOffsets(Ok(topics)) => topics
@@ -108,6 +114,7 @@ pub fn show(names: &mut Names, cluster: &Cluster, response: &Response) -> Vec<St
                 let kind = match group.kind {
                     "classic" => "",
                     "consumer" => " of consumers",
+                    "share" => " of share consumers",
                     _ => " of an application",
                 };
                 format!("{} {:?} type {:?}{kind}", group.group, group.state, group.protocol_type)

@@ -15,7 +15,8 @@
 //!   steps), `policy NAME` (`group.consumer.migration.policy`), `standbys COUNT`
 //!   (`group.streams.num.standby.replicas`)
 //! - `commit ... producer=ID` (in a transaction), `marker ID commit|abort`, `fetch ... stable=no`
-//! - for the consumer protocol see `consumers.rs`, and for streams groups `streams.rs`
+//! - for the consumer protocol see `consumers.rs`, for streams groups `streams.rs`, and for share
+//!   groups `shares.rs`
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use millstream::types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, Prod
 
 use super::consumers;
 use super::life::{Life, settings};
+use super::shares;
 use super::show::{Names, show};
 use super::streams;
 
@@ -41,6 +43,7 @@ pub fn play(text: &str) -> String {
         group: "g".to_owned(),
         hold: false,
         epochs: BTreeMap::new(),
+        calls: Vec::new(),
     };
     let mut played = String::new();
     for line in text.lines().filter(|line| !line.starts_with("  ")) {
@@ -67,6 +70,8 @@ struct Stage {
     hold: bool,
     /// The latest epoch that each consumer-protocol member has received.
     epochs: BTreeMap<String, i32>,
+    /// Calls to share coordinators that have been shown and await their `answer` step.
+    calls: Vec<shares::SentCall>,
 }
 
 /// The arguments of a step: positional words, and `name=value` pairs.
@@ -126,6 +131,7 @@ impl Stage {
             "restart" => self.life.restart(),
             "max" => {
                 self.life.settings.classic.members_max = words.plain[0].parse().unwrap();
+                self.life.settings.share.members_max = self.life.settings.classic.members_max;
                 self.life.restart();
             }
             "topic" => self.life.topic(words.plain[0], words.plain[1].parse().unwrap()),
@@ -135,6 +141,7 @@ impl Stage {
                 self.life.settings.groups.defaults.streams.standby_replicas = count;
                 self.life.groups.configure(self.life.settings.clone());
             }
+            "answer" => shares::answer(&mut self.life, &mut self.calls, &words),
             "topics" => self.life.topics_deleted(&words.plain[1..]),
             "in" => self.group = words.plain[0].replace('-', ""),
             _ => {
@@ -149,10 +156,15 @@ impl Stage {
         if !self.hold {
             finish(&mut self.life);
         }
+        self.results()
+    }
+
+    /// The responses and the calls to share coordinators since the last step.
+    fn results(&mut self) -> Vec<String> {
         let mut came = Vec::new();
         for (reply, response) in std::mem::take(&mut self.life.answers) {
             match &response {
-                Response::ConsumerHeartbeat(Ok(beat)) => {
+                Response::ConsumerHeartbeat(Ok(beat)) | Response::ShareHeartbeat(Ok(beat)) => {
                     self.epochs.insert(beat.member_id.clone(), beat.epoch);
                 }
                 Response::StreamsHeartbeat(Ok(beat)) => {
@@ -164,6 +176,8 @@ impl Stage {
             let lines = show(&mut self.names, &self.life.cluster, &response);
             came.extend(lines.into_iter().map(|line| format!("{who}{line}")));
         }
+        came.extend(self.life.calls.iter().map(|it| shares::show_call(&self.life.cluster, &it.1)));
+        self.calls.extend(self.life.calls.drain(..));
         came
     }
 
@@ -199,6 +213,9 @@ impl Stage {
                 let beat = streams::heartbeat(group, words, &self.epochs);
                 Request::StreamsHeartbeat(Box::new(beat))
             }
+            "share" => Request::ShareHeartbeat(shares::heartbeat(group, words, &self.epochs)),
+            "reset" | "drop" | "purge" => shares::change(group, verb, words, &self.life.cluster),
+            "initialized" => Request::SharePartitions { group },
             "leave" => {
                 let members = words.plain.iter().map(|word| self.leaving(word)).collect();
                 Request::Leave(LeaveRequest { group, members })
@@ -296,6 +313,7 @@ fn about(groups: Vec<String>, verb: &str, words: &Words<'_>) -> Request {
         "describe" => Request::Describe { groups },
         "members" => Request::DescribeConsumers { groups },
         "tasks" => Request::DescribeStreams { groups },
+        "sharers" => Request::DescribeShares { groups },
         "delete" => Request::Delete { groups },
         "list" => {
             let words = |name| words.text(name).into_iter().collect();

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::CoordinatorHost;
+use super::{CoordinatorHost, Wait};
 use crate::config::GroupSettings;
 use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
 use crate::metadata::resource_type;
@@ -32,6 +32,7 @@ pub(super) fn settings(parts: &Parts) -> Settings {
         classic: broker.classic_groups,
         consumer: Arc::new(broker.consumer_groups.clone()),
         streams: broker.streams_groups,
+        share: broker.share_groups,
         groups: SettingsOfGroups { defaults: broker.group_defaults, own },
         offsets: broker.offsets,
     }
@@ -51,6 +52,11 @@ impl CoordinatorHost<'_> {
                 Effect::Respond { reply, response } => {
                     self.carry_out(id, effects);
                     return self.respond(reply, Answer::Group(Box::new(response)));
+                }
+                Effect::AskShareState(question) => {
+                    let (call, request) = *question;
+                    let reply = self.reply_to_host(Wait::GroupShareState(id, call));
+                    self.parts.outbound.ask_share_state(request, reply);
                 }
                 Effect::Append { id: append, records } => {
                     let producer = self

@@ -180,6 +180,11 @@ impl CoordinatorHost<'_> {
                     self.end_group_transaction(id, marker);
                 }
             }
+            (Wait::GroupShareState(id, call), Answer::ShareState(response)) => {
+                self.with_machine(id, |it: &mut Groups, out| {
+                    it.share_state_answered(now, &call, response.map(drop), out)
+                });
+            }
             (Wait::Verification(pending), Answer::Transaction(response)) => {
                 self.verification_answered(now, *pending, *response);
             }

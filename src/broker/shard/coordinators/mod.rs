@@ -24,7 +24,7 @@ use self::remote::RemoteTransactions;
 use self::verification::PendingVerification;
 use super::images::partitions_of;
 use super::{Effects, Parts};
-use crate::coordinator::group::Groups;
+use crate::coordinator::group::{Groups, StateCall};
 use crate::coordinator::transaction::MarkerId;
 use crate::coordinator::{AppendId, ReplyId};
 use crate::metadata::Image;
@@ -45,6 +45,8 @@ enum Wait {
     SentMarker(TopicPartition, MarkerId),
     /// A marker that is being appended to this partition, and the reply address of its sender.
     ReceivedMarker(TopicPartition, Marker, Reply),
+    /// A call of this partition's group coordinator to a share coordinator.
+    GroupShareState(TopicPartition, StateCall),
     Verification(Box<PendingVerification>),
     /// A block of producer ids from the controller.
     ProducerIds,
@@ -201,7 +203,10 @@ impl Coordinators {
     /// Forgets the pending appends, reads and sent markers of a partition's coordinator.
     fn end_waits(&mut self, id: TopicPartition) {
         let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
-            Wait::Append(of, ..) | Wait::Load(of) | Wait::SentMarker(of, _) => *of == id,
+            Wait::Append(of, ..)
+            | Wait::Load(of)
+            | Wait::SentMarker(of, _)
+            | Wait::GroupShareState(of, _) => *of == id,
             Wait::ReceivedMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
         });
         let keys: Vec<u64> = of_partition.map(|(key, _)| *key).collect();

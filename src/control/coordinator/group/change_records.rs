@@ -1,8 +1,9 @@
-//! Record encoding and decoding shared by consumer groups and streams groups. Both store each
+//! Record encoding and decoding shared by consumer, streams and share groups. All store each
 //! change as one record; their formats differ only in the message types and in whether partitions
 //! or tasks are assigned.
 
 use crate::protocol::Array;
+use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
 /// Defines `record`, `decode` and `Change::is_tombstone` for the `Change` enum in scope.
 ///
@@ -63,7 +64,7 @@ macro_rules! change_records {
 pub(super) use change_records;
 
 /// Defines `target_epoch` and `read_target_epoch`, which encode and decode a group's target
-/// assignment epoch as the message `$value`. Consumer and streams groups use messages with the same
+/// assignment epoch as the message `$value`. All kinds of groups use messages with the same
 /// fields, where 0 stands for an unknown timestamp.
 macro_rules! target_epoch_value {
     ($value:ident) => {
@@ -100,6 +101,20 @@ pub(super) fn partition_lists<K: PartialEq>(
         }
     }
     lists
+}
+
+pub(super) fn by_topic(
+    partitions: impl Iterator<Item = (TopicPartition, i32)>,
+) -> Vec<PartitionList<Uuid>> {
+    partition_lists(partitions.map(|(it, epoch)| (it.topic, it.partition.get(), epoch)))
+}
+
+pub(super) fn partitions(
+    topic: Uuid,
+    indexes: Array<'_, i32>,
+) -> impl Iterator<Item = TopicPartition> {
+    let indexes = indexes.iter().map(PartitionIndex::new);
+    indexes.map(move |partition| TopicPartition { topic, partition })
 }
 
 /// Yields the assignment epochs for a record's list of partitions: first the `recorded` ones, then

@@ -94,6 +94,7 @@ impl Group {
             Kind::Classic(group) => group.check_commit(request),
             Kind::Consumer(group) => group.check_commit(&turn.cluster.image, request),
             Kind::Streams(group) => group.check_commit(request),
+            Kind::Share(_) => Err(GroupError::IsShareGroup),
         }
     }
 
@@ -105,7 +106,7 @@ impl Group {
         turn: &Turn<'_>,
         request: &CommitRequest,
     ) -> Result<(), GroupError> {
-        if request.is_anonymous() {
+        if request.is_anonymous() && !matches!(self.kind, Kind::Share(_)) {
             return Ok(());
         }
         match self.check_commit(turn, request) {
@@ -115,14 +116,15 @@ impl Group {
         }
     }
 
-    /// Checks whether the client may fetch offsets. Classic groups allow any client.
+    /// Checks whether the client may fetch offsets. Classic groups allow any client, and so do
+    /// share groups, which have no offsets here.
     pub(super) fn check_fetch(
         &self,
         member_id: Option<&str>,
         epoch: i32,
     ) -> Result<(), GroupError> {
         match &self.kind {
-            Kind::Classic(_) => Ok(()),
+            Kind::Classic(_) | Kind::Share(_) => Ok(()),
             Kind::Consumer(group) => group.check_fetch(member_id, epoch, self.changing.is_some()),
             Kind::Streams(group) => {
                 group.roster.check_fetch(member_id, epoch, self.changing.is_some())
@@ -174,12 +176,15 @@ impl Group {
         request: DeleteOffsetsRequest,
         reply: ReplyId,
     ) {
-        if let Kind::Classic(group) = &self.kind
-            && group.state != GroupState::Empty
-            && !group.of_consumers()
-        {
-            let refused = Response::DeleteOffsets(Err(GroupError::NonEmptyGroup));
-            return turn.respond(reply, refused);
+        let refusal = match &self.kind {
+            Kind::Classic(group) if group.state != GroupState::Empty && !group.of_consumers() => {
+                Some(GroupError::NonEmptyGroup)
+            }
+            Kind::Share(_) => Some(GroupError::IsShareGroup),
+            _ => None,
+        };
+        if let Some(error) = refusal {
+            return turn.respond(reply, Response::DeleteOffsets(Err(error)));
         }
         let mut places = BTreeSet::new();
         let mut topics = Vec::new();

@@ -10,6 +10,7 @@ use super::classic::{CONSUMER, ClassicGroup, Member, group_tombstone};
 use super::consumer::{ClassicMember, ConsumerGroup, Partitions, Subscription};
 use super::draft::{Draft, Undo};
 use super::kind::{Group, Kind};
+use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use super::turn::Turn;
 use super::{GroupError, GroupState, JoinRequest, Refused, embedded};
@@ -107,7 +108,8 @@ impl Group {
         true
     }
 
-    /// Converts an empty group to a classic group, because a member joins with that protocol.
+    /// Converts an empty group to a classic group, because a member joins with that protocol or
+    /// a share group is deleted.
     pub(super) fn downgrade_empty(&mut self, turn: &mut Turn<'_>, draft: &mut Draft) {
         self.kind.stop_timers(turn);
         let tombstones = self.kind.tombstones(&self.id);
@@ -132,10 +134,17 @@ impl Group {
                 self.become_kind(draft, Kind::Streams(streams));
                 Ok(())
             }
-            Kind::Classic(_) | Kind::Consumer(_) => {
+            Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) => {
                 let message = format!("Group {} is not a streams group.", self.id);
                 Err(Refused::new(GroupError::GroupIdNotFound, message))
             }
+        }
+    }
+
+    /// Makes this a share group if its id is unused. No existing group can be converted.
+    pub(super) fn create_share_group(&mut self, draft: &mut Draft) {
+        if self.is_vacant() {
+            self.become_kind(draft, Kind::Share(ShareGroup::new(Arc::clone(&self.id))));
         }
     }
 

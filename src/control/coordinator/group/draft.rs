@@ -14,7 +14,7 @@ use super::kind::{Group, Kind};
 use super::turn::Turn;
 use super::{
     AppendFailure, CoordinatorRecord, GroupError, GroupState, ReplyId, Request, Response, consumer,
-    streams,
+    share, streams,
 };
 
 /// Size of the records at which a [`Draft`] is full. Further requests wait for the next append.
@@ -25,6 +25,7 @@ const DRAFT_BYTES: usize = 256 << 10;
 pub(super) enum Undo {
     Consumer(consumer::Change),
     Streams(streams::Change),
+    Share(share::Change),
     /// Restores the group as it was before a protocol conversion.
     Kind(Box<Kind>),
 }

@@ -12,6 +12,9 @@ pub enum GroupError {
     GroupIdNotFound,
     /// The group has members.
     NonEmptyGroup,
+    /// The group is a share group, which takes no commits and is deleted only by
+    /// [`super::ShareStateChange::DeleteGroup`]. Clients get `GROUP_ID_NOT_FOUND`.
+    IsShareGroup,
     /// The group is full (`group.max.size`).
     GroupMaxSizeReached,
     /// A member of the group subscribes to the topic.

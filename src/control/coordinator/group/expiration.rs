@@ -137,7 +137,8 @@ pub(super) fn expire(
     let (mut looked_at, mut tombstones) = (0, Tombstones::default());
     let mut next = None;
     for (id, group) in groups.range_mut::<Arc<str>, _>((start, Bound::Unbounded)) {
-        if group.deleting || group.changing.is_some() {
+        // As in Kafka, share groups do not expire.
+        if group.deleting || group.changing.is_some() || matches!(group.kind, Kind::Share(_)) {
             continue;
         }
         looked_at += 1 + group.offsets.places().count();

@@ -1,4 +1,4 @@
-//! A group: its committed offsets, and its members in one of three protocols.
+//! A group: its committed offsets, and its members in one of four protocols.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use super::classic::{self, CONSUMER, ClassicGroup, RecordedGroup};
 use super::consumer::{self, ConsumerGroup};
 use super::draft::{Changing, Undo};
 use super::offsets::Offsets;
+use super::share::{self, SHARE, ShareGroup, StateJob};
 use super::streams::{self, STREAMS, StreamsGroup};
 use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState, ListedGroup};
@@ -18,6 +19,7 @@ pub(super) enum Kind {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
     Streams(StreamsGroup),
+    Share(ShareGroup),
 }
 
 #[derive(Debug)]
@@ -25,9 +27,11 @@ pub(super) struct Group {
     pub(super) id: Arc<str>,
     pub(super) offsets: Offsets,
     pub(super) kind: Kind,
-    /// The membership changes whose append is in flight. Covers consumer and streams groups and
-    /// protocol conversions, but not a classic group's own appends.
+    /// The membership changes whose append is in flight. A classic group's own appends are not
+    /// included.
     pub(super) changing: Option<Box<Changing>>,
+    /// A share group's calls to the share coordinators.
+    pub(super) state_job: Option<Box<StateJob>>,
     /// The group's tombstones are being appended.
     pub(super) deleting: bool,
     /// Set once an offset has been committed. As in Kafka, the group then stays visible even if all
@@ -42,6 +46,7 @@ impl Group {
             id,
             offsets: Offsets::default(),
             changing: None,
+            state_job: None,
             deleting: false,
             committed: false,
         }
@@ -57,7 +62,7 @@ impl Group {
     pub(super) fn classic(&mut self) -> Option<&mut ClassicGroup> {
         match &mut self.kind {
             Kind::Classic(group) => Some(group),
-            Kind::Consumer(_) | Kind::Streams(_) => None,
+            Kind::Consumer(_) | Kind::Streams(_) | Kind::Share(_) => None,
         }
     }
 
@@ -70,11 +75,12 @@ impl Group {
     pub(super) fn is_vacant(&self) -> bool {
         let is_busy = match &self.kind {
             Kind::Classic(group) => group.replacing.is_some(),
-            Kind::Consumer(_) | Kind::Streams(_) => false,
+            Kind::Consumer(_) | Kind::Streams(_) | Kind::Share(_) => false,
         };
         !is_busy
             && !self.deleting
             && self.changing.is_none()
+            && self.state_job.is_none()
             && !self.committed
             && self.offsets.is_empty()
             && !self.kind.exists()
@@ -94,6 +100,7 @@ impl Group {
             Kind::Classic(group) => ("classic", group.protocol_type.clone().unwrap_or_default()),
             Kind::Consumer(_) => ("consumer", CONSUMER.to_owned()),
             Kind::Streams(_) => (STREAMS, STREAMS.to_owned()),
+            Kind::Share(_) => (SHARE, SHARE.to_owned()),
         };
         let group = self.id.as_ref().to_owned();
         ListedGroup { group, protocol_type, state: kind.state(), kind: name }
@@ -107,6 +114,7 @@ impl Kind {
             Self::Classic(group) => group.exists(),
             Self::Consumer(group) => group.exists(),
             Self::Streams(group) => group.exists(),
+            Self::Share(group) => group.exists(),
         }
     }
 
@@ -116,6 +124,7 @@ impl Kind {
             Self::Classic(group) => group.state == GroupState::Empty && group.pending.is_empty(),
             Self::Consumer(group) => group.roster.is_empty(),
             Self::Streams(group) => group.roster.is_empty(),
+            Self::Share(group) => group.roster.is_empty(),
         }
     }
 
@@ -124,6 +133,7 @@ impl Kind {
             Self::Classic(group) => group.state,
             Self::Consumer(group) => group.state(),
             Self::Streams(group) => group.state(),
+            Self::Share(group) => group.state(),
         }
     }
 
@@ -132,6 +142,7 @@ impl Kind {
             Self::Classic(group) => group.members.len(),
             Self::Consumer(group) => group.roster.len(),
             Self::Streams(group) => group.roster.len(),
+            Self::Share(group) => group.roster.len(),
         }
     }
 
@@ -142,6 +153,7 @@ impl Kind {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.is_subscribed(topic),
             Self::Streams(group) => group.is_subscribed(topic),
+            Self::Share(group) => group.is_subscribed(topic),
         }
     }
 
@@ -151,6 +163,7 @@ impl Kind {
             Self::Classic(_) => vec![classic::group_tombstone(id)],
             Self::Consumer(group) => group.tombstones(),
             Self::Streams(group) => group.tombstones(),
+            Self::Share(group) => group.tombstones(),
         }
     }
 
@@ -160,6 +173,7 @@ impl Kind {
             Self::Classic(group) => group.start_timers(turn),
             Self::Consumer(group) => group.start_timers(turn),
             Self::Streams(group) => group.start_timers(turn),
+            Self::Share(group) => group.start_timers(turn),
         }
     }
 
@@ -169,6 +183,7 @@ impl Kind {
             Self::Classic(group) => group.stop_timers(turn),
             Self::Consumer(group) => group.stop_timers(turn),
             Self::Streams(group) => group.stop_timers(turn),
+            Self::Share(group) => group.stop_timers(turn),
         }
     }
 
@@ -176,7 +191,7 @@ impl Kind {
     pub(super) fn replay_classic(&mut self, id: &Arc<str>, value: Option<RecordedGroup>) {
         match (value, &self) {
             // The group has been converted: a classic tombstone does not affect it.
-            (None, Self::Consumer(_) | Self::Streams(_)) => {}
+            (None, Self::Consumer(_) | Self::Streams(_) | Self::Share(_)) => {}
             (value, _) => {
                 let mut group = ClassicGroup::new(Arc::clone(id));
                 value.into_iter().for_each(|value| group.restore(value));
@@ -207,11 +222,23 @@ impl Kind {
         self.undo(Undo::Streams(change));
     }
 
+    /// Replays a record of a share group.
+    pub(super) fn replay_share(&mut self, id: &Arc<str>, change: share::Change) {
+        if !matches!(self, Self::Share(_)) {
+            if change.is_tombstone() {
+                return;
+            }
+            *self = Self::Share(ShareGroup::new(Arc::clone(id)));
+        }
+        self.undo(Undo::Share(change));
+    }
+
     pub(super) fn undo(&mut self, undo: Undo) {
         match (undo, self) {
             (Undo::Kind(before), kind) => *kind = *before,
             (Undo::Consumer(change), Self::Consumer(group)) => drop(group.apply(change)),
             (Undo::Streams(change), Self::Streams(group)) => drop(group.apply(change)),
+            (Undo::Share(change), Self::Share(group)) => drop(group.apply(change)),
             (undo, kind) => unreachable!("{undo:?} is of another kind than {kind:?}"),
         }
     }

@@ -40,6 +40,11 @@ impl Groups {
                     return turn.respond(reply, Response::StreamsHeartbeat(Err(refused)));
                 }
             }
+            Request::ShareHeartbeat(beat) => {
+                if let Err(refused) = beat.check() {
+                    return turn.respond(reply, Response::ShareHeartbeat(Err(refused)));
+                }
+            }
             Request::Join(join) => {
                 if let Err(error) = join.check(turn.settings) {
                     return refuse(&mut turn, reply, error, &join.member_id);
@@ -52,6 +57,8 @@ impl Groups {
             Request::ConsumerHeartbeat(_)
                 | Request::ScreenedHeartbeat(..)
                 | Request::StreamsHeartbeat(_)
+                | Request::ShareHeartbeat(_)
+                | Request::ChangeShareState { .. }
         );
         match groups.get_mut(&id) {
             Some(group) if group.deleting => {
@@ -61,7 +68,7 @@ impl Groups {
             Some(Group { changing: Some(changing), .. }) => {
                 changing.hold(&mut turn, request, reply);
             }
-            Some(Group { kind: Kind::Consumer(_) | Kind::Streams(_), .. }) => {
+            Some(Group { kind: Kind::Consumer(_) | Kind::Streams(_) | Kind::Share(_), .. }) => {
                 self.serve_members(now, &id, VecDeque::from([(request, reply)]), out);
             }
             _ if is_new_protocol => {
@@ -71,7 +78,7 @@ impl Groups {
         }
     }
 
-    fn serve_members(
+    pub(super) fn serve_members(
         &mut self,
         now: Now,
         id: &Arc<str>,
@@ -82,9 +89,14 @@ impl Groups {
         let new = || Group::new(Arc::clone(id));
         let group = groups.entry(Arc::clone(id)).or_insert_with(new);
         let mut draft = Draft::default();
+        group.finish_state_job(&mut turn, &mut draft, &mut requests);
         while !draft.is_full()
             && let Some((request, reply)) = requests.pop_front()
         {
+            let Some(request) = group.offer_to_state_job(&mut turn, &mut draft, request, reply)
+            else {
+                continue;
+            };
             let records = draft.record_count();
             match group.answer_member(&mut turn, &mut draft, &request) {
                 Some(response) => draft.answers.push((reply, response)),
@@ -114,6 +126,7 @@ impl Groups {
         let (groups, mut turn) = self.split(now, out);
         let group = groups.get_mut(id).expect("a group outlives its writes");
         let held = group.submitted(&mut turn, result);
+        group.start_state_job(&mut turn, result);
         self.serve_members(now, id, held, out);
     }
 
@@ -217,6 +230,11 @@ impl Group {
                 group.streams_heartbeat(turn, draft, request)
             });
             return Some(Response::StreamsHeartbeat(beat.map(Box::new)));
+        } else if let Request::ShareHeartbeat(request) = request {
+            let beat = self.attempt(turn, draft, |group, turn, draft| {
+                group.share_heartbeat(turn, draft, request)
+            });
+            return Some(Response::ShareHeartbeat(beat));
         }
         let consumer = match &mut self.kind {
             Kind::Classic(_) => return None,
@@ -227,7 +245,7 @@ impl Group {
                 self.downgrade_empty(turn, draft);
                 return None;
             }
-            Kind::Streams(_) => return Some(refuse_classic(request)),
+            Kind::Streams(_) | Kind::Share(_) => return Some(refuse_classic(request)),
         };
         match request {
             Request::Join(_) if consumer.roster.is_empty() => {
@@ -276,7 +294,7 @@ impl Group {
         // Validate before converting: a rejected request must not make a classic group rebalance.
         let consumer = match &self.kind {
             Kind::Consumer(consumer) => Some(consumer),
-            Kind::Classic(_) | Kind::Streams(_) => None,
+            Kind::Classic(_) | Kind::Streams(_) | Kind::Share(_) => None,
         };
         ConsumerGroup::check_expression(consumer, request)?;
         let joins = request.epoch == 0;
@@ -374,7 +392,7 @@ impl Group {
     }
 }
 
-/// The error response to a classic protocol request for a streams group.
+/// The error response to a classic protocol request for a streams or share group.
 fn refuse_classic(request: &Request) -> Response {
     match request {
         Request::Join(_) => {

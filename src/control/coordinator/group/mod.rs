@@ -1,7 +1,7 @@
 //! The groups of one partition of `__consumer_offsets`: members, assignments and committed offsets.
 //! A pure state machine: its inputs are requests, append results, metadata and time; its outputs
-//! are responses and records to append. Each group uses one of three protocols: see `classic`,
-//! `consumer` and `streams`.
+//! are responses and records to append. Each group uses one of four protocols: see `classic`,
+//! `consumer`, `streams` and `share`.
 //!
 //! Clients see only durable state: commits, assignments and replaced members become visible in
 //! [`Groups::appended`], not before. Replaying the records restores the same groups.
@@ -31,6 +31,7 @@ mod roster;
 mod screen;
 mod serve;
 mod settings;
+mod share;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -52,6 +53,10 @@ pub use self::response::{
 };
 pub use self::screen::TopicScreen;
 pub use self::settings::{Settings, SettingsOfGroups};
+pub use self::share::{
+    DescribedShareGroup, DescribedShareMember, ShareHeartbeatRequest, ShareStateChange,
+    ShareStateOutcome, StateCall,
+};
 pub use self::streams::{
     CopartitionGroup, DescribedStreamsGroup, DescribedStreamsMember, EndpointPartitions,
     InternalTopic, MemberTasks, StreamsHeartbeat, StreamsHeartbeatRequest, StreamsStatus,
@@ -72,6 +77,7 @@ use self::kind::{Group, Kind};
 use self::pending::PendingIndex;
 use self::records::Replayed;
 use self::timers::{Timer, Timers};
+use crate::coordinator::share::ShareRequest;
 use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -96,6 +102,9 @@ pub enum Effect {
         /// The records to append; never empty.
         records: Vec<CoordinatorRecord>,
     },
+    /// Send the request to its share coordinator, and report the result to
+    /// [`Groups::share_state_answered`].
+    AskShareState(Box<(StateCall, ShareRequest)>),
 }
 
 /// The groups of one partition of `__consumer_offsets`.
@@ -167,6 +176,12 @@ impl Groups {
             Replayed::Streams { group: id, change } => {
                 if !change.is_tombstone() || self.groups.contains_key(&id) {
                     self.group(&id).kind.replay_streams(&id, change);
+                    self.members_replayed(&id);
+                }
+            }
+            Replayed::Share { group: id, change } => {
+                if !change.is_tombstone() || self.groups.contains_key(&id) {
+                    self.group(&id).kind.replay_share(&id, change);
                     self.members_replayed(&id);
                 }
             }
@@ -270,6 +285,11 @@ impl Groups {
         expiration::forget(groups, &mut turn, |offsets| {
             names.iter().flat_map(|name| offsets.places_of(name)).collect()
         });
+        for group in groups.values() {
+            if let Kind::Share(group) = &group.kind {
+                group.prune_soon(&mut turn, |_, name| names.contains(&name));
+            }
+        }
     }
 
     /// Deletes the offsets of topics that no longer exist. Needed because a broker may have stopped

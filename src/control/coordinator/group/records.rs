@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::CoordinatorRecord;
 use super::classic::{RecordedGroup, recorded_group};
 use super::offsets::Committed;
-use super::{consumer, streams};
+use super::{consumer, share, streams};
 pub(super) use crate::coordinator::framing::{encode, prefix};
 use crate::protocol::messages::group_records::{
     GroupMetadataKey, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue,
@@ -40,6 +40,10 @@ pub(super) enum Replayed {
         group: Arc<str>,
         change: streams::Change,
     },
+    Share {
+        group: Arc<str>,
+        change: share::Change,
+    },
     /// A record type that this coordinator does not use.
     Other,
 }
@@ -65,6 +69,9 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Replayed, Decod
         kind => {
             if let Some((group, change)) = consumer::decode(kind, key, value)? {
                 return Ok(Replayed::Consumer { group, change });
+            }
+            if let Some((group, change)) = share::decode(kind, key, value)? {
+                return Ok(Replayed::Share { group, change });
             }
             let streams = streams::decode(kind, key, value)?;
             let streams = streams.map(|(group, change)| Replayed::Streams { group, change });

@@ -15,6 +15,8 @@ impl Request {
                 &request.group
             }
             Self::StreamsHeartbeat(request) => &request.group,
+            Self::ShareHeartbeat(request) => &request.group,
+            Self::ChangeShareState { group, .. } => group,
             other => unreachable!("{other:?} is not of a member"),
         }
     }
@@ -32,6 +34,9 @@ impl Request {
                 Response::ConsumerHeartbeat(Err(error.into()))
             }
             Self::StreamsHeartbeat(_) => Response::StreamsHeartbeat(Err(error.into())),
+            Self::ShareHeartbeat(_) => Response::ShareHeartbeat(Err(error.into())),
+            Self::ChangeShareState { .. } => Response::ChangeShareState(Err(error.into())),
+            Self::SharePartitions { .. } => Response::SharePartitions(Err(error)),
             Self::Commit(request) | Self::CommitInTransaction(request, _) => {
                 Response::Commit(request.answered(Err(error)))
             }
@@ -52,6 +57,10 @@ impl Request {
             Self::DescribeStreams { groups } => {
                 let refused = groups.into_iter().map(|group| (group, Err(error.into())));
                 Response::DescribeStreams(refused.collect())
+            }
+            Self::DescribeShares { groups } => {
+                let refused = groups.into_iter().map(|group| (group, Err(error.into())));
+                Response::DescribeShares(refused.collect())
             }
             Self::List(_) => Response::List(Err(error)),
             Self::Delete { groups } => {
@@ -74,6 +83,8 @@ impl Response {
             Self::Leave(_) => Self::Leave(Err(error)),
             Self::ConsumerHeartbeat(_) => Self::ConsumerHeartbeat(Err(error.into())),
             Self::StreamsHeartbeat(_) => Self::StreamsHeartbeat(Err(error.into())),
+            Self::ShareHeartbeat(_) => Self::ShareHeartbeat(Err(error.into())),
+            Self::ChangeShareState(_) => Self::ChangeShareState(Err(error.into())),
             other => unreachable!("{other:?} is no answer to a member"),
         }
     }

@@ -1,7 +1,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::StreamsHeartbeatRequest;
+use super::{ShareHeartbeatRequest, ShareStateChange, StreamsHeartbeatRequest};
 use super::{TopicScreen, TransactionalProducer};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
@@ -16,6 +16,15 @@ pub enum Request {
     /// `ConsumerGroupHeartbeat` from a client that may not be allowed to describe every topic.
     ScreenedHeartbeat(ConsumerHeartbeatRequest, Box<TopicScreen>),
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
+    ShareHeartbeat(ShareHeartbeatRequest),
+    ChangeShareState {
+        group: String,
+        change: ShareStateChange,
+    },
+    /// The initialized partitions of a share group; none for any other group id.
+    SharePartitions {
+        group: String,
+    },
     /// OffsetCommit.
     Commit(CommitRequest),
     /// `TxnOffsetCommit`, with the same response as `OffsetCommit`. The caller has verified that
@@ -34,6 +43,10 @@ pub enum Request {
     },
     /// `StreamsGroupDescribe`, limited to this coordinator's groups.
     DescribeStreams {
+        groups: Vec<String>,
+    },
+    /// `ShareGroupDescribe`, limited to this coordinator's groups.
+    DescribeShares {
         groups: Vec<String>,
     },
     List(ListRequest),

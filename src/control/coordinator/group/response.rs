@@ -1,8 +1,12 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::{DescribedStreamsGroup, GroupError, Refused, StreamsHeartbeat};
+use super::{
+    DescribedShareGroup, DescribedStreamsGroup, GroupError, Refused, ShareStateOutcome,
+    StreamsHeartbeat,
+};
 use crate::config::Assignor;
+use crate::metadata::Image;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// The response to the [`super::Request`] variant of the same name.
@@ -16,6 +20,9 @@ pub enum Response {
     Leave(Result<Vec<Left>, GroupError>),
     ConsumerHeartbeat(Result<ConsumerHeartbeat, Refused>),
     StreamsHeartbeat(Result<Box<StreamsHeartbeat>, Refused>),
+    ShareHeartbeat(Result<ConsumerHeartbeat, Refused>),
+    ChangeShareState(Result<ShareStateOutcome, Refused>),
+    SharePartitions(Result<Vec<AssignedTopic>, GroupError>),
     /// `OffsetCommit` results in request order.
     Commit(Vec<CommittedTopic>),
     /// `OffsetFetch` results in request order.
@@ -28,6 +35,8 @@ pub enum Response {
     DescribeConsumers(Vec<(String, Result<DescribedConsumerGroup, Refused>)>),
     /// `StreamsGroupDescribe` results in request order.
     DescribeStreams(Vec<(String, Result<DescribedStreamsGroup, Refused>)>),
+    /// `ShareGroupDescribe` results in request order.
+    DescribeShares(Vec<(String, Result<DescribedShareGroup, Refused>)>),
     List(Result<Vec<ListedGroup>, GroupError>),
     /// `DeleteGroups` results in request order.
     Delete(Vec<(String, Result<(), GroupError>)>),
@@ -88,7 +97,7 @@ pub struct Left {
     pub result: Result<(), GroupError>,
 }
 
-/// A successful `ConsumerGroupHeartbeat` response.
+/// A successful `ConsumerGroupHeartbeat` or `ShareGroupHeartbeat` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeat {
     pub member_id: String,
@@ -226,6 +235,25 @@ pub struct AssignedTopic {
     pub partitions: Vec<i32>,
 }
 
+impl AssignedTopic {
+    /// Groups sorted partitions by topic, and omits deleted topics.
+    pub(super) fn list<'a>(
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+        image: &Image,
+    ) -> Vec<Self> {
+        let mut topics: Vec<Self> = Vec::new();
+        for partition in partitions {
+            let Some(topic) = image.topic(partition.topic) else { continue };
+            if topics.last().is_none_or(|last| last.id != topic.id) {
+                let (id, name) = (topic.id, topic.name.to_string());
+                topics.push(Self { id, name, partitions: Vec::new() });
+            }
+            topics.last_mut().expect("pushed above").partitions.push(partition.partition.get());
+        }
+        topics
+    }
+}
+
 /// A group in a `ListGroups` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedGroup {
@@ -233,7 +261,7 @@ pub struct ListedGroup {
     /// Empty if the group never had a member.
     pub protocol_type: String,
     pub state: GroupState,
-    /// The group type in Kafka's spelling: `classic`, `consumer` or `streams`.
+    /// The group type in Kafka's spelling: `classic`, `consumer`, `streams` or `share`.
     pub kind: &'static str,
 }
 

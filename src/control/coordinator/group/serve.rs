@@ -9,6 +9,7 @@ use super::append::{Appends, Purpose};
 use super::classic::ClassicGroup;
 use super::expiration::Tombstones;
 use super::kind::{Group, Kind};
+use super::share::SHARE;
 use super::streams::STREAMS;
 use super::timers::Timer;
 use super::turn::Turn;
@@ -66,7 +67,9 @@ impl Groups {
             | Request::Leave(_)
             | Request::ConsumerHeartbeat(_)
             | Request::ScreenedHeartbeat(..)
-            | Request::StreamsHeartbeat(_) => {
+            | Request::StreamsHeartbeat(_)
+            | Request::ShareHeartbeat(_)
+            | Request::ChangeShareState { .. } => {
                 return self.serve_member(now, request, reply, out);
             }
             Request::Commit(request) => return self.commit(now, request, None, reply, out),
@@ -98,6 +101,18 @@ impl Groups {
                 Response::DescribeStreams(self.describe_all(groups, STREAMS, |kind| {
                     let Kind::Streams(group) = kind else { return None };
                     Some(group.described(&self.cluster.image))
+                }))
+            }
+            Request::DescribeShares { groups } => {
+                Response::DescribeShares(self.describe_all(groups, SHARE, |kind| {
+                    let Kind::Share(group) = kind else { return None };
+                    Some(group.described(&self.cluster.image))
+                }))
+            }
+            Request::SharePartitions { group } => {
+                Response::SharePartitions(Ok(match self.visible(&group).as_deref() {
+                    Some(Kind::Share(group)) => group.initialized_topics(&self.cluster.image),
+                    _ => Vec::new(),
                 }))
             }
             Request::List(request) => {
@@ -207,6 +222,7 @@ impl Groups {
             let (group, mut turn) = self.find(now, &id, out, GroupError::GroupIdNotFound);
             let result = group.and_then(|group| match group.kind.state() {
                 _ if !group.is_visible() => Err(GroupError::GroupIdNotFound),
+                _ if matches!(group.kind, Kind::Share(_)) => Err(GroupError::IsShareGroup),
                 _ if group.changing.is_some() => Err(GroupError::CoordinatorLoadInProgress),
                 GroupState::Empty => Ok(group),
                 _ => Err(GroupError::NonEmptyGroup),
@@ -287,10 +303,9 @@ impl Groups {
             let mut respond = |(reply, response)| out.push(Effect::Respond { reply, response });
             answer.map(&mut respond);
             if let Purpose::Change { group } = &append.purpose
-                && let Some(changing) =
-                    self.groups.get_mut(group).and_then(|it| it.changing.as_mut())
+                && let Some(group) = self.groups.get_mut(group)
             {
-                changing.refuse(GroupError::CoordinatorNotAvailable).for_each(respond);
+                group.refuse_held(GroupError::CoordinatorNotAvailable).for_each(respond);
             }
         }
     }
@@ -327,7 +342,8 @@ impl Groups {
         | Timer::Sync(id)
         | Timer::Member(id, _)
         | Timer::Progress(id, _)
-        | Timer::Resolve(id)) = timer
+        | Timer::Resolve(id)
+        | Timer::Prune(id)) = timer
         else {
             return self.expire(now, out);
         };
@@ -343,6 +359,7 @@ impl Groups {
         match (&mut group.kind, timer) {
             (Kind::Consumer(_), timer) => group.consumer_due(&mut turn, timer),
             (Kind::Streams(_), timer) => group.streams_due(&mut turn, timer),
+            (Kind::Share(_), timer) => group.share_due(&mut turn, timer),
             (Kind::Classic(group), Timer::Join(_)) => group.join_timed_out(&mut turn),
             (Kind::Classic(group), Timer::Sync(_)) => group.sync_timed_out(&mut turn),
             (Kind::Classic(group), Timer::Member(_, id)) => group.session_ended(&mut turn, id),
@@ -373,9 +390,7 @@ pub(super) fn refuse_waiting(
 ) {
     let mut respond = |reply, response| out.push(Effect::Respond { reply, response });
     for mut group in groups.into_values() {
-        if let Some(changing) = &mut group.changing {
-            changing.refuse(error).for_each(|(reply, response)| respond(reply, response));
-        }
+        group.refuse_held(error).for_each(|(reply, response)| respond(reply, response));
         if let Kind::Classic(group) = &mut group.kind {
             group.refuse_waiting(error, &mut respond);
         }
@@ -386,6 +401,14 @@ pub(super) fn refuse_waiting(
         } else if let Purpose::Replace(replacement) = purpose {
             respond(replacement.reply, Request::Join(replacement.request).refused(error));
         }
+    }
+}
+
+impl Group {
+    /// Rejects the requests that wait for the group's changes or for the share coordinators.
+    fn refuse_held(&mut self, error: GroupError) -> impl Iterator<Item = (ReplyId, Response)> {
+        let changing = self.changing.iter_mut().flat_map(move |it| it.refuse(error));
+        changing.chain(self.state_job.iter_mut().flat_map(move |job| job.refuse(error)))
     }
 }
 

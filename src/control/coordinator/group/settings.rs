@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::config::{ClassicGroups, ConsumerGroups, GroupSettings, OffsetSettings, StreamsGroups};
+use crate::config::{
+    ClassicGroups, ConsumerGroups, GroupSettings, OffsetSettings, ShareGroups, StreamsGroups,
+};
 
 /// The settings of the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -9,6 +11,7 @@ pub struct Settings {
     pub classic: ClassicGroups,
     pub consumer: Arc<ConsumerGroups>,
     pub streams: StreamsGroups,
+    pub share: ShareGroups,
     /// Settings that can be overridden per group.
     pub groups: SettingsOfGroups,
     pub offsets: OffsetSettings,

@@ -27,6 +27,7 @@ fn settings() -> Settings {
         classic: broker.classic_groups,
         consumer: Arc::new(broker.consumer_groups),
         streams: broker.streams_groups,
+        share: broker.share_groups,
         groups: SettingsOfGroups { defaults: broker.group_defaults, own: Arc::default() },
         offsets: broker.offsets,
     }
@@ -82,6 +83,7 @@ impl Coordinator {
         for effect in out {
             match effect {
                 Effect::Append { id, .. } => self.appends.push_back(id),
+                Effect::AskShareState(call) => unreachable!("{call:?}"),
                 Effect::Respond { reply, response } => {
                     assert_eq!(self.responses.insert(reply.0, response), None, "one response");
                 }

@@ -19,6 +19,8 @@ pub(super) enum Timer {
     Progress(Arc<str>, Arc<str>),
     /// Continue resolving a group's regular expressions.
     Resolve(Arc<str>),
+    /// Drop deleted topics from a share group's catalog.
+    Prune(Arc<str>),
 }
 
 /// The running timers, indexed both by timer and by deadline.

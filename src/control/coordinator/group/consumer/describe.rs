@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe.
 
-use super::{ConsumerGroup, Partitions, heartbeat};
+use super::{ConsumerGroup, heartbeat};
 use crate::config::Assignor;
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupState,
@@ -31,8 +31,8 @@ impl ConsumerGroup {
                 client_host: member.client_host.clone(),
                 topics: member.topics.iter().cloned().collect(),
                 expression: member.expression.as_deref().unwrap_or_default().to_owned(),
-                assigned: named(&assigned, image),
-                target: named(&self.roster.target(id), image),
+                assigned: AssignedTopic::list(&assigned, image),
+                target: AssignedTopic::list(&*self.roster.target(id), image),
                 is_classic: member.classic.is_some(),
             }
         });
@@ -44,17 +44,4 @@ impl ConsumerGroup {
             members: members.collect(),
         }
     }
-}
-
-fn named(partitions: &Partitions, image: &Image) -> Vec<AssignedTopic> {
-    let mut topics: Vec<AssignedTopic> = Vec::new();
-    for partition in partitions {
-        let Some(topic) = image.topic(partition.topic) else { continue };
-        if topics.last().is_none_or(|last| last.id != topic.id) {
-            let (id, name) = (topic.id, topic.name.to_string());
-            topics.push(AssignedTopic { id, name, partitions: Vec::new() });
-        }
-        topics.last_mut().expect("pushed above").partitions.push(partition.partition.get());
-    }
-    topics
 }

@@ -9,7 +9,7 @@ use super::{
 use crate::config::Assignor;
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::change_records::{
-    PartitionList, assignment_epochs, change_records, partition_lists, target_epoch_value,
+    PartitionList, assignment_epochs, by_topic, change_records, partitions, target_epoch_value,
 };
 use crate::coordinator::group::ownership::MemberState;
 use crate::coordinator::group::records::{as_millis, encode, millis, timestamp};
@@ -24,7 +24,7 @@ use crate::protocol::messages::group_records::{
     TopicPartition as TargetPartitions, TopicPartitions,
 };
 use crate::protocol::{Array, DecodeError, Message as _};
-use crate::types::{CollectTree as _, PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::types::{CollectTree as _, Timestamp, Uuid};
 
 change_records! {
     Epoch => ConsumerGroupMetadataKey, group_epoch, read_group_epoch;
@@ -162,10 +162,6 @@ fn read_resolved(bytes: &[u8], version: i16) -> Result<Resolved, DecodeError> {
     })
 }
 
-fn by_topic(partitions: impl Iterator<Item = (TopicPartition, i32)>) -> Vec<PartitionList<Uuid>> {
-    partition_lists(partitions.map(|(it, epoch)| (it.topic, it.partition.get(), epoch)))
-}
-
 fn topic_partitions(topics: &[PartitionList<Uuid>]) -> Vec<TopicPartitions<'_>> {
     let topics = topics.iter().map(|(topic_id, partitions, epochs)| TopicPartitions {
         topic_id: *topic_id,
@@ -175,14 +171,10 @@ fn topic_partitions(topics: &[PartitionList<Uuid>]) -> Vec<TopicPartitions<'_>> 
     topics.collect()
 }
 
-fn partitions(topic: Uuid, indexes: Array<'_, i32>) -> impl Iterator<Item = TopicPartition> {
-    let indexes = indexes.iter().map(PartitionIndex::new);
-    indexes.map(move |partition| TopicPartition { topic, partition })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{PartitionIndex, TopicPartition};
 
     #[test]
     fn every_change_is_read_back_from_its_record() {

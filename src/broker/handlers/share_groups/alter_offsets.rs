@@ -1,0 +1,112 @@
+//! AlterShareGroupOffsets: sets the start offsets of an empty share group, which also resets its
+//! delivery counts. A group that does not exist is created.
+
+use std::collections::BTreeMap;
+
+use super::{admit_change, code_fields, refusal_fields};
+use crate::acl::{AclOperation, AclResource};
+use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
+use crate::protocol::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use crate::protocol::{ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
+
+#[derive(Debug)]
+struct AlterShareOffsets {
+    topics: Vec<AlteredShareTopic>,
+}
+
+#[derive(Debug)]
+struct AlteredShareTopic {
+    name: String,
+    /// Zero if the topic is unknown or the client may not read it.
+    id: Uuid,
+    /// Each partition, with the reason if it did not reach the coordinator.
+    partitions: Vec<(PartitionIndex, ErrorCode)>,
+}
+
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = AlterShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AlterShareGroupOffsets request that cannot be decoded");
+    };
+    if let Err(refused) = admit_change(ctx, frame, AclOperation::Read, request.group_id) {
+        refuse(ctx, &refused, Caller::of(frame));
+        return Handled::Responded;
+    }
+    let (mut topics, mut offsets) = (Vec::new(), BTreeMap::new());
+    for asked in request.topics {
+        let name = asked.topic_name;
+        let denial = ctx.denial(frame.requester, AclOperation::Read, AclResource::Topic, name);
+        let topic = ctx.image.topic_named(name).filter(|_| denial.is_none());
+        let id = topic.map_or(Uuid::ZERO, |topic| topic.id);
+        let partitions = asked.partitions.iter().map(|wanted| {
+            let partition = PartitionIndex::new(wanted.partition_index);
+            let key = TopicPartition { topic: id, partition };
+            let code = match topic {
+                None => denial.unwrap_or(ErrorCode::UnknownTopicOrPartition),
+                Some(_) if wanted.partition_index < 0 => ErrorCode::InvalidRequest,
+                Some(_) if ctx.image.partition(key).is_none() => ErrorCode::UnknownTopicOrPartition,
+                Some(_) => {
+                    offsets.insert(key, Offset::new(wanted.start_offset));
+                    ErrorCode::None
+                }
+            };
+            (partition, code)
+        });
+        topics.push(AlteredShareTopic {
+            name: name.to_owned(),
+            id,
+            partitions: partitions.collect(),
+        });
+    }
+    let (group, change) = (request.group_id.to_owned(), ShareStateChange::SetOffsets(offsets));
+    let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
+    ctx.ask_groups(frame, vec![question], AlterShareOffsets { topics })
+}
+
+impl Respond for AlterShareOffsets {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        let failures = match only(answers) {
+            Response::ChangeShareState(Ok(outcome)) => outcome.failures,
+            Response::ChangeShareState(Err(refused)) => return refuse(ctx, &refused, to),
+            other => unreachable!("a change of offsets was answered by {other:?}"),
+        };
+        let partitions = self.topics.iter().map(|topic| {
+            let results = topic.partitions.iter().map(|&(partition, code)| {
+                let failure = failures.get(&TopicPartition { topic: topic.id, partition });
+                let (error_code, error_message) =
+                    failure.map_or(code_fields(code), |it| (it.code.code(), Some(&*it.message)));
+                let partition_index = partition.get();
+                AlterShareGroupOffsetsResponsePartition {
+                    partition_index,
+                    error_code,
+                    error_message,
+                }
+            });
+            results.collect()
+        });
+        let partitions: Vec<Vec<_>> = partitions.collect();
+        let topics = self.topics.iter().zip(&partitions).map(|(topic, partitions)| {
+            AlterShareGroupOffsetsResponseTopic {
+                topic_name: &topic.name,
+                topic_id: topic.id,
+                partitions: partitions.into(),
+            }
+        });
+        let topics: Vec<_> = topics.collect();
+        let response =
+            AlterShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}
+
+fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
+    let (error_code, error_message) = refusal_fields(refused);
+    let response =
+        AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
+    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+}

@@ -1,0 +1,92 @@
+//! DeleteShareGroupOffsets: deletes an empty share group's state for whole topics.
+
+use std::collections::BTreeMap;
+
+use super::{admit_change, code_fields, refusal_fields};
+use crate::acl::{AclOperation, AclResource};
+use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
+use crate::protocol::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    DeleteShareGroupOffsetsResponseTopic,
+};
+use crate::protocol::{ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond, only};
+use crate::types::{CollectTree as _, Uuid};
+
+#[derive(Debug)]
+struct DeleteShareOffsets {
+    /// Each topic's name, and its id or the reason why it did not reach the coordinator.
+    topics: Vec<(String, Result<Uuid, ErrorCode>)>,
+}
+
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = DeleteShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a DeleteShareGroupOffsets request that cannot be decoded");
+    };
+    if request.topics.len() > QUESTIONS_MAX {
+        return Handled::Close("a DeleteShareGroupOffsets request with too many topics");
+    }
+    if let Err(refused) = admit_change(ctx, frame, AclOperation::Delete, request.group_id) {
+        refuse(ctx, &refused, Caller::of(frame));
+        return Handled::Responded;
+    }
+    let topics = request.topics.iter().map(|topic| {
+        let name = topic.topic_name;
+        let denial = ctx.denial(frame.requester, AclOperation::Read, AclResource::Topic, name);
+        let id = ctx.image.topic_named(name).map(|topic| topic.id);
+        (name.to_owned(), denial.map_or(id.ok_or(ErrorCode::UnknownTopicOrPartition), Err))
+    });
+    let topics: Vec<_> = topics.collect();
+    let ids = topics.iter().filter_map(|(_, id)| id.ok()).collect_tree();
+    let (group, change) = (request.group_id.to_owned(), ShareStateChange::DeleteTopics(ids));
+    let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
+    ctx.ask_groups(frame, vec![question], DeleteShareOffsets { topics })
+}
+
+impl Respond for DeleteShareOffsets {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        let outcome = match only(answers) {
+            Response::ChangeShareState(Ok(outcome)) => outcome,
+            Response::ChangeShareState(Err(refused)) => return refuse(ctx, &refused, to),
+            other => unreachable!("a deletion of offsets was answered by {other:?}"),
+        };
+        let failures: BTreeMap<_, _> =
+            outcome.failures.iter().map(|(id, failure)| (id.topic, failure)).collect_tree();
+        let topics = self.topics.iter().filter_map(|(topic_name, id)| {
+            let (topic_id, (error_code, error_message)) = match (*id, &outcome.topics) {
+                (Err(code @ ErrorCode::TopicAuthorizationFailed), _) => {
+                    (Uuid::ZERO, code_fields(code))
+                }
+                // As in Kafka, a group that has never had state reports no topics.
+                (_, None) => return None,
+                (Err(code), _) => (Uuid::ZERO, code_fields(code)),
+                (Ok(id), Some(deleted)) if deleted.contains(&id) => {
+                    let failure = failures.get(&id);
+                    (id, failure.map_or((0, None), |it| (it.code.code(), Some(&*it.message))))
+                }
+                (Ok(_), Some(_)) => {
+                    let message = "There is no offset information to delete.";
+                    (Uuid::ZERO, (ErrorCode::UnknownTopicOrPartition.code(), Some(message)))
+                }
+            };
+            Some(DeleteShareGroupOffsetsResponseTopic {
+                topic_name,
+                topic_id,
+                error_code,
+                error_message,
+            })
+        });
+        let topics: Vec<_> = topics.collect();
+        let response =
+            DeleteShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}
+
+fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
+    let (error_code, error_message) = refusal_fields(refused);
+    let response =
+        DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
+    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+}

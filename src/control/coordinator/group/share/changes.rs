@@ -1,0 +1,65 @@
+//! Changes to a share group. Each change corresponds to one record and can be undone.
+
+use core::mem::replace;
+use std::sync::Arc;
+
+use super::{ShareGroup, ShareMember, StateCatalog, records};
+use crate::coordinator::group::CoordinatorRecord;
+use crate::coordinator::group::consumer::{GroupEpoch, Partitions};
+use crate::coordinator::group::draft::{Draft, Undo};
+use crate::coordinator::group::ownership::Ownership;
+use crate::coordinator::group::roster::{TargetEpoch, put};
+use crate::types::TopicPartition;
+
+/// A new value for one part of the group's state; `None` deletes it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    Epoch(Option<GroupEpoch>),
+    TargetEpoch(Option<TargetEpoch>),
+    Member(Arc<str>, Option<Arc<ShareMember>>),
+    Target(Arc<str>, Option<Arc<Partitions>>),
+    /// Share groups do not track since when a member has a partition: all those epochs are 0.
+    Ownership(Arc<str>, Option<Arc<Ownership<TopicPartition>>>),
+    Catalog(Option<Arc<StateCatalog>>),
+}
+
+impl ShareGroup {
+    /// Applies a change, and adds its record and its undo step to the draft.
+    pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {
+        let record = records::record(&self.id, &change);
+        let undo = self.apply(change);
+        draft.add(record, Some(Undo::Share(undo)));
+    }
+
+    /// Applies a change and returns its inverse.
+    pub(crate) fn apply(&mut self, change: Change) -> Change {
+        if !matches!(change, Change::Ownership(..)) {
+            self.settled_at = None;
+        }
+        let roster = &mut self.roster;
+        match change {
+            Change::Epoch(value) => Change::Epoch(replace(&mut self.epoch, value)),
+            Change::TargetEpoch(value) => Change::TargetEpoch(replace(&mut roster.targeted, value)),
+            Change::Member(id, value) => {
+                let before = put(&mut roster.members, &id, value);
+                Change::Member(id, before)
+            }
+            Change::Target(id, value) => {
+                let before = put(&mut roster.targets, &id, value);
+                Change::Target(id, before)
+            }
+            Change::Ownership(id, value) => {
+                let before = put(&mut roster.ownerships, &id, value);
+                Change::Ownership(id, before)
+            }
+            Change::Catalog(value) => Change::Catalog(replace(&mut self.catalog, value)),
+        }
+    }
+
+    /// The tombstones that delete the group, in the order that Kafka's coordinator expects.
+    pub(crate) fn tombstones(&self) -> Vec<CoordinatorRecord> {
+        assert!(self.roster.is_empty(), "only empty share groups are deleted");
+        let changes = [Change::TargetEpoch(None), Change::Catalog(None), Change::Epoch(None)];
+        changes.iter().map(|change| records::record(&self.id, change)).collect()
+    }
+}
