@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use super::alteration::fitting;
 use super::broker::BrokerSettings;
 use super::definition::Definition;
 use super::definitions;
@@ -104,6 +105,15 @@ impl GroupSettings {
         broker: &BrokerSettings,
     ) -> Result<Self, SettingError> {
         Self::over(broker.layers(), overrides)
+    }
+
+    /// Resolves a group's stored overrides, dropping any that conflict with the current broker
+    /// settings. The others are kept, because without them the group could lose its dead letters.
+    pub fn resolve_fitting(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Self {
+        Self::resolve(overrides, broker).unwrap_or_else(|_| {
+            let kept = fitting(overrides, |kept| Self::resolve(kept, broker).is_ok());
+            Self::resolve(&kept, broker).unwrap_or(broker.group_defaults)
+        })
     }
 
     pub(super) fn over(

@@ -139,6 +139,10 @@ fn groups_stay_in_the_ranges_of_their_broker() {
     assert_eq!(settings.share.offset_reset, OffsetReset::ByDuration(Duration::from_secs(7200)));
     assert_eq!(settings.share.members.session_timeout, Duration::from_secs(45));
     assert_eq!(settings.streams.standby_replicas, 0);
+    let stored =
+        [("consumer.session.timeout.ms", "55000"), ("errors.deadletterqueue.topic.name", "dlq.a")];
+    let kept = GroupSettings::resolve_fitting(&map(&stored), &broker);
+    assert!(kept.share.has_dead_letter_topic && kept.consumer == broker.group_defaults.consumer);
     for (name, value, expected) in [
         (
             "consumer.session.timeout.ms",
