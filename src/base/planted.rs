@@ -136,6 +136,14 @@ bugs! {
     /// Treats a group coordinator as loaded after reading only the first part of its
     /// `__consumer_offsets` partition.
     LoadFirstPiece,
+    /// Responds to a change of share state before it is committed.
+    AnswerShareStateEarly,
+    /// Loads only the snapshots of share state, without the updates after them.
+    ForgetShareUpdates,
+    /// Accepts a write of share state from a partition leader of an earlier epoch.
+    AcceptOldShareLeader,
+    /// Moves the log start of `__share_group_state` past snapshots that are still needed.
+    PruneLiveShareState,
     /// Assigns partitions that other members have not yet revoked.
     AssignTaken,
     /// Keeps members whose sessions have expired.

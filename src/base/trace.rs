@@ -47,6 +47,24 @@ pub enum TransactionEvent {
     MemoryFull,
 }
 
+/// Log events of the share coordinator.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ShareStateEvent {
+    /// `__share_group_state` cannot be created.
+    NoTopic {
+        problem: String,
+    },
+    /// A partition of `__share_group_state` cannot be read; loading is retried.
+    NotLoaded {
+        partition: PartitionIndex,
+        problem: String,
+    },
+    RecordsIgnored {
+        partition: PartitionIndex,
+        problem: String,
+    },
+}
+
 /// An event that the driver writes to the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -114,6 +132,7 @@ pub enum Event {
         problem: String,
     },
     Transactions(TransactionEvent),
+    ShareStates(ShareStateEvent),
     /// Some dynamic settings conflict with the broker's current configuration and are ignored.
     AlterationsUnused {
         problem: String,

@@ -58,6 +58,10 @@ pub struct Metrics {
     pub transactional_ids_expired: u64,
     /// Ids that were expired early to make room for new ones.
     pub transactional_ids_expired_early: u64,
+    /// Records that share coordinators have submitted to `__share_group_state`.
+    pub share_state_records: u64,
+    /// Calls of this broker to share coordinators that have failed, after any retries.
+    pub share_state_failures: u64,
     /// Indexed by API key. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was returned.
@@ -124,6 +128,8 @@ impl Metrics {
         self.transactions_timed_out += other.transactions_timed_out;
         self.transactional_ids_expired += other.transactional_ids_expired;
         self.transactional_ids_expired_early += other.transactional_ids_expired_early;
+        self.share_state_records += other.share_state_records;
+        self.share_state_failures += other.share_state_failures;
         for (key, api) in other.apis() {
             let sum = self.api(key);
             sum.requests += api.requests;

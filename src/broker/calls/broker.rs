@@ -197,7 +197,12 @@ pub(crate) fn is_from_broker(api: ApiKey, version: i16, body: &[u8]) -> bool {
         ApiKey::Fetch => FetchRequest::decode(body, version)
             .is_ok_and(|it| it.replica_id >= 0 || it.replica_state.replica_id >= 0),
         ApiKey::AddPartitionsToTxn => version >= 4,
-        ApiKey::WriteTxnMarkers => true,
+        ApiKey::WriteTxnMarkers
+        | ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => true,
         _ => false,
     }
 }

@@ -4,5 +4,6 @@
 pub(crate) mod broker;
 pub(crate) mod controller;
 mod producer_ids;
+pub(crate) mod share_state;
 
 pub use self::producer_ids::ProducerIds;

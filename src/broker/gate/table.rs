@@ -25,8 +25,8 @@ use crate::handlers::{
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
     offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_groups,
-    streams_group_describe, streams_group_heartbeat, sync_group, telemetry, txn_offset_commit,
-    unregister_broker, update_features, write_txn_markers,
+    share_state, streams_group_describe, streams_group_heartbeat, sync_group, telemetry,
+    txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::protocol::ApiKey;
 use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
@@ -468,6 +468,11 @@ static TABLE: &[Row] = &[
     row(ApiKey::DeleteShareGroupOffsets, Changes)
         .needs(Delete, Group)
         .local(0..=0, share_groups::delete_offsets::handle),
+    of_nodes(ApiKey::InitializeShareGroupState).local(0..=0, share_state::handle),
+    of_nodes(ApiKey::ReadShareGroupState).local(0..=0, share_state::handle),
+    of_nodes(ApiKey::WriteShareGroupState).local(0..=1, share_state::handle),
+    of_nodes(ApiKey::DeleteShareGroupState).local(0..=0, share_state::handle),
+    of_nodes(ApiKey::ReadShareGroupStateSummary).local(0..=1, share_state::handle),
     of_nodes(ApiKey::Vote).quorum(),
     of_nodes(ApiKey::BeginQuorumEpoch).quorum(),
     of_nodes(ApiKey::EndQuorumEpoch).quorum(),

@@ -1,10 +1,12 @@
-//! FindCoordinator: finds the broker that coordinates a group or a transactional id. The first
-//! request of each kind creates its internal topic.
+//! FindCoordinator: finds the broker that coordinates a group, a transactional id or a share
+//! partition. The first request of each kind creates its internal topic.
 
 use std::sync::Arc;
 
+use super::refusals::Reason;
 use crate::acl::{AclOperation, AclResource};
 use crate::controller::Answer;
+use crate::coordinator::share::ShareKey;
 use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -16,17 +18,19 @@ use crate::types::NodeId;
 
 /// The first version that asks for many keys.
 const BATCHED_FROM: i16 = 4;
+/// The first version that knows share coordinators.
+const SHARE_FROM: i16 = 6;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-const NO_SHARE_GROUPS: &str = "this broker does not serve share groups yet";
+const NO_SHARE_KEY: &str = "the key of a share partition is GROUP:TOPIC_ID:PARTITION";
 const NOT_ADVERTISED: &str = "advertised.listeners does not name this listener";
 const NO_LEADER: &str = "the partition of the coordinator has no leader";
 const OFFLINE: &str = "the log directory of the coordinator is missing or has failed";
 const DENIED: &str = "the client is not authorized to look up this coordinator";
 
-/// A key, with an error code if the client may not look it up.
-type AuthorizedKey = (String, Option<ErrorCode>);
+/// A key, with an error if the key is invalid or the client may not look it up.
+type AuthorizedKey = (String, Option<Reason<'static>>);
 
 /// A request that waits for the creation of the internal topic.
 #[derive(Debug)]
@@ -49,7 +53,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let kind = match request.key_type {
         GROUP => Ok(CoordinatorKind::Groups),
         TRANSACTION => Ok(CoordinatorKind::Transactions),
-        SHARE => Err((ErrorCode::UnsupportedVersion, NO_SHARE_GROUPS.to_owned())),
+        SHARE if frame.version >= SHARE_FROM => Ok(CoordinatorKind::ShareStates),
         _ => Err((ErrorCode::InvalidRequest, "there is no such kind of coordinator".to_owned())),
     };
     let keys =
@@ -68,13 +72,25 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::Responded
 }
 
-fn denial(ctx: &mut Context<'_>, frame: &Frame<'_>, key_type: i8, key: &str) -> Option<ErrorCode> {
+fn denial(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    key_type: i8,
+    key: &str,
+) -> Option<Reason<'static>> {
     let resource = match key_type {
         GROUP => AclResource::Group,
         TRANSACTION => AclResource::TransactionalId,
+        SHARE if frame.version >= SHARE_FROM => {
+            if !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction) {
+                return Some((ErrorCode::ClusterAuthorizationFailed, DENIED));
+            }
+            let is_invalid = ShareKey::parse(key).is_none();
+            return is_invalid.then_some((ErrorCode::InvalidRequest, NO_SHARE_KEY));
+        }
         _ => return None,
     };
-    ctx.denial(frame.requester, AclOperation::Describe, resource, key)
+    ctx.denial(frame.requester, AclOperation::Describe, resource, key).map(|error| (error, DENIED))
 }
 
 impl Pending for FindCoordinator {
@@ -104,9 +120,13 @@ fn respond(
         ..Default::default()
     };
     let coordinator_of = |(key, denial): &AuthorizedKey| match (denial, result) {
-        (Some(error), _) => none(*error, DENIED),
+        (Some((error, message)), _) => none(*error, message),
         (None, Ok(kind)) => {
-            let state = kind.partition_of(topics, key).and_then(|id| image.partition(id));
+            // The hash is that of the key's canonical form, such as partition 1 for "01".
+            let share = (*kind == CoordinatorKind::ShareStates).then(|| ShareKey::parse(key));
+            let canonical = share.flatten().map(|it| it.to_string());
+            let id = kind.partition_of(topics, canonical.as_ref().unwrap_or(key));
+            let state = id.and_then(|id| image.partition(id));
             leader_of(image, state, own, listener)
                 .unwrap_or_else(|why| none(ErrorCode::CoordinatorNotAvailable, why))
         }

@@ -53,6 +53,7 @@ pub(crate) mod raft_voters;
 pub(crate) mod refusals;
 mod screening;
 pub(crate) mod share_groups;
+pub(crate) mod share_state;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;

@@ -124,6 +124,11 @@ fn refuse_items(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> It
         ApiKey::AlterPartitionReassignments => refuse_reassignments(ctx, frame, why),
         ApiKey::ListPartitionReassignments => refuse_reassignment_list(ctx, frame, why),
         ApiKey::AlterReplicaLogDirs => refuse_moves(ctx, frame, why),
+        ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => Ok(super::share_state::refuse(ctx, frame, why)),
         other => unreachable!("{other} is neither forwarded nor guarded"),
     }
 }

@@ -3,6 +3,7 @@
 use super::questions::Answer;
 use super::verification::VerificationRequest;
 use crate::coordinator::group::{GroupError, Request};
+use crate::coordinator::share::{ShareFailure, ShareRequest};
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
 use crate::store::{AppendError, Marker, Reply};
 use crate::types::TopicPartition;
@@ -15,6 +16,8 @@ pub enum CoordinatorRequest {
     Groups(Box<Request>),
     /// For a partition of `__transaction_state`; answered by [`Answer::Transaction`].
     Transactions(Box<TransactionRequest>),
+    /// For a partition of `__share_group_state`; answered by [`Answer::ShareState`].
+    ShareStates(Box<ShareRequest>),
     /// Appends a transaction marker to any partition, as WriteTxnMarkers does; answered by
     /// [`Answer::Appended`].
     Marker(Marker),
@@ -34,6 +37,9 @@ impl CoordinatorRequest {
             Self::Transactions(_) | Self::Verify(_) => {
                 let refused = TransactionResponse::Refused(TransactionError::NotCoordinator);
                 Answer::Transaction(Box::new(refused))
+            }
+            Self::ShareStates(_) => {
+                Answer::ShareState(Box::new(Err(ShareFailure::NOT_COORDINATOR)))
             }
             Self::Marker(_) => AppendError::NotHere.into(),
         }

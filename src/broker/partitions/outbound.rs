@@ -125,7 +125,9 @@ impl Outbound {
 
     /// Whether any controller command or coordinator question is queued.
     pub fn is_asking(&self) -> bool {
-        !self.commands.is_empty() || !self.coordinator_questions.is_empty()
+        !self.commands.is_empty()
+            || !self.coordinator_questions.is_empty()
+            || !self.share_questions.is_empty()
     }
 
     /// Whether any question, job or event is queued.

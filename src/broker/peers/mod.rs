@@ -42,6 +42,8 @@ pub enum Lane {
     Repair,
     Markers(u8),
     Verification(u8),
+    /// Calls to share coordinators.
+    ShareState(u8),
 }
 
 impl Lane {
@@ -53,7 +55,14 @@ impl Lane {
     }
 
     fn needs_inter_broker_listener(self) -> bool {
-        matches!(self, Self::Fetcher(_) | Self::Repair | Self::Markers(_) | Self::Verification(_))
+        matches!(
+            self,
+            Self::Fetcher(_)
+                | Self::Repair
+                | Self::Markers(_)
+                | Self::Verification(_)
+                | Self::ShareState(_)
+        )
     }
 }
 

@@ -320,6 +320,7 @@ pub(crate) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
         }
         CreatePartitionsError::Groups
         | CreatePartitionsError::Transactions
+        | CreatePartitionsError::ShareStates
         | CreatePartitionsError::TooMany => ErrorCode::PolicyViolation,
         CreatePartitionsError::Exhausted(_) => ErrorCode::ThrottlingQuotaExceeded,
     }

@@ -26,6 +26,9 @@ impl Shard {
                 self.store_event(now, event);
             }
             self.store_events = events;
+            if !self.parts.outbound.share_questions.is_empty() {
+                self.with_coordinators(now, move |host| host.route_share_calls(now));
+            }
             for (reply, command) in std::mem::take(&mut self.parts.outbound.commands) {
                 self.route_command(now, Some(reply), command);
             }
@@ -173,7 +176,7 @@ impl Shard {
             return;
         }
         if reply.to == Destination::Coordinators {
-            return self.with_coordinators(now, move |host| host.commanded(reply.key, &answer));
+            return self.with_coordinators(now, move |host| host.commanded(now, reply.key, answer));
         }
         let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };

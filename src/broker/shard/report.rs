@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::{Connections, Coordinators, Following, Parts, Timing};
 use crate::coordinator::group::{GroupReport, Groups};
+use crate::coordinator::share::{ShareStateCensus, ShareStates};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
 use crate::gate::Operations;
 use crate::io::FileName;
@@ -80,6 +81,8 @@ pub struct Report {
     pub groups: Vec<GroupReport>,
     /// The transactional ids that the shard coordinates.
     pub transactions: TransactionCensus,
+    /// The share partitions whose state the shard coordinates.
+    pub share_states: ShareStateCensus,
     pub unstable: Vec<UnstablePartition>,
     /// The unfenced brokers, each with the advertised address of its first listener.
     pub brokers: Vec<(NodeId, String)>,
@@ -280,6 +283,7 @@ impl Reporter<'_> {
             partitions,
             groups: self.group_reports(),
             transactions: self.transaction_census(),
+            share_states: self.share_state_census(),
             unstable,
             node: self.parts.settings.node_id,
             replication: self.following.figures(self.parts),
@@ -352,6 +356,11 @@ impl Reporter<'_> {
             reports
         });
         reports.collect()
+    }
+
+    fn share_state_census(&self) -> ShareStateCensus {
+        let all = self.coordinators.machines::<ShareStates>().map(ShareStates::census);
+        all.fold(ShareStateCensus::default(), ShareStateCensus::plus)
     }
 
     fn transaction_census(&self) -> TransactionCensus {

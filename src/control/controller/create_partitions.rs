@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
-use crate::metadata::{Image, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic};
+use crate::metadata::{
+    Image, MetadataRecord, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic,
+};
 use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex};
 
@@ -40,6 +42,9 @@ pub enum CreatePartitionsError {
     /// The topic is `__transaction_state`. Its partition count determines each transactional id's
     /// coordinator, so it must not change.
     Transactions,
+    /// The topic is `__share_group_state`. Its partition count determines each share partition's
+    /// coordinator, so it must not change.
+    ShareStates,
     /// No log directory accepts new partitions.
     AllCordoned,
     /// The request would create more than `PARTITIONS_MAX` partitions.
@@ -71,6 +76,11 @@ impl fmt::Display for CreatePartitionsError {
                 f,
                 "the number of partitions of {TRANSACTIONS_TOPIC} decides where each transactional \
                  id is stored: with another number, open transactions would never end"
+            ),
+            Self::ShareStates => write!(
+                f,
+                "the number of partitions of {SHARE_STATE_TOPIC} decides where each share \
+                 partition is stored: with another number, share groups would lose their progress"
             ),
             Self::AllCordoned => f.write_str(ALL_CORDONED),
             Self::TooMany => write!(
@@ -108,6 +118,9 @@ pub(super) fn decide(
         }
         if wanted.topic == TRANSACTIONS_TOPIC {
             return Err(CreatePartitionsError::Transactions);
+        }
+        if wanted.topic == SHARE_STATE_TOPIC {
+            return Err(CreatePartitionsError::ShareStates);
         }
         let replicas = plan(image, policy, prng, topic, wanted, left)?;
         allowance.take(replicas.len()).map_err(CreatePartitionsError::Exhausted)?;

@@ -8,7 +8,8 @@ use super::Policy;
 use super::striping::Striping;
 use crate::config::BrokerSettings;
 use crate::metadata::{
-    Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC, UNASSIGNED_DIRECTORY,
+    Image, OFFSETS_TOPIC, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+    UNASSIGNED_DIRECTORY,
 };
 use crate::prng::Prng;
 use crate::types::{NodeId, Uuid};
@@ -20,10 +21,11 @@ pub(super) const PARTITIONS_MAX: i32 = 10_000;
 pub(super) const INTERNAL_REPLICAS: usize = 3;
 
 /// The internal topics, each with its configured replication factor, if any.
-pub(super) fn internal_topics(settings: &BrokerSettings) -> [(&'static str, Option<i16>); 2] {
+pub(super) fn internal_topics(settings: &BrokerSettings) -> [(&'static str, Option<i16>); 3] {
     [
         (OFFSETS_TOPIC, settings.offsets.replication_factor),
         (TRANSACTIONS_TOPIC, settings.transactions.replication_factor),
+        (SHARE_STATE_TOPIC, settings.share_coordinator.replication_factor),
     ]
 }
 

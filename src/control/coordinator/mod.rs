@@ -1,5 +1,5 @@
-//! The group and transaction coordinators. Each is a pure state machine for one partition of an
-//! internal topic; `shard/coordinators` runs them and performs their I/O.
+//! The group, transaction and share coordinators. Each is a pure state machine for one partition of
+//! an internal topic; `shard/coordinators` runs them and performs their I/O.
 
 mod framing;
 pub mod group;
@@ -22,7 +22,7 @@ pub struct ReplyId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AppendId(pub u64);
 
-/// A record of `__consumer_offsets` or `__transaction_state`.
+/// A record of `__consumer_offsets`, `__transaction_state` or `__share_group_state`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorRecord {
     /// The key, in Kafka's format.

@@ -41,6 +41,8 @@ pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_nam
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic that holds the state of transactional ids, one partition for each coordinator.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// The topic that holds the state of share partitions, one partition for each coordinator.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 pub const IN_SYNC_MIN_SETTING: &str = "min.insync.replicas";
 

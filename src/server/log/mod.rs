@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(super) use self::limiter::{LeftOut, Limiter};
 use crate::protocol::ApiKey;
-use crate::trace::{DisconnectedClient, Event, TransactionEvent};
+use crate::trace::{DisconnectedClient, Event, ShareStateEvent, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};
 
 /// Logs with a fixed `tracing` target. The target must not depend on the crate's name, since users
@@ -142,6 +142,21 @@ fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
     }
 }
 
+fn share_states(shard: u16, event: &ShareStateEvent) {
+    match event {
+        ShareStateEvent::NoTopic { problem } => {
+            log!(error, shard, problem, "no share groups: __share_group_state cannot be created");
+        }
+        ShareStateEvent::NotLoaded { partition, problem } => {
+            log!(error, shard, partition = partition.get(), problem, "share state not loaded");
+        }
+        ShareStateEvent::RecordsIgnored { partition, problem } => {
+            let partition = partition.get();
+            log!(error, shard, partition, problem, "records of share state ignored");
+        }
+    }
+}
+
 fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
     let shard = shard.get();
     match event {
@@ -170,6 +185,7 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
             log!(error, shard, problem, "no groups: __consumer_offsets cannot be created");
         }
         Event::Transactions(event) => transactions(shard, event, left_out),
+        Event::ShareStates(event) => share_states(shard, event),
         Event::AlterationsUnused { problem } => {
             log!(warn, shard, problem, "not all settings altered by clients are used");
         }

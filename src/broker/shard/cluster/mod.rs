@@ -58,7 +58,7 @@ impl Shard {
             self.review_errands(now);
         }
         if !self.coordinators.remote.is_idle() {
-            self.send_remote_transactions(now);
+            self.send_coordinator_calls(now);
         }
         if self.parts.is_running() {
             self.tick_replication(now);
@@ -94,7 +94,7 @@ impl Shard {
         }
     }
 
-    fn send_remote_transactions(&mut self, now: Now) {
+    fn send_coordinator_calls(&mut self, now: Now) {
         let Self { coordinators, peers, parts, node, effects, .. } = self;
         let mut caller = Caller { peers, parts, node: node.as_deref(), effects };
         for (to, items) in coordinators.remote.take_queued(&mut caller) {
@@ -211,10 +211,10 @@ impl Shard {
                         self.effects.log(warning);
                     }
                 }
-                Lane::Markers(_) | Lane::Verification(_) => {
-                    for (item, code) in self.coordinators.remote.answered(token, result) {
+                Lane::Markers(_) | Lane::Verification(_) | Lane::ShareState(_) => {
+                    for (item, answer) in self.coordinators.remote.answered(token, result) {
                         self.with_coordinators(now, |host| {
-                            host.remote_item_answered(now, &item, code)
+                            host.remote_item_answered(now, &item, answer)
                         });
                     }
                 }

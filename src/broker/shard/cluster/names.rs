@@ -44,7 +44,11 @@ impl Caller<'_> {
                 let controller = self.parts.cluster.controller.as_ref();
                 controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
             }
-            Lane::Probe(_) | Lane::Repair | Lane::Markers(_) | Lane::Verification(_) => {
+            Lane::Probe(_)
+            | Lane::Repair
+            | Lane::Markers(_)
+            | Lane::Verification(_)
+            | Lane::ShareState(_) => {
                 let head = self.node.and_then(ClusterNode::controller_image);
                 let is_there = |at: &Endpoint| at.port == to.port && at.host == to.host;
                 let brokers = head.unwrap_or(&self.parts.image).brokers.values();

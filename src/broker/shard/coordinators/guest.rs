@@ -1,4 +1,4 @@
-//! The interface between the host and the group and transaction state machines that it runs.
+//! The interface between the host and the state machines that it runs.
 
 use core::any::Any;
 use core::fmt::Debug;
@@ -7,37 +7,39 @@ use std::sync::Arc;
 
 use super::loading::Loading;
 use crate::coordinator::group::{self, Groups};
+use crate::coordinator::share::{ShareEffect, ShareStates};
 use crate::coordinator::transaction::{TransactionEffect, Transactions};
 use crate::coordinator::{AppendFailure, AppendId};
 use crate::metadata::Image;
 use crate::partitions::LoadedEntry;
 use crate::protocol::DecodeError;
 use crate::request::CoordinatorKind;
-use crate::types::{Instant, Now, Uuid};
+use crate::types::{Instant, Now, Offset, Uuid};
 
-/// A group or transaction coordinator: the state machine of one partition of an internal topic. The
-/// host loads it, appends its records, runs its timers and unloads it. Methods specific to one
-/// kind of coordinator are reached through [`downcast`].
+/// A coordinator: the state machine of one partition of an internal topic. The host loads it,
+/// appends its records, runs its timers and unloads it. Methods specific to one kind of
+/// coordinator are reached through [`downcast`].
 pub(super) trait Guest: Any + Debug + Send {
     fn kind(&self) -> CoordinatorKind;
 
     /// When [`Guest::tick`] is due.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Applies the partition's next record or marker during the load.
-    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError>;
+    /// Applies the partition's next record or marker during the load. The entry is at or after
+    /// `offset`.
+    fn replay(&mut self, offset: Offset, entry: &LoadedEntry) -> Result<(), DecodeError>;
 
     /// Completes the load. `loading` holds the events that arrived meanwhile.
     fn loaded(&mut self, now: Now, loading: &Loading, image: &Image) -> GuestEffects;
 
     fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool);
 
-    /// Reports that one of the coordinator's appends has committed or failed.
+    /// Reports that one of the coordinator's appends has committed at an offset, or has failed.
     fn appended(
         &mut self,
         now: Now,
         append: AppendId,
-        result: Result<(), AppendFailure>,
+        result: Result<Offset, AppendFailure>,
     ) -> GuestEffects;
 
     fn tick(&mut self, now: Now) -> GuestEffects;
@@ -53,6 +55,7 @@ pub(super) trait Guest: Any + Debug + Send {
 pub(super) enum GuestEffects {
     Groups(VecDeque<group::Effect>),
     Transactions(VecDeque<TransactionEffect>),
+    ShareStates(VecDeque<ShareEffect>),
 }
 
 impl From<VecDeque<group::Effect>> for GuestEffects {
@@ -67,6 +70,12 @@ impl From<VecDeque<TransactionEffect>> for GuestEffects {
     }
 }
 
+impl From<VecDeque<ShareEffect>> for GuestEffects {
+    fn from(effects: VecDeque<ShareEffect>) -> Self {
+        Self::ShareStates(effects)
+    }
+}
+
 /// Calls `input` with an empty list of effects, and returns the filled list.
 pub(super) fn effects_of<E>(input: impl FnOnce(&mut Vec<E>)) -> GuestEffects
 where
@@ -77,20 +86,11 @@ where
     VecDeque::from(effects).into()
 }
 
-/// Implements the methods of [`Guest`] that both state machines have under the same names.
+/// Implements the methods of [`Guest`] that all state machines have under the same names.
 macro_rules! common_guest_methods {
     () => {
         fn deadline(&self) -> Option<Instant> {
             Self::deadline(self)
-        }
-
-        fn appended(
-            &mut self,
-            now: Now,
-            append: AppendId,
-            result: Result<(), AppendFailure>,
-        ) -> GuestEffects {
-            effects_of(|out| Self::appended(self, now, append, result, out))
         }
 
         fn tick(&mut self, now: Now) -> GuestEffects {
@@ -110,7 +110,16 @@ impl Guest for Groups {
 
     common_guest_methods!();
 
-    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
+    fn appended(
+        &mut self,
+        now: Now,
+        append: AppendId,
+        result: Result<Offset, AppendFailure>,
+    ) -> GuestEffects {
+        effects_of(|out| Self::appended(self, now, append, result.map(drop), out))
+    }
+
+    fn replay(&mut self, _: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
         match entry {
             LoadedEntry::Record(record, None) => {
                 Self::replay(self, &record.key, record.value.as_deref())
@@ -152,7 +161,16 @@ impl Guest for Transactions {
 
     common_guest_methods!();
 
-    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
+    fn appended(
+        &mut self,
+        now: Now,
+        append: AppendId,
+        result: Result<Offset, AppendFailure>,
+    ) -> GuestEffects {
+        effects_of(|out| Self::appended(self, now, append, result.map(drop), out))
+    }
+
+    fn replay(&mut self, _: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
         match entry {
             LoadedEntry::Record(record, _) => {
                 Self::replay(self, &record.key, record.value.as_deref())
@@ -163,6 +181,41 @@ impl Guest for Transactions {
 
     fn loaded(&mut self, now: Now, _: &Loading, _: &Image) -> GuestEffects {
         effects_of(|out| Self::loaded(self, now, out))
+    }
+
+    fn metadata_changed(&mut self, image: &Arc<Image>, _topics_created: bool) {
+        Self::metadata_changed(self, image);
+    }
+}
+
+impl Guest for ShareStates {
+    fn kind(&self) -> CoordinatorKind {
+        CoordinatorKind::ShareStates
+    }
+
+    common_guest_methods!();
+
+    fn appended(
+        &mut self,
+        _: Now,
+        append: AppendId,
+        result: Result<Offset, AppendFailure>,
+    ) -> GuestEffects {
+        effects_of(|out| Self::appended(self, append, result, out))
+    }
+
+    fn replay(&mut self, offset: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
+        match entry {
+            LoadedEntry::Record(record, _) => {
+                Self::replay(self, offset, &record.key, record.value.as_deref())
+            }
+            LoadedEntry::Marker { .. } => Ok(()),
+        }
+    }
+
+    fn loaded(&mut self, now: Now, _: &Loading, _: &Image) -> GuestEffects {
+        Self::loaded(self, now);
+        GuestEffects::ShareStates(VecDeque::new())
     }
 
     fn metadata_changed(&mut self, image: &Arc<Image>, _topics_created: bool) {

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use super::guest::{Guest, GuestEffects, effects_of};
 use super::{Coordinators, Wait, leader_epoch, led_slot};
+use crate::controller;
 use crate::coordinator::group::Groups;
+use crate::coordinator::share::{ShareEffect, ShareKey, ShareStates};
 use crate::coordinator::transaction::Transactions;
 use crate::coordinator::{APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorRecord, ReplyId};
 use crate::io::MemoryRange;
@@ -22,7 +24,7 @@ use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRe
 use crate::request::CoordinatorKind;
 use crate::shard::{Effects, Parts};
 use crate::store::{AppendAnswer, AppendError, Batch, Destination, Outcome, Reply, Store};
-use crate::types::{Now, TopicPartition};
+use crate::types::{Now, Offset, TopicPartition};
 
 /// Limit on the bytes of coordinator appends that wait for room in the store. Further appends are
 /// rejected, and clients retry.
@@ -40,6 +42,7 @@ pub(super) enum Step {
     TopicDeleted(TopicPartition, Arc<Topic>),
     Unload(TopicPartition),
     AllocateProducerId(TopicPartition, Arc<str>),
+    SendShareCalls(ShareKey),
 }
 
 /// The coordinators, together with the shard state that they work on.
@@ -67,6 +70,10 @@ impl CoordinatorHost<'_> {
                 Step::CarryOut(id, GuestEffects::Transactions(effects)) => {
                     self.carry_out_for_transactions(now, id, effects)
                 }
+                Step::CarryOut(id, GuestEffects::ShareStates(effects)) => {
+                    self.carry_out_for_share_states(now, id, effects)
+                }
+                Step::SendShareCalls(key) => self.send_share_calls(now, &key),
                 Step::RunTimers => {
                     let due = self.coordinators.due.iter().take_while(|(at, _)| *at <= now.instant);
                     self.push_all(due.map(|(_, id)| Step::Tick(*id)).collect());
@@ -144,6 +151,12 @@ impl CoordinatorHost<'_> {
                     it.handle(now, *request, reply, out)
                 });
             }
+            (CoordinatorRequest::ShareStates(request), Some(CoordinatorKind::ShareStates)) => {
+                let reply = self.coordinators.register(reply);
+                self.with_machine(id, |it: &mut ShareStates, out| {
+                    it.handle(now, &request, reply, out)
+                });
+            }
             (CoordinatorRequest::Marker(marker), _) => {
                 let wait = Wait::ReceivedMarker(id, marker, reply);
                 self.ask_partition(now, id, Ask::EndTransaction(marker), wait);
@@ -188,6 +201,20 @@ impl CoordinatorHost<'_> {
             (Wait::Verification(pending), Answer::Transaction(response)) => {
                 self.verification_answered(now, *pending, *response);
             }
+            (Wait::ShareCall(key, numbers), Answer::ShareState(response)) => {
+                self.share_call_answered(now, &key, numbers, *response);
+            }
+            // The coordinator prunes again at its next interval, whatever the result.
+            (Wait::Pruning(_), Answer::Deleted(_)) => {}
+            (wait, answer) => unreachable!("{wait:?} was answered by {answer:?}"),
+        }
+    }
+
+    /// Handles the controller's answer for [`Destination::Coordinators`].
+    pub(in crate::shard) fn commanded(&mut self, now: Now, key: u64, answer: controller::Answer) {
+        match (self.coordinators.take_wait(key), answer) {
+            (Some(Wait::ShareTopic), answer) => self.share_topic_created(now, answer),
+            (_, controller::Answer::ProducerIds(first)) => self.producer_ids_arrived(first),
             (wait, answer) => unreachable!("{wait:?} was answered by {answer:?}"),
         }
     }
@@ -202,6 +229,19 @@ impl CoordinatorHost<'_> {
         options: BatchOptions,
         is_decision: bool,
     ) -> Option<Result<(), AppendFailure>> {
+        self.append_batch(now, id, append, records, options, is_decision).map(|it| it.map(drop))
+    }
+
+    /// Like [`Self::append_records`], with the batch's offset in the result.
+    pub(super) fn append_batch(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        append: AppendId,
+        records: &[CoordinatorRecord],
+        options: BatchOptions,
+        is_decision: bool,
+    ) -> Option<Result<Offset, AppendFailure>> {
         let entry = self.parts.topics.by_id(id.topic);
         let (Some(slot), Some(entry)) = (self.parts.store.slot(id), entry) else {
             return Some(Err(AppendFailure::NotLeader));
@@ -214,8 +254,8 @@ impl CoordinatorHost<'_> {
             _ if entry.lacks_replicas(id.partition.get()) => {
                 return Some(Err(AppendFailure::Unavailable));
             }
-            // Ignore `max.message.bytes` for transaction state: lowering it could otherwise keep an
-            // open transaction from ending.
+            // Ignore `max.message.bytes` for transaction and share state: lowering it could
+            // otherwise keep an open transaction from ending, or stop all acknowledgements.
             _ => APPEND_BYTES_MAX,
         };
         let Some((header, body)) = batch_of(now, records, options, bytes_max) else {
@@ -248,10 +288,13 @@ impl CoordinatorHost<'_> {
     /// Runs due load steps and coordinator timers.
     pub(in crate::shard) fn tick(&mut self, now: Now) {
         self.coordinators.steps.push(Step::RunTimers);
+        if self.coordinators.retry_at.is_some() {
+            self.resume_share_calls(now);
+        }
         self.load_next_piece(now);
     }
 
-    /// Handles a deleted topic: unloads its coordinators, and removes its offsets from all groups.
+    /// Handles a deleted topic: unloads its coordinators, and removes its offsets and share states.
     pub(in crate::shard) fn topic_deleted(&mut self, topic: &Arc<Topic>) {
         let ids = self.coordinators.by_partition.keys();
         self.push_all(ids.map(|id| Step::TopicDeleted(*id, Arc::clone(topic))).collect());
@@ -260,6 +303,10 @@ impl CoordinatorHost<'_> {
     fn drop_topic(&mut self, now: Now, id: TopicPartition, topic: &Topic) {
         if id.topic == topic.id {
             self.unload(id);
+        } else if self.coordinators.kind(id) == Some(CoordinatorKind::ShareStates) {
+            self.with_machine(id, |it: &mut ShareStates, _: &mut Vec<ShareEffect>| {
+                it.topic_deleted(topic.id)
+            });
         } else if let Some(loading) = self.loading(id) {
             loading.deleted.push(topic.name.to_string());
         } else {
@@ -291,13 +338,14 @@ impl CoordinatorHost<'_> {
         coordinator.due.map(|due| self.coordinators.due.remove(&(due, id)));
         self.coordinators.to_load.retain(|other| *other != id);
         self.coordinators.to_retry.retain(|(_, other)| *other != id);
+        self.coordinators.schedule_retries();
         self.coordinators.end_waits(id);
         self.carry_out(id, coordinator.machine.unload());
     }
 }
 
-fn result_of(answer: AppendAnswer) -> Result<(), AppendFailure> {
-    answer.map(drop).map_err(|error| match error {
+fn result_of(answer: AppendAnswer) -> Result<Offset, AppendFailure> {
+    answer.map(|it| it.base_offset).map_err(|error| match error {
         AppendError::LargerThanSegment { .. } => AppendFailure::TooLarge,
         AppendError::NotHere | AppendError::Offline | AppendError::Stopping => {
             AppendFailure::NotLeader

@@ -12,7 +12,7 @@ use crate::partitions::{Ask, AskError, Job, JobResult, LoadedBatches, ReadResult
 use crate::planted::{Bug, planted};
 use crate::request::CoordinatorKind;
 use crate::store::Owner;
-use crate::trace::{Event, TransactionEvent};
+use crate::trace::{Event, ShareStateEvent, TransactionEvent};
 use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
 
 /// Bytes of the partition that are read in one step of a load. A larger batch is read whole.
@@ -57,6 +57,13 @@ impl Loading {
             ended: BTreeMap::new(),
         }
     }
+
+    /// Continues at `log_start`, and returns whether that skips anything.
+    fn skip_to(&mut self, log_start: Offset) -> bool {
+        let skips = self.next < log_start;
+        self.next = self.next.max(log_start);
+        skips
+    }
 }
 
 impl CoordinatorHost<'_> {
@@ -92,6 +99,12 @@ impl CoordinatorHost<'_> {
     ) {
         let read = match result {
             Ok(read) => read,
+            // An earlier share coordinator's pruning has taken effect during the load.
+            Err(AskError::OffsetOutOfRange(bounds))
+                if self.loading(id).is_some_and(|it| it.skip_to(bounds.log_start)) =>
+            {
+                return self.coordinators.to_load.push_back(id);
+            }
             Err(error) => return self.loading_failed(now, id, &error),
         };
         let Some(loading) = self.loading(id) else { return };
@@ -163,10 +176,11 @@ impl CoordinatorHost<'_> {
         let Some(next) = read.next else {
             return self.loading_failed(now, id, &"no batch where one should be");
         };
+        let first = loading.next;
         (loading.next, loading.repair_waits) = (next, 0);
         let machine = &mut coordinator.machine;
         let errors: Vec<_> =
-            read.entries.iter().filter_map(|it| machine.replay(it).err()).collect();
+            read.entries.iter().filter_map(|it| machine.replay(first, it).err()).collect();
         for error in errors {
             self.records_ignored(id, format!("a record before offset {next}: {error}"));
         }
@@ -192,10 +206,17 @@ impl CoordinatorHost<'_> {
 
     fn records_ignored(&mut self, id: TopicPartition, problem: String) {
         let partition = id.partition;
-        if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
-            return self.log_transactions(TransactionEvent::RecordsIgnored { partition, problem });
-        }
-        self.effects.log(Event::GroupRecordsIgnored { partition, problem });
+        self.effects.log(match self.coordinators.kind(id) {
+            Some(CoordinatorKind::Transactions) => {
+                Event::Transactions(TransactionEvent::RecordsIgnored { partition, problem })
+            }
+            Some(CoordinatorKind::ShareStates) => {
+                Event::ShareStates(ShareStateEvent::RecordsIgnored { partition, problem })
+            }
+            Some(CoordinatorKind::Groups) | None => {
+                Event::GroupRecordsIgnored { partition, problem }
+            }
+        });
     }
 
     /// Schedules a retry of a failed read. The coordinator stays in the loading state, since
@@ -208,9 +229,14 @@ impl CoordinatorHost<'_> {
         self.parts.store.suspect(id, next);
         self.coordinators.retry_later(now.instant, RETRY_AFTER, id);
         let (partition, problem) = (id.partition, format!("{why:?}"));
-        if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
-            return self.log_transactions(TransactionEvent::NotLoaded { partition, problem });
-        }
-        self.effects.log(Event::GroupsLost { partition, problem });
+        self.effects.log(match self.coordinators.kind(id) {
+            Some(CoordinatorKind::Transactions) => {
+                Event::Transactions(TransactionEvent::NotLoaded { partition, problem })
+            }
+            Some(CoordinatorKind::ShareStates) => {
+                Event::ShareStates(ShareStateEvent::NotLoaded { partition, problem })
+            }
+            Some(CoordinatorKind::Groups) | None => Event::GroupsLost { partition, problem },
+        });
     }
 }

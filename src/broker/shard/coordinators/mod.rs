@@ -1,17 +1,21 @@
-//! The shard's group and transaction coordinators: one state machine for each partition of
-//! `__consumer_offsets` and `__transaction_state` that this shard leads. [`Coordinators`] holds the
-//! machines and their pending operations. [`CoordinatorHost`] routes requests and responses,
-//! appends records, reports commits and runs timers.
+//! The shard's group, transaction and share coordinators: one state machine for each partition of
+//! the internal topics that this shard leads. [`Coordinators`] holds the machines and their pending
+//! operations. [`CoordinatorHost`] routes requests and responses, appends records, reports commits
+//! and runs timers.
 
 mod groups;
 mod guest;
 mod host;
 mod loading;
 mod remote;
+mod share_queue;
+mod share_routing;
+mod share_states;
 mod transactions;
 mod verification;
 
 use core::any::Any;
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,11 +24,13 @@ use self::guest::{Guest, downcast};
 pub(super) use self::host::CoordinatorHost;
 use self::host::Step;
 use self::loading::Loading;
-use self::remote::RemoteTransactions;
+use self::remote::RemoteCalls;
+use self::share_routing::ShareRouting;
 use self::verification::PendingVerification;
 use super::images::partitions_of;
 use super::{Effects, Parts};
 use crate::coordinator::group::{Groups, StateCall};
+use crate::coordinator::share::ShareKey;
 use crate::coordinator::transaction::MarkerId;
 use crate::coordinator::{AppendId, ReplyId};
 use crate::metadata::Image;
@@ -50,6 +56,12 @@ enum Wait {
     Verification(Box<PendingVerification>),
     /// A block of producer ids from the controller.
     ProducerIds,
+    /// A move of the log start that the share coordinator of this partition has asked for.
+    Pruning(TopicPartition),
+    /// An attempt at the calls with these numbers in the queue of a share partition.
+    ShareCall(ShareKey, Range<u64>),
+    /// The creation of `__share_group_state`.
+    ShareTopic,
 }
 
 /// The coordinator of one partition.
@@ -75,6 +87,9 @@ pub(super) struct Coordinators {
     to_load: VecDeque<TopicPartition>,
     /// Partitions that could not be read, and when to try again.
     to_retry: BTreeSet<(Instant, TopicPartition)>,
+    /// The earliest retry of a load or of a call to a share coordinator. Kept as one field, because
+    /// every turn reads it.
+    retry_at: Option<Instant>,
     /// The reply address of each request that a coordinator has not responded to yet.
     asked: BTreeMap<u64, Reply>,
     waits: BTreeMap<u64, Wait>,
@@ -86,7 +101,8 @@ pub(super) struct Coordinators {
     lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
     /// The last key allocated for `asked` or `waits`.
     next: u64,
-    pub(super) remote: RemoteTransactions,
+    pub(super) remote: RemoteCalls,
+    share_routing: ShareRouting,
     /// A stack of the work that `CoordinatorHost` has left. Empty when `Shard::handle` returns.
     steps: Vec<Step>,
 }
@@ -109,7 +125,7 @@ impl Coordinators {
     /// Starts a coordinator for each partition of the internal topics that this shard leads and
     /// does not coordinate yet.
     pub(super) fn start_all(&mut self, parts: &mut Parts) {
-        for kind in [CoordinatorKind::Groups, CoordinatorKind::Transactions] {
+        for kind in CoordinatorKind::ALL {
             let Some(entry) = parts.topics.by_name(kind.topic_name()) else { continue };
             let partitions = entry.topic.partitions.len();
             for id in partitions_of(&entry.topic) {
@@ -141,6 +157,7 @@ impl Coordinators {
         let machine: Box<dyn Guest> = match kind {
             CoordinatorKind::Groups => groups::new_guest(parts),
             CoordinatorKind::Transactions => transactions::new_guest(parts, partitions),
+            CoordinatorKind::ShareStates => share_states::new_guest(parts, partitions),
         };
         self.by_partition.insert(
             id,
@@ -205,9 +222,14 @@ impl Coordinators {
         let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
             Wait::Append(of, ..)
             | Wait::Load(of)
+            | Wait::Pruning(of)
             | Wait::SentMarker(of, _)
             | Wait::GroupShareState(of, _) => *of == id,
-            Wait::ReceivedMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
+            Wait::ReceivedMarker(..)
+            | Wait::Verification(_)
+            | Wait::ProducerIds
+            | Wait::ShareCall(..)
+            | Wait::ShareTopic => false,
         });
         let keys: Vec<u64> = of_partition.map(|(key, _)| *key).collect();
         for key in keys {
@@ -251,12 +273,19 @@ impl Coordinators {
     /// Schedules the load of a partition to continue after `pause`.
     fn retry_later(&mut self, now: Instant, pause: Duration, id: TopicPartition) {
         self.to_retry.insert((now.after(pause), id));
+        self.schedule_retries();
     }
 
     /// Queues the partitions whose retry is due for loading.
     fn retry_due(&mut self, now: Instant) {
         let due = self.to_retry.extract_if(.., |(instant, _)| *instant <= now);
         self.to_load.extend(due.map(|(_, id)| id));
+        self.schedule_retries();
+    }
+
+    fn schedule_retries(&mut self) {
+        let load = self.to_retry.first().map(|(instant, _)| *instant);
+        self.retry_at = load.into_iter().chain(self.share_routing.deadline()).min();
     }
 
     /// When the next load step or coordinator timer is due.
@@ -264,9 +293,9 @@ impl Coordinators {
         if !self.to_load.is_empty() {
             return Some(Instant::new(0));
         }
-        match (self.due.first(), self.to_retry.first()) {
-            (Some(due), Some(retry)) => Some(due.0.min(retry.0)),
-            (due, retry) => due.or(retry).map(|(instant, _)| *instant),
+        match (self.due.first(), self.retry_at) {
+            (Some(due), Some(retry)) => Some(due.0.min(retry)),
+            (due, retry) => due.map(|(instant, _)| *instant).or(retry),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Sends transaction markers to partition leaders on other brokers, and transaction verifications
-//! to coordinators on other brokers. The items that one event loop iteration produces for a broker
-//! are batched into one request.
+//! and calls for share state to coordinators on other brokers. The items that one event loop
+//! iteration produces for a broker are batched into as few requests as their API allows.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -10,11 +10,12 @@ use super::transactions::MarkerOutcome;
 use super::{CoordinatorHost, Wait};
 use crate::calls;
 use crate::calls::broker::{RemoteSubject, Subjects};
+use crate::coordinator::share::{ShareFailure, ShareRequest, ShareResponse};
 use crate::coordinator::transaction::TransactionResponse;
 use crate::partitions::Answer;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
-use crate::protocol::{CallResult, ErrorCode};
+use crate::protocol::{Call, CallResponse, CallResult, ErrorCode};
 use crate::shard::cluster::Caller;
 use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
 
@@ -27,8 +28,31 @@ const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
 const SUBJECTS_MAX: usize = 100;
 const PARTITIONS_MAX: usize = 10_000;
 
+/// Longer than the default of `share.coordinator.write.timeout.ms`, so that a slow coordinator
+/// responds itself.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of partitions and state batches in one request for share state. Keeps it below
+/// 8 MiB.
+const SHARE_ROWS_MAX: usize = 50_000;
+/// Connections to one broker for share state. Kafka serves one request of each at a time.
+const SHARE_LANES: u8 = 8;
+/// Requests for share state that may be in flight on one connection. A request names only one
+/// group, so many groups need many requests.
+const SHARE_CALLS_MAX: usize = 16;
+
+const UNREACHABLE: ShareFailure = ShareFailure::constant(
+    ErrorCode::CoordinatorNotAvailable,
+    "The share coordinator has no broker, or its broker does not respond.",
+);
+
 #[derive(Debug)]
-pub(in crate::shard) struct RemoteItem {
+pub(in crate::shard) enum RemoteItem {
+    Transaction(TransactionItem),
+    Share(ShareItem),
+}
+
+#[derive(Debug)]
+pub(in crate::shard) struct TransactionItem {
     subject: RemoteSubject,
     topic: Arc<str>,
     partition: i32,
@@ -36,14 +60,111 @@ pub(in crate::shard) struct RemoteItem {
     wait: u64,
 }
 
+/// At most one item of a share partition is queued or in flight.
+#[derive(Debug)]
+pub(in crate::shard) struct ShareItem {
+    pub(super) request: ShareRequest,
+    /// After this time the item fails instead of being sent.
+    pub(super) until: Instant,
+    pub(super) wait: u64,
+}
+
+impl RemoteItem {
+    fn purpose(&self) -> CallPurpose {
+        match self {
+            Self::Transaction(TransactionItem { subject: RemoteSubject::Marker(_), .. }) => {
+                CallPurpose::Markers
+            }
+            Self::Transaction(_) => CallPurpose::Verification,
+            Self::Share(_) => CallPurpose::ShareState,
+        }
+    }
+
+    fn share_request(&self) -> Option<&ShareRequest> {
+        match self {
+            Self::Share(item) => Some(&item.request),
+            Self::Transaction(_) => None,
+        }
+    }
+}
+
+/// The other broker's result for an item.
+#[derive(Debug)]
+pub(in crate::shard) enum RemoteAnswer {
+    Transaction(ErrorCode),
+    Share(ShareResponse),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum CallPurpose {
+    Verification,
+    Markers,
+    ShareState,
+}
+
+impl CallPurpose {
+    fn lane(self, caller: &Caller<'_>, to: &Address) -> Option<Lane> {
+        match self {
+            Self::Verification => caller.free_lane(Lane::Verification, to),
+            Self::Markers => caller.free_lane(Lane::Markers, to),
+            Self::ShareState => {
+                let lanes = (0..SHARE_LANES).map(Lane::ShareState);
+                let least_busy = lanes.map(|lane| (caller.peers.pending(lane, to), lane)).min();
+                least_busy.filter(|(calls, _)| *calls < SHARE_CALLS_MAX).map(|(_, lane)| lane)
+            }
+        }
+    }
+
+    /// Takes the items for one call out of `queued`, and returns them with the call and its timeout.
+    fn take_call(self, queued: &mut Vec<RemoteItem>) -> (Vec<RemoteItem>, Call, Duration) {
+        if self == Self::ShareState {
+            let taken = take_share_request(queued);
+            let requests: Vec<_> = taken.iter().filter_map(RemoteItem::share_request).collect();
+            let call = calls::share_state::call(&requests);
+            return (taken, call, SHARE_TIMEOUT);
+        }
+        let (subjects, taken) = take_request(queued);
+        match self {
+            Self::Markers => (taken, calls::broker::write_markers(&subjects), MARKER_TIMEOUT),
+            _ => (taken, calls::broker::add_partitions(&subjects), VERIFICATION_TIMEOUT),
+        }
+    }
+
+    /// Returns the result for each of `items`, if the response has one.
+    fn answers(
+        self,
+        items: &[RemoteItem],
+        response: CallResponse<'_>,
+    ) -> Vec<Option<RemoteAnswer>> {
+        if let Some(first) = items.first().and_then(RemoteItem::share_request) {
+            let api = calls::share_state::api_of(&first.call);
+            let mut results = calls::share_state::results(api, response);
+            let answer = |item: &RemoteItem| {
+                results.remove(&item.share_request()?.key.partition).map(RemoteAnswer::Share)
+            };
+            return items.iter().map(answer).collect();
+        }
+        let codes = match self {
+            Self::Markers => calls::broker::marker_codes(response),
+            _ => calls::broker::verification_codes(response),
+        };
+        let answer = |item: &RemoteItem| {
+            let RemoteItem::Transaction(item) = item else { return None };
+            let code = codes.get(&(item.subject.key(), &item.topic, item.partition))?;
+            ErrorCode::from_code(*code).map(RemoteAnswer::Transaction)
+        };
+        items.iter().map(answer).collect()
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::shard) struct Destination {
     broker: NodeId,
-    is_marker: bool,
+    purpose: CallPurpose,
 }
 
 #[derive(Debug, Default)]
-pub(in crate::shard) struct RemoteTransactions {
+pub(in crate::shard) struct RemoteCalls {
     queued: BTreeMap<Destination, Vec<RemoteItem>>,
     sent: BTreeMap<u64, (Destination, Address, Vec<RemoteItem>)>,
     next: u64,
@@ -51,7 +172,12 @@ pub(in crate::shard) struct RemoteTransactions {
     has_news: bool,
 }
 
-impl RemoteTransactions {
+impl RemoteCalls {
+    pub(super) fn push(&mut self, broker: NodeId, item: RemoteItem) {
+        self.queued.entry(Destination { broker, purpose: item.purpose() }).or_default().push(item);
+        self.has_news = true;
+    }
+
     #[inline]
     pub(in crate::shard) fn is_idle(&self) -> bool {
         self.queued.is_empty() && self.sent.is_empty()
@@ -75,14 +201,16 @@ impl RemoteTransactions {
         let lost: Vec<Address> = lost.map(|(_, address, _)| address.clone()).collect();
         if !lost.is_empty() {
             caller.hang_up(|lane, to| {
-                matches!(lane, Lane::Markers(_) | Lane::Verification(_)) && lost.contains(to)
+                matches!(lane, Lane::Markers(_) | Lane::Verification(_) | Lane::ShareState(_))
+                    && lost.contains(to)
             });
         }
         std::mem::take(&mut self.queued)
     }
 
     /// Sends the items to a broker over its idle connections, and queues the items that do not fit
-    /// again. If the broker is fenced or unknown, sends nothing and returns all items as failed.
+    /// again. Returns the items that have failed: those that have waited too long, or all of them if
+    /// the broker is fenced or unknown.
     pub(in crate::shard) fn send(
         &mut self,
         now: Now,
@@ -92,15 +220,12 @@ impl RemoteTransactions {
     ) -> Vec<RemoteItem> {
         let broker = caller.parts.image.brokers.get(&to.broker).filter(|it| !it.is_fenced);
         let Some(peer) = broker.and_then(|_| caller.broker_peer(to.broker)) else { return items };
-        let kind = if to.is_marker { Lane::Markers } else { Lane::Verification };
+        let is_expired = |item: &mut RemoteItem| matches!(item, RemoteItem::Share(it) if it.until <= now.instant);
+        let expired = items.extract_if(.., is_expired).collect();
         while !items.is_empty()
-            && let Some(lane) = caller.free_lane(kind, &peer.address)
+            && let Some(lane) = to.purpose.lane(caller, &peer.address)
         {
-            let (subjects, taken) = take_request(&mut items);
-            let (call, timeout) = match to.is_marker {
-                true => (calls::broker::write_markers(&subjects), MARKER_TIMEOUT),
-                false => (calls::broker::add_partitions(&subjects), VERIFICATION_TIMEOUT),
-            };
+            let (taken, call, timeout) = to.purpose.take_call(&mut items);
             self.next += 1;
             self.sent.insert(self.next, (to, peer.address.clone(), taken));
             caller.call_peer(now, lane, peer.clone(), call, timeout, self.next);
@@ -108,34 +233,43 @@ impl RemoteTransactions {
         if !items.is_empty() {
             self.queued.entry(to).or_default().extend(items);
         }
-        Vec::new()
+        expired
     }
 
-    /// Returns the items of a completed call, each with its error code if the response has one.
+    /// Returns the items of a completed call, each with its result if the response has one.
     pub(in crate::shard) fn answered(
         &mut self,
         token: u64,
         result: CallResult<'_>,
-    ) -> Vec<(RemoteItem, Option<ErrorCode>)> {
+    ) -> Vec<(RemoteItem, Option<RemoteAnswer>)> {
         let (to, _, items) = self.sent.remove(&token).expect("each call is answered once");
-        let read = if to.is_marker {
-            calls::broker::marker_codes
-        } else {
-            calls::broker::verification_codes
-        };
-        let codes = result.map(read).unwrap_or_default();
-        let code_of = |item: &RemoteItem| {
-            ErrorCode::from_code(*codes.get(&(item.subject.key(), &item.topic, item.partition))?)
-        };
-        let codes: Vec<_> = items.iter().map(code_of).collect();
-        items.into_iter().zip(codes).collect()
+        let answers = result.map(|response| to.purpose.answers(&items, response));
+        let mut answers = answers.unwrap_or_default().into_iter();
+        items.into_iter().map(|item| (item, answers.next().flatten())).collect()
     }
 }
 
-/// Takes the items for one request out of `queued`.
+/// Takes the oldest item out of `queued`, with the others of its group and API.
+fn take_share_request(queued: &mut Vec<RemoteItem>) -> Vec<RemoteItem> {
+    let (mut first, mut rows) = (None, 0);
+    let taken = queued.extract_if(.., |item| {
+        let Some(ShareRequest { key, call }) = item.share_request() else { return false };
+        let api = calls::share_state::api_of(call);
+        let first = first.get_or_insert_with(|| (api, Arc::clone(&key.group)));
+        let fits = rows < SHARE_ROWS_MAX && first.0 == api && first.1 == key.group;
+        if fits {
+            rows += 1 + call.batches().len();
+        }
+        fits
+    });
+    taken.collect()
+}
+
+/// Takes the markers or verifications for one request out of `queued`.
 fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
     let mut subjects = Subjects::new();
     let taken = queued.extract_if(.., |item| {
+        let RemoteItem::Transaction(item) = item else { return false };
         let key = item.subject.key();
         if subjects.len() == SUBJECTS_MAX && !subjects.contains_key(&key) {
             return false;
@@ -156,6 +290,13 @@ fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
 }
 
 impl CoordinatorHost<'_> {
+    /// Returns the leader of a partition, unless that is this broker. The id is -1 for a partition
+    /// without a leader.
+    pub(super) fn remote_leader(&self, id: TopicPartition) -> Option<NodeId> {
+        let leader = self.parts.image.partition(id)?.leader;
+        (self.parts.cluster.is_member && leader != self.parts.identity.node).then_some(leader)
+    }
+
     /// Queues a marker or verification (`subject`) concerning partition `about`, to be sent to the
     /// broker that leads partition `led`. Returns `false` if that leader is not another broker.
     pub(super) fn ask_remote(
@@ -165,21 +306,11 @@ impl CoordinatorHost<'_> {
         about: TopicPartition,
         wait: u64,
     ) -> bool {
-        let image = &self.parts.image;
-        let leader = image.partition(led).map(|state| state.leader);
-        let other =
-            leader.filter(|it| self.parts.cluster.is_member && *it != self.parts.identity.node);
-        let (Some(broker), Some(topic)) = (other, image.topic(about.topic)) else { return false };
-        let destination =
-            Destination { broker, is_marker: matches!(subject, RemoteSubject::Marker(_)) };
-        let item = RemoteItem {
-            subject,
-            topic: Arc::clone(&topic.name),
-            partition: about.partition.get(),
-            wait,
-        };
-        self.coordinators.remote.queued.entry(destination).or_default().push(item);
-        self.coordinators.remote.has_news = true;
+        let topic = self.parts.image.topic(about.topic);
+        let (Some(broker), Some(topic)) = (self.remote_leader(led), topic) else { return false };
+        let (topic, partition) = (Arc::clone(&topic.name), about.partition.get());
+        let item = TransactionItem { subject, topic, partition, wait };
+        self.coordinators.remote.push(broker, RemoteItem::Transaction(item));
         true
     }
 
@@ -187,6 +318,27 @@ impl CoordinatorHost<'_> {
         &mut self,
         now: Now,
         item: &RemoteItem,
+        answer: Option<RemoteAnswer>,
+    ) {
+        match (item, answer) {
+            (RemoteItem::Transaction(item), Some(RemoteAnswer::Transaction(code))) => {
+                self.transaction_item_answered(now, item, Some(code));
+            }
+            (RemoteItem::Transaction(item), _) => self.transaction_item_answered(now, item, None),
+            (RemoteItem::Share(item), answer) => {
+                let response = match answer {
+                    Some(RemoteAnswer::Share(response)) => response,
+                    _ => Err(UNREACHABLE),
+                };
+                self.answered(now, item.wait, Answer::ShareState(Box::new(response)));
+            }
+        }
+    }
+
+    fn transaction_item_answered(
+        &mut self,
+        now: Now,
+        item: &TransactionItem,
         code: Option<ErrorCode>,
     ) {
         if let RemoteSubject::Verification { producer, .. } = item.subject {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{CoordinatorHost, Step, Wait};
 use crate::calls::broker::RemoteSubject;
-use crate::controller::{self, Command};
+use crate::controller::Command;
 use crate::coordinator::transaction::{
     MarkerId, TransactionEffect, TransactionNotice, Transactions,
 };
@@ -15,7 +15,7 @@ use crate::record::BatchOptions;
 use crate::shard::Parts;
 use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
-use crate::types::{Now, TopicPartition};
+use crate::types::{Now, ProducerId, TopicPartition};
 
 /// The state of all transactional ids may use up to 1/4 as much memory as `memory.bytes`. This
 /// memory comes in addition to `memory.bytes`.
@@ -67,7 +67,7 @@ impl CoordinatorHost<'_> {
             TransactionEffect::Append { id: append, record, is_decision } => {
                 let options = BatchOptions::default();
                 if let Some(result) =
-                    self.append_records(now, id, append, &[record], options, is_decision)
+                    self.append_batch(now, id, append, &[record], options, is_decision)
                 {
                     self.with_guest(id, |guest| guest.appended(now, append, result));
                 }
@@ -144,12 +144,8 @@ impl CoordinatorHost<'_> {
     }
 
     /// Handles a block of producer ids from the controller.
-    pub(in crate::shard) fn commanded(&mut self, key: u64, answer: &controller::Answer) {
-        let controller::Answer::ProducerIds(first) = answer else {
-            unreachable!("producer ids were answered by {answer:?}")
-        };
-        self.coordinators.take_wait(key);
-        self.parts.producer_ids.refill(*first);
+    pub(super) fn producer_ids_arrived(&mut self, first: ProducerId) {
+        self.parts.producer_ids.refill(first);
         let waiting = std::mem::take(&mut self.coordinators.lack_producer_ids).into_iter();
         self.push_all(waiting.map(|(id, name)| Step::AllocateProducerId(id, name)).collect());
     }

@@ -6,7 +6,8 @@ use crate::config::BrokerSettings;
 use crate::controller::placement::{INTERNAL_REPLICAS, check_assignment, internal_topics};
 use crate::controller::striping::Striping;
 use crate::metadata::{
-    IN_SYNC_MIN_SETTING, Image, PartitionState, TRANSACTIONS_TOPIC, resource_type,
+    IN_SYNC_MIN_SETTING, Image, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+    resource_type,
 };
 use crate::trace::Event;
 use crate::types::{NodeId, TopicPartition};
@@ -113,9 +114,13 @@ impl ActiveController {
                 }
             }
             let Some(factor) = grown.iter().map(|it| it.1.replicas.len()).min() else { continue };
-            let needs_two_in_sync = name == TRANSACTIONS_TOPIC
+            let has_default_minimum = match name {
+                TRANSACTIONS_TOPIC => settings.transactions.in_sync_replicas_min.is_none(),
+                SHARE_STATE_TOPIC => settings.share_coordinator.in_sync_replicas_min.is_none(),
+                _ => false,
+            };
+            let needs_two_in_sync = has_default_minimum
                 && factor == INTERNAL_REPLICAS
-                && settings.transactions.in_sync_replicas_min.is_none()
                 && topic.settings.get(IN_SYNC_MIN_SETTING).is_some_and(|value| value == "1");
             for (id, next) in grown {
                 self.write_partition(id, &next);

@@ -1,16 +1,38 @@
 //! The requests that a share coordinator serves, and its responses.
 
+use core::fmt;
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::protocol::ErrorCode;
-use crate::types::{LeaderEpoch, Offset, TopicPartition};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
 /// Names a share partition: one group's view of one partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ShareKey {
     pub group: Arc<str>,
     pub partition: TopicPartition,
+}
+
+impl ShareKey {
+    /// Parses the text that [`fmt::Display`] writes. The group id may contain colons.
+    pub fn parse(text: &str) -> Option<Self> {
+        // Kafka ignores colons at the end.
+        let (rest, partition) = text.trim_end_matches(':').rsplit_once(':')?;
+        let (group, topic) = rest.rsplit_once(':')?;
+        let topic = topic.strip_suffix("==").unwrap_or(topic).parse().ok()?;
+        let partition = PartitionIndex::new(partition.parse().ok()?);
+        let is_blank = group.chars().all(|it| it <= ' ');
+        (!is_blank)
+            .then(|| Self { group: group.into(), partition: TopicPartition { topic, partition } })
+    }
+}
+
+/// The key of FindCoordinator. Its hash selects the partition of `__share_group_state`.
+impl fmt::Display for ShareKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.group, self.partition.topic, self.partition.partition)
+    }
 }
 
 /// The state of a record in a share partition. The numbers are Kafka's.
@@ -23,6 +45,24 @@ pub enum DeliveryState {
     /// The record is on its way to the dead letter topic (KIP-1191).
     Archiving = 3,
     Archived = 4,
+}
+
+impl DeliveryState {
+    pub const fn code(self) -> i8 {
+        self as i8
+    }
+
+    pub fn from_code(code: i8) -> Option<Self> {
+        [Self::Available, Self::Acquired, Self::Acknowledged, Self::Archiving, Self::Archived]
+            .into_iter()
+            .find(|state| state.code() == code)
+    }
+
+    /// Decodes a stored state. An unknown one counts as available, since another delivery is safer
+    /// than a lost record.
+    pub fn of_stored(code: i8) -> Self {
+        Self::from_code(code).unwrap_or(Self::Available)
+    }
 }
 
 /// A range of offsets with one state and one delivery count.
@@ -59,6 +99,16 @@ pub enum ShareCall {
     Summary,
 }
 
+impl ShareCall {
+    /// The batches that the call carries.
+    pub fn batches(&self) -> &[StateBatch] {
+        match self {
+            Self::Write(change) => &change.batches,
+            _ => &[],
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareRequest {
     pub key: ShareKey,
@@ -69,6 +119,21 @@ pub struct ShareRequest {
 pub struct ShareFailure {
     pub code: ErrorCode,
     pub message: Cow<'static, str>,
+}
+
+impl ShareFailure {
+    pub const NOT_COORDINATOR: Self = Self::constant(
+        ErrorCode::NotCoordinator,
+        "This broker is not the coordinator of the share partition.",
+    );
+
+    pub fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
+        Self { code, message: message.into() }
+    }
+
+    pub const fn constant(code: ErrorCode, message: &'static str) -> Self {
+        Self { code, message: Cow::Borrowed(message) }
+    }
 }
 
 /// The state for [`ShareCall::Read`] and [`ShareCall::Summary`], and `None` for the other calls.

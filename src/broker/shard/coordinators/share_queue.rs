@@ -1,0 +1,165 @@
+//! The unanswered calls of one shard for one share partition. The queue decides which calls are
+//! sent, repeated and answered, so that they take effect in their order or fail. It performs no
+//! I/O.
+
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use crate::coordinator::share::{ShareCall, ShareFailure, ShareResponse};
+use crate::store::Reply;
+use crate::types::Instant;
+
+/// How long a call is repeated. With the time of its last attempt, it ends before the 30 s after
+/// which clients give up.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// Writes are merged up to this number of batches.
+const MERGED_BATCHES_MAX: usize = 10_000;
+
+/// The result of one attempt at a call.
+#[derive(Clone, Debug)]
+pub(super) enum CallOutcome {
+    Final(ShareResponse),
+    /// Another attempt may succeed.
+    Transient(ShareFailure),
+}
+
+#[derive(Debug)]
+struct QueuedCall {
+    call: ShareCall,
+    reply: Reply,
+    until: Instant,
+    outcome: Option<CallOutcome>,
+}
+
+/// One or more calls that go to the coordinator as one.
+#[derive(Debug)]
+pub(super) struct ShareAttempt {
+    pub(super) numbers: Range<u64>,
+    pub(super) call: ShareCall,
+    pub(super) until: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ShareQueue {
+    calls: VecDeque<QueuedCall>,
+    /// The number of the first of `calls`.
+    first: u64,
+    /// The first `sent` of `calls` are in flight or have an outcome.
+    sent: usize,
+    attempts_in_flight: usize,
+    /// Whether the attempts in flight went to a coordinator of this broker.
+    is_local: bool,
+    /// While this is set nothing is sent, because it would overtake a failed call.
+    failure: Option<ShareFailure>,
+    pause: Duration,
+}
+
+impl ShareQueue {
+    pub(super) fn push(&mut self, now: Instant, call: ShareCall, reply: Reply) {
+        self.calls.push_back(QueuedCall { call, reply, until: now.after(PATIENCE), outcome: None });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        self.failure.is_none() && self.sent < self.calls.len()
+    }
+
+    /// Returns the next attempt that may be sent. Messages within a broker keep their order, so
+    /// they overlap. Another broker gets one attempt at a time, with all writes that have queued up.
+    pub(super) fn next_attempt(&mut self, is_local: bool) -> Option<ShareAttempt> {
+        if !self.has_unsent() || (self.attempts_in_flight > 0 && !(is_local && self.is_local)) {
+            return None;
+        }
+        let mut unsent = self.calls.range(self.sent..);
+        let oldest = unsent.next()?;
+        let mut call = oldest.call.clone();
+        let count = 1 + unsent.take_while(|it| merge(&mut call, &it.call)).count();
+        let start = self.first + self.sent as u64;
+        let attempt =
+            ShareAttempt { numbers: start..start + count as u64, call, until: oldest.until };
+        self.sent += count;
+        self.attempts_in_flight += 1;
+        self.is_local = is_local;
+        Some(attempt)
+    }
+
+    /// Takes the outcome of an attempt, and adds the calls that have ended to `answers`, in their
+    /// order. Returns a pause after which to call [`Self::resume`], if calls have to be repeated.
+    pub(super) fn answered(
+        &mut self,
+        now: Instant,
+        numbers: Range<u64>,
+        outcome: CallOutcome,
+        answers: &mut Vec<(Reply, ShareResponse)>,
+    ) -> Option<Duration> {
+        self.attempts_in_flight -= 1;
+        match &outcome {
+            CallOutcome::Final(_) => self.pause = Duration::ZERO,
+            CallOutcome::Transient(failure) => self.failure = Some(failure.clone()),
+        }
+        let places = (numbers.start - self.first) as usize..(numbers.end - self.first) as usize;
+        for (call, outcome) in
+            self.calls.range_mut(places.clone()).zip(core::iter::repeat_n(outcome, places.len()))
+        {
+            call.outcome = Some(outcome);
+        }
+        let is_final = |it: &QueuedCall| matches!(it.outcome, Some(CallOutcome::Final(_)));
+        let failure = self.failure.clone().filter(|_| self.attempts_in_flight == 0);
+        let Some(failure) = failure else {
+            let ended = self.calls.iter().take_while(|it| is_final(it)).count();
+            self.answer_first(ended, None, answers);
+            return None;
+        };
+        // A failed call cannot be repeated once a later one has taken effect.
+        let overtaken = self.calls.iter().rposition(is_final).map_or(0, |last| last + 1);
+        let expired = self.calls.partition_point(|it| it.until <= now);
+        self.answer_first(overtaken.max(expired), Some(&failure), answers);
+        self.calls.iter_mut().for_each(|it| it.outcome = None);
+        self.sent = 0;
+        self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
+        (!self.calls.is_empty()).then_some(self.pause)
+    }
+
+    pub(super) fn resume(&mut self) {
+        self.failure = None;
+    }
+
+    /// Removes `count` calls. Those without an outcome get `failure`.
+    fn answer_first(
+        &mut self,
+        count: usize,
+        failure: Option<&ShareFailure>,
+        answers: &mut Vec<(Reply, ShareResponse)>,
+    ) {
+        self.first += count as u64;
+        self.sent = self.sent.saturating_sub(count);
+        answers.extend(self.calls.drain(..count).map(|it| match it.outcome {
+            Some(CallOutcome::Final(response)) => (it.reply, response),
+            Some(CallOutcome::Transient(failure)) => (it.reply, Err(failure)),
+            None => (it.reply, Err(failure.expect("only a failure ends unsent calls").clone())),
+        }));
+    }
+}
+
+/// Adds `next` to `call` if both are writes of the same epochs. The result has the same effect as
+/// both in a row, because the order of batches does not matter.
+fn merge(call: &mut ShareCall, next: &ShareCall) -> bool {
+    let (ShareCall::Write(write), ShareCall::Write(next)) = (call, next) else { return false };
+    if (write.state_epoch, write.leader_epoch) != (next.state_epoch, next.leader_epoch)
+        || write.batches.len() + next.batches.len() > MERGED_BATCHES_MAX
+    {
+        return false;
+    }
+    if next.start_offset.get() == -1 || next.start_offset >= write.start_offset {
+        write.start_offset = write.start_offset.max(next.start_offset);
+        write.delivery_complete_count = next.delivery_complete_count;
+    }
+    write.batches.extend_from_slice(&next.batches);
+    true
+}
