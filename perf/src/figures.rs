@@ -83,6 +83,9 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
         (ERRORS, part.errors.values().sum::<u64>() as f64),
         (FAILURES, part.errors.get(&Fault::GivenUp.to_string()).copied().unwrap_or(0) as f64),
     ];
+    if part.acknowledged.records == 0 {
+        figures.push(("records consumed a second", part.consumed.records_per_second));
+    }
     if let Some(used) = part.brokers {
         let bytes = part.gib() * f64::from(1 << 30);
         let records = part.acknowledged.records.max(part.consumed.records) as f64;

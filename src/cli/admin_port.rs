@@ -10,15 +10,17 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use serde::de::DeserializeOwned;
 
-use super::CliError;
 use super::client_settings::{ClientOptions, ClientSettings, Destination};
+use super::{Bootstrap, CliError};
 use crate::client::{TlsSession, host_of, speaks_tls, tls_failure};
 use crate::config::Secret;
 use crate::runtime::Status;
 use crate::security::connector::Connector;
 
 const ADMIN: &str = "127.0.0.1:9644";
+const TIMEOUT_SECONDS: u64 = 10;
 
 /// How to reach admin ports.
 #[derive(Clone, Debug, Args)]
@@ -29,7 +31,7 @@ pub(super) struct AdminPortOptions {
     admin: Option<String>,
     /// Give up if the broker does not respond for this many seconds; one with a core that hangs responds
     /// after five
-    #[arg(long, value_name = "SECONDS", default_value_t = 10,
+    #[arg(long, value_name = "SECONDS", default_value_t = TIMEOUT_SECONDS,
         value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
     #[command(flatten)]
@@ -76,24 +78,71 @@ impl AdminPortOptions {
         }
         settings.ask_for_password()?;
         let connector = settings.connector()?;
-        let token = match settings.admin_token() {
-            Some(token) => Some(token.trim().to_owned()),
-            None => connector.token().map_err(|error| CliError::Message(error.0))?,
+        let login = login(&settings, &connector)?;
+        let (addresses, timeout) = (Some(addresses), self.timeout);
+        Ok(AdminAccess { addresses, usual, timeout, connector, login }.named_ports())
+    }
+}
+
+/// Returns the value of the header `authorization`.
+fn login(settings: &ClientSettings, connector: &Connector) -> Result<Option<Secret>, CliError> {
+    let token = match settings.admin_token() {
+        Some(token) => Some(token.trim().to_owned()),
+        None => connector.token().map_err(|error| CliError::Message(error.0))?,
+    };
+    let bearer = token.map(|token| format!("Bearer {token}"));
+    let basic = connector.password().map(|(user, password)| format!("{user}:{password}"));
+    Ok(bearer.or(basic.map(|it| format!("Basic {}", STANDARD.encode(it)))).map(Secret))
+}
+
+/// The settings that the clients of all admin ports of a command share.
+#[derive(Debug)]
+pub(super) struct AdminAccess {
+    /// The comma-separated addresses that the user has named.
+    addresses: Option<String>,
+    /// The scheme of an address that names none.
+    usual: Scheme,
+    timeout: u64,
+    connector: Arc<Connector>,
+    login: Option<Secret>,
+}
+
+impl AdminAccess {
+    /// Uses the TLS settings and the login of a command that talks to brokers.
+    pub(super) fn beside(bootstrap: &Bootstrap, named: Option<&str>) -> Result<Self, CliError> {
+        let mut settings = bootstrap.settings()?;
+        let addresses = named.map(str::to_owned).or_else(|| settings.admin_addresses());
+        let mut connector = Arc::clone(bootstrap.cluster()?.connector());
+        let login = login(&settings, &connector)?;
+        let usual = if settings.has_tls() { Scheme::HttpsIfOffered } else { Scheme::Unnamed };
+        if !settings.has_tls() && addresses.as_ref().is_some_and(|it| it.contains("https://")) {
+            settings.enable_tls();
+            settings.ask_for_password()?;
+            connector = settings.connector()?;
+        }
+        Ok(Self { addresses, usual, timeout: TIMEOUT_SECONDS, connector, login })
+    }
+
+    pub(super) fn named_ports(&self) -> Vec<AdminPort> {
+        self.addresses.iter().flat_map(|all| all.split(',')).map(|it| self.port(it)).collect()
+    }
+
+    /// Returns a client for an address that the user has not named. It gives up soon and silently,
+    /// and logs in only over TLS, since another program may have the port.
+    pub(super) fn found_port(&self, address: &str) -> AdminPort {
+        let login = self.login.clone().filter(|_| self.usual != Scheme::Unnamed);
+        AdminPort { timeout: 1, login, ..self.port(address) }
+    }
+
+    fn port(&self, address: &str) -> AdminPort {
+        let (scheme, admin) = match address.trim().split_once("://") {
+            Some(("http", admin)) => (Scheme::Http, admin),
+            Some(("https", admin)) => (Scheme::Https, admin),
+            _ => (self.usual, address.trim()),
         };
-        let bearer = token.map(|token| format!("Bearer {token}"));
-        let basic = connector.password().map(|(user, password)| format!("{user}:{password}"));
-        let login = bearer.or(basic.map(|it| format!("Basic {}", STANDARD.encode(it)))).map(Secret);
-        let port = |address: &str| {
-            let (scheme, admin) = match address.trim().split_once("://") {
-                Some(("http", admin)) => (Scheme::Http, admin),
-                Some(("https", admin)) => (Scheme::Https, admin),
-                _ => (usual, address.trim()),
-            };
-            let (connector, login) = (Arc::clone(&connector), login.clone());
-            let admin = admin.trim_end_matches('/').to_owned();
-            AdminPort { admin, scheme, timeout: self.timeout, connector, login }
-        };
-        Ok(addresses.split(',').map(port).collect())
+        let (connector, login) = (Arc::clone(&self.connector), self.login.clone());
+        let admin = admin.trim_end_matches('/').to_owned();
+        AdminPort { admin, scheme, timeout: self.timeout, connector, login }
     }
 }
 
@@ -106,6 +155,11 @@ struct HttpResponse {
 impl AdminPort {
     /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
+        self.status_as()
+    }
+
+    /// Requests the broker's `/status`, and decodes the fields that `T` has.
+    pub(super) fn status_as<T: DeserializeOwned>(&self) -> Result<T, CliError> {
         let admin = &self.admin;
         let answer = self.reporting_silence(|| self.ask("/status"));
         let answer = answer.map_err(|error| CliError::Message(self.explain(&error)))?;

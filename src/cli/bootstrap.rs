@@ -80,7 +80,7 @@ impl Bootstrap {
         Ok(self.settings()?.addresses().is_some())
     }
 
-    fn settings(&self) -> Result<ClientSettings, CliError> {
+    pub(super) fn settings(&self) -> Result<ClientSettings, CliError> {
         if let Some(settings) = self.settings.get() {
             return Ok(settings.clone());
         }

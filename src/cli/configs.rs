@@ -47,6 +47,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   millstream configs set --topic visits retention.ms=1h cleanup.policy=compact
+  millstream configs set --group workers share.auto.offset.reset=earliest
   millstream configs set --all-brokers log.retention.ms=1d --dry-run")]
     Set {
         #[command(flatten)]

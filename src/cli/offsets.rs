@@ -13,7 +13,7 @@ use super::question::Consent;
 use super::topics::check_partitions;
 use super::{Bootstrap, CliError};
 use crate::client::groups::delete_offsets;
-use crate::client::{Cluster, OffsetAt, TopicInfo, offsets};
+use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups};
 
 /// Show the offsets of topics, and delete offsets that groups have committed
 #[derive(Debug, Args)]
@@ -53,6 +53,8 @@ Examples:
         bootstrap: Bootstrap,
     },
     /// Delete the offsets that a group has committed for a topic it no longer consumes
+    ///
+    /// A share group must have no members, and loses its state for all partitions of the topic.
     #[command(after_help = "\
 Examples:
   millstream offsets delete --group billing --topic visits
@@ -102,8 +104,19 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
             let all = topic.partitions.iter().map(|info| info.index);
             let wanted = all.filter(|index| partition.is_empty() || partition.contains(index));
             let wanted: Vec<_> = wanted.map(|index| (name.clone(), index)).collect();
+            let is_share = share_groups::exists(&mut cluster, group);
+            let is_share = is_share.map_err(|error| with_remedy(group, error))?;
+            if is_share && wanted.len() < topic.partitions.len() {
+                return Err(CliError::Message(format!(
+                    "the offsets of share group {group} can be deleted only for a whole topic: \
+                     leave out --partition"
+                )));
+            }
             consent.ask(&format!("delete the offsets of group {group} for {name}"))?;
-            let deleted = delete_offsets(&mut cluster, group, &wanted);
+            let deleted = match is_share {
+                true => share_groups::delete_offsets(&mut cluster, group, name),
+                false => delete_offsets(&mut cluster, group, &wanted),
+            };
             deleted.map_err(|error| with_remedy(group, error))?;
             print(format!("deleted the offsets of group {group} for {name}\n"))
         }

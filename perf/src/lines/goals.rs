@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn goals_name_workloads_peers_and_figures_that_exist() {
         let lines = select(&[]).unwrap();
-        assert!(lines.iter().map(|line| line.number).eq(1..=11));
+        assert!(lines.iter().map(|line| line.number).eq(1..=12));
         for Reading { of, figure } in readings(&lines) {
             let found = workload::find(&of.workload).unwrap();
             assert!(found.iter().map(|it| &it.name).eq([&of.workload]), "{of:?}");
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn lines_are_selected_by_number() {
         assert!(select(&[7, 2]).unwrap().iter().map(|line| line.number).eq([2, 7]));
-        assert!(select(&[1, 12]).is_err());
+        assert!(select(&[1, 13]).is_err());
     }
 
     #[test]

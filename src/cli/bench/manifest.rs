@@ -111,6 +111,9 @@ fn load(workload: &Workload, threads: &Threads, topics: &[TopicInfo]) -> Subject
         subject.insert("transaction records".to_owned(), shape.records.to_string());
         subject.insert("transaction version".to_owned(), (shape.protocol as u8).to_string());
     }
+    if let Some(records) = workload.share_records {
+        subject.insert("share records".to_owned(), records.to_string());
+    }
     if !threads.cpus.is_empty() {
         let cpus: Vec<String> = threads.cpus.iter().map(usize::to_string).collect();
         subject.insert("cores of the threads".to_owned(), cpus.join(","));

@@ -43,6 +43,7 @@ Examples:
   millstream bench --rate 5000 --linger 0 --slo 'ack.p99.9<5ms' --slo 'e2e.p99<20ms'
   millstream bench --find-capacity --slo 'e2e.p99<20ms' --html report.html
   millstream bench --transaction-records 100 --producers 10 --flat-out
+  millstream bench --share-consumers 16 --partitions 1 --rate 50k
   millstream bench --repeat 5 --json > before.json
   millstream bench compare before.json after.json
 

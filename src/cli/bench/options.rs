@@ -9,7 +9,7 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use crate::cli::names::complete_topic;
 use crate::cli::produce::{AcksArg, codec, codecs};
 use crate::cli::{CliError, units};
-use crate::client::{Acks, Cluster};
+use crate::client::{Acks, Cluster, SHARE_RECORDS};
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::load::{
     FetchShape, Keys, Pace, Payload, PerSecond, Rate, RecordShape, Sizes, Spacing,
@@ -103,6 +103,14 @@ pub(super) struct LoadOptions {
     /// Consumers in each group [default: 4]
     #[arg(long, value_name = "N", help_heading = "Consumers")]
     pub(super) consumers: Option<usize>,
+    /// Use share groups with N consumers each, which accept every record; several may read one partition
+    #[arg(long, value_name = "N", conflicts_with_all = ["consumers", "fetch_bytes"],
+        help_heading = "Consumers")]
+    pub(super) share_consumers: Option<usize>,
+    /// Records that a share consumer asks for in one fetch [default: 500]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..),
+        requires = "share_consumers", help_heading = "Consumers")]
+    pub(super) share_records: Option<i32>,
     /// Start with the oldest records instead of new ones; without producers, read them repeatedly
     #[arg(long, help_heading = "Consumers")]
     pub(super) from_beginning: bool,
@@ -209,6 +217,8 @@ impl LoadOptions {
             transaction_version: self.transaction_version.or(other.transaction_version),
             groups: self.groups.or(other.groups),
             consumers: self.consumers.or(other.consumers),
+            share_consumers: self.share_consumers,
+            share_records: self.share_records,
             backlog: self.backlog.or(other.backlog),
             fetch_bytes: self.fetch_bytes.or(other.fetch_bytes),
             named: if self.named.is_empty() { other.named } else { self.named },
@@ -279,7 +289,7 @@ impl LoadOptions {
         let acks = self.acks.map_or(Acks::All, Acks::from);
         let producers = self.producers.unwrap_or(PRODUCERS);
         let groups = self.groups.unwrap_or(1);
-        let consumers = self.consumers.unwrap_or(CONSUMERS);
+        let consumers = self.share_consumers.or(self.consumers).unwrap_or(CONSUMERS);
         if producers == 0 && groups * consumers == 0 {
             return Err(CliError::Message(
                 "there is nothing to do: --producers and --groups or --consumers are 0".into(),
@@ -319,6 +329,10 @@ impl LoadOptions {
                 partition_bytes_max: fetch_bytes.unwrap_or(fetch.partition_bytes_max),
                 ..fetch
             },
+            share_records: self
+                .share_consumers
+                .filter(|it| *it > 0)
+                .map(|_| self.share_records.unwrap_or(SHARE_RECORDS)),
             from_beginning: self.from_beginning,
             backlog_bytes: self.backlog.unwrap_or(0) as u64,
             warm_up: self.warm_up.unwrap_or(WARM_UP),

@@ -83,6 +83,12 @@ impl ClientSettings {
         self.merged.get(self.addresses)
     }
 
+    /// The addresses of admin ports, for a command whose destination is the brokers.
+    pub(super) fn admin_addresses(&self) -> Option<String> {
+        let variable = || env::var(options::variable_of("admin")).ok();
+        self.merged.get(ADMIN_ADDRESS).map(str::to_owned).or_else(variable)
+    }
+
     /// The bearer token for admin ports.
     pub(super) fn admin_token(&self) -> Option<&str> {
         self.merged.get(TOKEN).or(self.merged.get(ADMIN_TOKEN)).filter(|token| !token.is_empty())

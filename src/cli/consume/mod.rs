@@ -17,9 +17,11 @@ use crate::client::{
     ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Progress, Span, TopicInfo, groups,
     offsets,
 };
+use crate::load::AcknowledgeType;
 use crate::record::Record;
 use crate::types::Offset;
 
+mod share;
 mod template;
 
 /// Maximum time that a broker holds a fetch while it waits for new records.
@@ -38,7 +40,9 @@ Examples:
   millstream consume visits --from 2026-01-31T12:00:00Z --format json
   millstream consume visits --follow --from end --format '%T %p/%o %k: %v\\n'
   millstream consume 'visits-*' clicks --follow --format '%n: %v\\n'
-  millstream consume visits --group counters --follow")]
+  millstream consume visits --group counters --follow
+  millstream consume jobs --share-group workers --from beginning --follow
+  millstream consume jobs --share-group workers --max 1 --reject")]
 pub struct ConsumeArgs {
     #[command(flatten)]
     topics: TopicsArg,
@@ -50,18 +54,31 @@ pub struct ConsumeArgs {
     #[arg(long, short, value_name = "GROUP", conflicts_with = "partition",
         add = clap_complete::engine::ArgValueCompleter::new(complete_group))]
     group: Option<String>,
+    /// Read as a member of this share group: take records that no other member holds, and accept them
+    /// once they are printed; --from applies only where the group has no start offset yet, and without
+    /// it the group's share.auto.offset.reset does
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "isolation"],
+        add = clap_complete::engine::ArgValueCompleter::new(complete_group))]
+    share_group: Option<String>,
+    /// Release the printed records instead of accepting them: they are delivered again, up to the
+    /// group's share.delivery.count.limit
+    #[arg(long, requires = "share_group", conflicts_with = "group")]
+    release: bool,
+    /// Reject the printed records instead of accepting them: they go to the group's dead letter topic,
+    /// if it has one
+    #[arg(long, requires = "share_group", conflicts_with_all = ["group", "release"])]
+    reject: bool,
     /// Where to start: `beginning`, `end`, an offset, -N for the last N records of each partition, a
-    /// time such as 2026-01-31T12:00:00Z, or @ and milliseconds since 1970
+    /// time such as 2026-01-31T12:00:00Z, or @ and milliseconds since 1970 [default: beginning]
     #[arg(
         long,
         short = 'o',
         alias = "offset",
         value_name = "PLACE",
         add = From::completions(),
-        default_value = "beginning",
         allow_hyphen_values = true
     )]
-    from: From,
+    from: Option<From>,
     /// The same as --from beginning, which is the default
     #[arg(long, conflicts_with = "from")]
     from_beginning: bool,
@@ -75,7 +92,7 @@ pub struct ConsumeArgs {
     max: Option<u64>,
     /// `value`, `key-value` (separated by a tab), `json`, `raw` (values with nothing between them), or
     /// a template of %k key, %v value, %n topic, %p partition, %o offset, %t milliseconds, %T time,
-    /// %h headers, %% and escapes such as \n
+    /// %h headers, %d delivery count, %% and escapes such as \n
     #[arg(long, value_name = "FORMAT", default_value = "value")]
     format: Format,
     /// What to print after each record [default: \n, or nothing for `raw` and templates]
@@ -85,8 +102,33 @@ pub struct ConsumeArgs {
     bootstrap: Bootstrap,
 }
 
-/// Callback that receives each record and the `Span` (partition and offset range) it was read from.
-type Take<'a> = &'a mut dyn FnMut(&Span, &Record<'_>) -> Flow;
+impl ConsumeArgs {
+    fn acknowledge_type(&self) -> AcknowledgeType {
+        match (self.release, self.reject) {
+            (true, _) => AcknowledgeType::Release,
+            (_, true) => AcknowledgeType::Reject,
+            _ => AcknowledgeType::Accept,
+        }
+    }
+}
+
+/// The partition that a record was read from.
+#[derive(Clone, Copy, Debug)]
+struct Origin<'a> {
+    topic: &'a str,
+    partition: i32,
+    /// The record's delivery count in a share group.
+    deliveries: Option<i16>,
+}
+
+impl<'a> Origin<'a> {
+    fn of(span: &Span, topics: &'a [String]) -> Self {
+        Self { topic: &topics[span.topic], partition: span.partition, deliveries: None }
+    }
+}
+
+/// Callback that prints a record.
+type Take<'a> = &'a mut dyn FnMut(Origin<'_>, &Record<'_>) -> Flow;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Format {
@@ -113,7 +155,7 @@ impl core::str::FromStr for Format {
 }
 
 impl Format {
-    fn write(&self, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
+    fn write(&self, origin: Origin<'_>, record: &Record<'_>, out: &mut Vec<u8>) {
         let value = record.value.unwrap_or_default();
         match self {
             Self::Value | Self::Raw => out.extend_from_slice(value),
@@ -122,8 +164,8 @@ impl Format {
                 out.push(b'\t');
                 out.extend_from_slice(value);
             }
-            Self::Json => json(topic, partition, record).write(out),
-            Self::Template(template) => template.write(topic, partition, record, out),
+            Self::Json => json(origin, record).write(out),
+            Self::Template(template) => template.write(origin, record, out),
         }
     }
 
@@ -136,11 +178,11 @@ impl Format {
     }
 }
 
-fn json(topic: &str, partition: i32, record: &Record<'_>) -> Json {
+fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>) -> Json {
     let headers = record.headers.iter().map(|header| {
         Json::Object(vec![Json::bytes("key", Some(header.key)), Json::bytes("value", header.value)])
     });
-    Json::Object(vec![
+    let mut fields = vec![
         ("topic".to_owned(), Json::text(topic)),
         ("partition".to_owned(), partition.into()),
         ("offset".to_owned(), record.offset.get().into()),
@@ -148,7 +190,9 @@ fn json(topic: &str, partition: i32, record: &Record<'_>) -> Json {
         Json::bytes("key", record.key),
         Json::bytes("value", record.value),
         ("headers".to_owned(), Json::list(headers)),
-    ])
+    ];
+    fields.extend(deliveries.map(|count| ("delivery_count".to_owned(), count.into())));
+    Json::Object(fields)
 }
 
 /// Prints records up to the current end, or indefinitely with `--follow`.
@@ -174,53 +218,58 @@ pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     if args.max == Some(0) {
         return Ok(());
     }
+    if let Some(group) = &args.share_group {
+        return share::run(args, group, cluster, (topics, &spans));
+    }
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let Some(group) = &args.group else {
         let mut fetcher = Fetcher::new(cluster, topics, spans, timeout);
-        return print_all(args, &names, |take| {
-            let progress = fetcher.poll(WAIT, take);
+        return print_all(args, |take| {
+            let progress =
+                fetcher.poll(WAIT, |span, record| take(Origin::of(span, &names), record));
             (progress, fetcher.take_warnings())
         });
     };
     name_new_group(&mut cluster, group);
     let signals = Signals::register()?;
     let mut member = Member::new(group, cluster, topics, spans, timeout);
-    print_all(args, &names, |take| {
+    print_all(args, |take| {
         if signals.asked_to_end() {
             return (Ok(Progress::Done), Vec::new());
         }
         signals.may_end_at_once(!member.has_joined());
-        let progress = member.poll(WAIT, take);
+        let progress = member.poll(WAIT, |span, record| take(Origin::of(span, &names), record));
         signals.may_end_at_once(false);
         (progress, member.take_warnings())
     })?;
     Ok(member.leave()?)
 }
 
-/// Warns if the group does not exist yet, since its name may be a typo.
-pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) {
+/// Warns if the group does not exist yet, since its name may be a typo. Returns true if it is
+/// new.
+pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) -> bool {
     let exists = groups::list(cluster).is_ok_and(|all| all.iter().any(|it| it.id == group));
     if let Some(nearest) = nearest_group(cluster, group).filter(|_| !exists) {
         eprintln!("millstream: group {group} is new; did you mean {nearest}?");
     } else if !exists {
         eprintln!("millstream: group {group} is new");
     }
+    !exists
 }
 
 /// Calls `poll` repeatedly and prints the records it delivers, until `poll` reports `Done` or
 /// `--max` is reached. The output is flushed after each call.
 fn print_all(
     args: &ConsumeArgs,
-    topics: &[String],
     mut poll: impl FnMut(Take<'_>) -> (Result<Progress, ClientError>, Vec<String>),
 ) -> Result<(), CliError> {
     let mut out = BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock());
     let separator = args.separator.as_ref().map_or(args.format.separator(), |it| &it.0);
     let (mut left, mut line, mut broken) = (args.max.unwrap_or(u64::MAX), Vec::new(), None);
     loop {
-        let (progress, warnings) = poll(&mut |span, record| {
+        let (progress, warnings) = poll(&mut |origin, record| {
             line.clear();
-            args.format.write(&topics[span.topic], span.partition, record, &mut line);
+            args.format.write(origin, record, &mut line);
             line.extend_from_slice(separator);
             left -= 1;
             broken = out.write_all(&line).err();
@@ -263,7 +312,7 @@ fn spans_of(
         offsets(cluster, topic, &partitions, place, patience)
     };
     let ends = find(OffsetAt::End)?;
-    let begins = match args.from {
+    let begins = match args.from.unwrap_or(From::Beginning) {
         From::Beginning => find(OffsetAt::Start)?,
         From::End => ends.clone(),
         From::Time(timestamp) => find(OffsetAt::Time(timestamp))?,

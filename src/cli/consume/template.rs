@@ -1,5 +1,6 @@
 //! User-defined output templates for `consume --format`.
 
+use super::Origin;
 use crate::cli::timestamp;
 use crate::record::Record;
 
@@ -14,6 +15,7 @@ enum Piece {
     Millis,
     Time,
     Headers,
+    Deliveries,
 }
 
 /// Literal text with placeholders for the fields of a record.
@@ -44,8 +46,9 @@ impl Template {
                 Some(b't') => Piece::Millis,
                 Some(b'T') => Piece::Time,
                 Some(b'h') => Piece::Headers,
+                Some(b'd') => Piece::Deliveries,
                 Some(_) | None => {
-                    return Err("% has to be followed by one of k v n p o t T h %".into());
+                    return Err("% has to be followed by one of k v n p o t T h d %".into());
                 }
             };
             pieces.push(Piece::Text(std::mem::take(&mut plain)));
@@ -58,8 +61,7 @@ impl Template {
     /// Appends the formatted record to `out`.
     pub(super) fn write(
         &self,
-        topic: &str,
-        partition: i32,
+        Origin { topic, partition, deliveries }: Origin<'_>,
         record: &Record<'_>,
         out: &mut Vec<u8>,
     ) {
@@ -76,6 +78,9 @@ impl Template {
                     out.extend_from_slice(timestamp::format(record.timestamp).as_bytes());
                 }
                 Piece::Headers => write_headers(record, out),
+                Piece::Deliveries => {
+                    out.extend_from_slice(deliveries.unwrap_or(1).to_string().as_bytes())
+                }
             }
         }
     }
@@ -107,10 +112,10 @@ mod tests {
             value: Some(b"v"),
             headers: Headers::default(),
         };
-        let template = Template::parse(b"%n %p/%o %k=%v %t %T [%h] 100%%\n").unwrap();
+        let template = Template::parse(b"%n %p/%o %k=%v %t %T [%h] %d 100%%\n").unwrap();
         let mut out = Vec::new();
-        template.write("t", 3, &record, &mut out);
-        assert_eq!(out, b"t 3/5 k=v 1000 1970-01-01T00:00:01.000Z [] 100%\n");
+        template.write(Origin { topic: "t", partition: 3, deliveries: Some(2) }, &record, &mut out);
+        assert_eq!(out, b"t 3/5 k=v 1000 1970-01-01T00:00:01.000Z [] 2 100%\n");
         assert!(Template::parse(b"%q").is_err());
         assert!(Template::parse(b"%").is_err());
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 
+use self::leaders::Leaders;
 use self::reset::ResetArgs;
 use self::standing::Standing;
 use super::isolation::IsolationArg;
@@ -17,10 +18,12 @@ use crate::client::{ClientError, Cluster, OffsetAt, offsets};
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
 
+mod leaders;
+mod queue;
 mod reset;
 mod standing;
 
-/// Show consumer groups and their lag, move them to other offsets, and delete them
+/// Show consumer and share groups and their lag, move them to other offsets, and delete them
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -53,11 +56,15 @@ Examples:
         bootstrap: Bootstrap,
     },
     /// Show the committed offset, lag and consumer of each partition of a group
+    ///
+    /// For a share group it shows the start offset, the records that are waiting, in flight and
+    /// redelivered, and the age of the oldest unfinished one.
     #[command(after_help = "\
 Examples:
   millstream groups describe billing
   millstream groups describe billing --members
   millstream groups describe billing --isolation read_committed
+  millstream groups describe workers --admin node1:9644,node2:9644,node3:9644
   millstream groups describe --all-groups --json")]
     Describe {
         #[command(flatten)]
@@ -68,6 +75,10 @@ Examples:
         /// Show the members instead
         #[arg(long)]
         members: bool,
+        /// Admin ports of the brokers, comma-separated, which have a share group's records in flight and
+        /// redelivered [env: MILLSTREAM_ADMIN] [default: the admin.listen of each leader]
+        #[arg(long, value_name = "HOST:PORT")]
+        admin: Option<String>,
         #[command(flatten)]
         isolation: IsolationArg,
         /// Print JSON with offsets and members
@@ -99,15 +110,25 @@ Example:
 pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
         GroupsAction::List { lag, isolation, json, bootstrap } => {
-            show_all(&mut isolation.apply(bootstrap.cluster()?), *lag, *json)
+            let leaders = lag.then(|| Leaders::new(bootstrap, None));
+            show_all(&mut isolation.apply(bootstrap.cluster()?), leaders, *json)
         }
-        GroupsAction::Describe { groups, all_groups, members, isolation, json, bootstrap } => {
+        GroupsAction::Describe {
+            groups,
+            all_groups,
+            members,
+            admin,
+            isolation,
+            json,
+            bootstrap,
+        } => {
             let mut cluster = isolation.apply(bootstrap.cluster()?);
             let ids = match all_groups {
                 true => list(&mut cluster)?.into_iter().map(|group| group.id).collect(),
                 false => groups.names()?,
             };
-            let standings = ids.iter().map(|id| Standing::of(&mut cluster, id));
+            let mut leaders = Leaders::new(bootstrap, admin.as_deref());
+            let standings = ids.iter().map(|id| Standing::of(&mut cluster, id, &mut leaders));
             let standings = standings.collect::<Result<Vec<_>, _>>()?;
             show(&standings, !all_groups && ids.len() == 1, *members, *json)
         }
@@ -185,6 +206,7 @@ fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Resu
             let group = &standing.group;
             Json::object([
                 ("group", Json::text(&standing.id)),
+                ("share", Json::Bool(group.is_share)),
                 ("state", Json::text(&group.state)),
                 ("assignor", Json::text(&group.assignor)),
                 ("members", Json::list(group.members.iter().map(member_row).map(Json::Object))),
@@ -194,7 +216,8 @@ fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Resu
         let mut groups: Vec<Json> = groups.collect();
         return print_json(&if is_one { groups.remove(0) } else { Json::List(groups) });
     }
-    let mut rows = Vec::new();
+    // The offsets of share groups have other columns, and so a table of their own.
+    let mut tables = [Vec::new(), Vec::new()];
     for standing in standings {
         let own: Vec<_> = match members {
             true => standing.group.members.iter().map(member_row).collect(),
@@ -206,19 +229,40 @@ fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Resu
             eprintln!("group {} is {state}", standing.id);
         }
         let group = (!is_one).then(|| ("group".to_owned(), Json::text(&standing.id)));
-        rows.extend(
-            own.into_iter().map(|row| Json::Object(group.iter().cloned().chain(row).collect())),
-        );
+        let rows = own.into_iter().map(|row| group.iter().cloned().chain(row).collect());
+        tables[usize::from(standing.group.is_share && !members)].extend(rows);
     }
     let none = if members { "there are no members" } else { "no offsets are committed" };
-    print_rows(rows, false, none)?;
+    let [rows, queues] = tables.map(without_unknown_figures);
+    let (has_rows, has_queues) = (!rows.is_empty(), !queues.is_empty());
+    if has_rows || !has_queues {
+        print_rows(rows, false, none)?;
+    }
+    if has_queues {
+        print(if has_rows { "\n" } else { "" })?;
+        print_rows(queues, false, none)?;
+    }
     let warnings = standings.iter().flat_map(Standing::warnings);
     warnings.for_each(|warning| eprintln!("millstream: {warning}"));
     Ok(())
 }
 
-/// Lists all groups, with their lag if `lag` is set.
-fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError> {
+/// Removes the columns that only admin ports can fill, if no row has a value in them.
+fn without_unknown_figures(mut rows: Vec<Vec<(String, Json)>>) -> Vec<Json> {
+    for column in ["in_flight", "redelivered"] {
+        if rows.iter().flatten().all(|(name, value)| name != column || *value == Json::Null) {
+            rows.iter_mut().for_each(|row| row.retain(|(name, _)| name != column));
+        }
+    }
+    rows.into_iter().map(Json::Object).collect()
+}
+
+/// Lists all groups, with their lag if `leaders` is given.
+fn show_all(
+    cluster: &mut Cluster,
+    mut leaders: Option<Leaders<'_>>,
+    json: bool,
+) -> Result<(), CliError> {
     let groups = list(cluster)?;
     let mut progress = Progress::new();
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
@@ -229,9 +273,9 @@ fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError
             ("type".to_owned(), Json::text(&group.kind)),
             ("protocol".to_owned(), Json::text(&group.protocol_type)),
         ];
-        if lag {
+        if let Some(leaders) = &mut leaders {
             progress.show("reading groups", at, groups.len());
-            let standing = Standing::of(cluster, &group.id)?;
+            let standing = Standing::of(cluster, &group.id, leaders)?;
             warnings.extend(standing.warnings());
             let (records, age_nanos) = standing.lag();
             row.extend([

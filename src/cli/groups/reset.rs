@@ -16,15 +16,16 @@ use crate::cli::names::{GroupArg, complete_topic};
 use crate::cli::output::{print, print_rows};
 use crate::cli::{Bootstrap, CliError, text, timestamp};
 use crate::client::groups::{NamedPartition, commit, committed, describe};
-use crate::client::{Cluster, OffsetAt, offsets};
+use crate::client::{ClientError, Cluster, OffsetAt, offsets, share_groups};
 use crate::protocol::ErrorCode;
-use crate::types::{Offset, Timestamp};
+use crate::types::{CollectTree as _, Offset, Timestamp};
 
 /// Move a group without members to other offsets
 ///
 /// Without --execute nothing is changed: the command shows the new offsets. An offset before the start
 /// of a partition becomes its first. An offset beyond the end of all chosen partitions, or in a file, is
-/// refused: it would skip every unread record.
+/// refused: it would skip every unread record. A share group also forgets which records it has
+/// acknowledged in these partitions.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -33,7 +34,8 @@ Examples:
   millstream groups reset-offsets billing --all-topics --to 2026-01-31T12:00:00Z --execute
   millstream groups reset-offsets billing --all-topics --back 2h --execute
   millstream groups reset-offsets billing --all-topics --to end --csv > offsets.csv
-  millstream groups reset-offsets billing --file offsets.csv --execute")]
+  millstream groups reset-offsets billing --file offsets.csv --execute
+  millstream groups reset-offsets workers --share --topic jobs --to beginning --execute")]
 pub(super) struct ResetArgs {
     #[command(flatten)]
     group: GroupArg,
@@ -46,6 +48,9 @@ pub(super) struct ResetArgs {
     all_topics: bool,
     #[command(flatten)]
     target: TargetArgs,
+    /// If the group is new, create it as a share group
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
@@ -113,32 +118,57 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.cluster()?;
     let id = args.group.name();
     let failed = |error| with_remedy(id, error);
-    let before = committed(&mut cluster, id).map_err(failed)?;
-    let wanted = wanted(args, &mut cluster, &before)?;
+    let is_share = args.share || share_groups::exists(&mut cluster, id).map_err(failed)?;
+    let known = known_offsets(&mut cluster, id, is_share).map_err(failed)?;
+    let wanted = wanted(args, &mut cluster, &known)?;
+    let before = known.iter().filter_map(|(name, at)| Some((name.clone(), (*at)?))).collect_tree();
     let extents = extents(&mut cluster, wanted.keys().cloned())?;
     let moves = moves(&wanted, &before, &extents)?;
     if let Some(mistake) = mistake(&args.target, &wanted, &extents) {
         return Err(CliError::Message(format!("nothing was changed: {mistake}")));
     }
     warn_of_surprises(&args.target, &moves);
-    if before.is_empty() {
+    if known.is_empty() {
         name_new_group(&mut cluster, id);
     }
     if args.execute {
         check_rest(&mut cluster, id)?;
         let after = moves.iter().map(|it| (it.partition.clone(), it.after)).collect();
-        commit(&mut cluster, id, None, &after).map_err(failed)?;
+        match is_share {
+            true => share_groups::set_starts(&mut cluster, id, &after),
+            false => commit(&mut cluster, id, None, &after),
+        }
+        .map_err(failed)?;
     }
     if args.csv {
         let line = |it: &Move| format!("{},{},{}\n", it.partition.0, it.partition.1, it.after);
         print(moves.iter().map(line).collect::<String>())?;
     } else {
-        print_rows(moves.iter().map(row).collect(), args.json, "there are no offsets to move")?;
+        let rows = moves.iter().map(|it| row(it, is_share));
+        print_rows(rows.collect(), args.json, "there are no offsets to move")?;
     }
     if !args.execute {
         eprintln!("nothing was changed: add --execute to commit these offsets");
     }
     Ok(())
+}
+
+/// Returns the group's committed offsets, or its start offsets. A share group may have a partition
+/// without one.
+fn known_offsets(
+    cluster: &mut Cluster,
+    id: &str,
+    is_share: bool,
+) -> Result<BTreeMap<NamedPartition, Option<Offset>>, ClientError> {
+    Ok(match is_share {
+        true => share_groups::progress(cluster, id)?
+            .into_iter()
+            .map(|(name, it)| (name, it.start))
+            .collect_tree(),
+        false => {
+            committed(cluster, id)?.into_iter().map(|(name, at)| (name, Some(at))).collect_tree()
+        }
+    })
 }
 
 /// Returns an error message if the requested offsets lie beyond the end of the log, apparently by
@@ -195,11 +225,14 @@ fn check_rest(cluster: &mut Cluster, id: &str) -> Result<(), CliError> {
     }
 }
 
-fn row(it: &Move) -> Json {
+fn row(it: &Move, is_share: bool) -> Json {
     Json::object([
         ("topic", Json::text(&it.partition.0)),
         ("partition", it.partition.1.into()),
-        ("committed", it.before.map(|offset| offset.get()).into()),
+        (
+            if is_share { "start_offset" } else { "committed" },
+            it.before.map(|offset| offset.get()).into(),
+        ),
         ("new", it.after.get().into()),
     ])
 }
@@ -209,7 +242,7 @@ fn row(it: &Move) -> Json {
 fn wanted(
     args: &ResetArgs,
     cluster: &mut Cluster,
-    before: &BTreeMap<NamedPartition, Offset>,
+    before: &BTreeMap<NamedPartition, Option<Offset>>,
 ) -> Result<BTreeMap<NamedPartition, i64>, CliError> {
     if let Some(file) = &args.target.file {
         return read_file(file);
@@ -218,7 +251,7 @@ fn wanted(
     if let Some(shift) = args.target.shift {
         return partitions
             .into_iter()
-            .map(|partition| match before.get(&partition) {
+            .map(|partition| match before.get(&partition).copied().flatten() {
                 Some(offset) => Ok((partition, offset.get().saturating_add(shift))),
                 None => {
                     let (topic, index) = partition;
@@ -264,7 +297,7 @@ fn wanted(
 fn partitions(
     args: &ResetArgs,
     cluster: &mut Cluster,
-    before: &BTreeMap<NamedPartition, Offset>,
+    before: &BTreeMap<NamedPartition, Option<Offset>>,
 ) -> Result<Vec<NamedPartition>, CliError> {
     if args.all_topics {
         return Ok(before.keys().cloned().collect());

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use super::leaders::Leaders;
+use super::queue::Queue;
 use super::{extents, with_remedy};
 use crate::cli::CliError;
 use crate::cli::json::Json;
@@ -16,6 +18,8 @@ pub(super) struct Standing {
     pub(super) id: String,
     pub(super) group: Group,
     positions: Vec<Position>,
+    /// A share group has these instead of positions.
+    queues: Vec<Queue>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,8 +53,16 @@ impl Standing {
     /// # Errors
     ///
     /// Fails if the group does not exist or a broker does not respond.
-    pub(super) fn of(cluster: &mut Cluster, id: &str) -> Result<Self, CliError> {
+    pub(super) fn of(
+        cluster: &mut Cluster,
+        id: &str,
+        leaders: &mut Leaders<'_>,
+    ) -> Result<Self, CliError> {
         let group = describe(cluster, id).map_err(|error| with_remedy(id, error))?;
+        if group.is_share {
+            let queues = Queue::all(cluster, id, leaders)?;
+            return Ok(Self { id: id.to_owned(), group, positions: Vec::new(), queues });
+        }
         let committed = committed(cluster, id).map_err(|error| with_remedy(id, error))?;
         if group.state == "Dead" && committed.is_empty() {
             let words = "`millstream groups list` shows those that exist";
@@ -73,37 +85,41 @@ impl Standing {
             let is_at_end = position.lag() == Some(0);
             position.age_nanos = ages.get(&position.partition).copied().or(is_at_end.then_some(0));
         }
-        Ok(Self { id: id.to_owned(), group, positions })
+        Ok(Self { id: id.to_owned(), group, positions, queues: Vec::new() })
     }
 
     /// Returns the total lag and the age in nanoseconds of the oldest unread record. Both are
     /// `None` if the group has no committed offsets.
     pub(super) fn lag(&self) -> (Option<i64>, Option<u64>) {
         let lags = self.positions.iter().filter_map(Position::lag);
+        let lags = lags.chain(self.queues.iter().filter_map(Queue::lag));
         let total = lags.map(|lag| lag.max(0)).reduce(i64::saturating_add);
-        (total, self.positions.iter().filter_map(|position| position.age_nanos).max())
+        let ages = self.positions.iter().map(|position| position.age_nanos);
+        (total, ages.chain(self.queues.iter().map(|queue| queue.age_nanos)).flatten().max())
     }
 
     /// Returns one table row per partition.
     pub(super) fn rows(&self) -> impl Iterator<Item = Vec<(String, Json)>> {
-        self.positions.iter().map(|position| {
-            let partition = &position.partition;
-            let owner =
-                self.group.members.iter().find(|member| member.partitions.contains(partition));
-            let offset = |offset: Option<Offset>| Json::from(offset.map(|offset| offset.get()));
-            [
-                ("topic", Json::text(&partition.0)),
-                ("partition", partition.1.into()),
-                ("committed", offset(position.committed)),
-                ("end", offset(position.extent.map(|(_, end)| end))),
-                ("lag", position.lag().into()),
-                ("lag_seconds", position.age_nanos.map_or(Json::Null, Json::Nanos)),
-                ("member", owner.map_or(Json::Null, |member| Json::text(&member.id))),
-                ("host", owner.map_or(Json::Null, |member| Json::text(&member.host))),
-            ]
-            .map(|(name, value)| (name.to_owned(), value))
-            .into()
-        })
+        self.queues.iter().map(|queue| queue.row(&self.group)).chain(self.positions.iter().map(
+            |position| {
+                let partition = &position.partition;
+                let owner =
+                    self.group.members.iter().find(|member| member.partitions.contains(partition));
+                let offset = |offset: Option<Offset>| Json::from(offset.map(|offset| offset.get()));
+                [
+                    ("topic", Json::text(&partition.0)),
+                    ("partition", partition.1.into()),
+                    ("committed", offset(position.committed)),
+                    ("end", offset(position.extent.map(|(_, end)| end))),
+                    ("lag", position.lag().into()),
+                    ("lag_seconds", position.age_nanos.map_or(Json::Null, Json::Nanos)),
+                    ("member", owner.map_or(Json::Null, |member| Json::text(&member.id))),
+                    ("host", owner.map_or(Json::Null, |member| Json::text(&member.host))),
+                ]
+                .map(|(name, value)| (name.to_owned(), value))
+                .into()
+            },
+        ))
     }
 
     /// Returns a warning, with a remedy, for each committed offset beyond the end of its log.
@@ -147,7 +163,7 @@ fn pass_open_transactions(
 }
 
 /// Returns the ages of the records at these offsets, in nanoseconds.
-fn ages(
+pub(super) fn ages(
     cluster: &mut Cluster,
     records: impl Iterator<Item = (NamedPartition, Offset)>,
 ) -> Result<BTreeMap<NamedPartition, u64>, ClientError> {

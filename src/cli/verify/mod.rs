@@ -3,6 +3,7 @@
 mod journal;
 mod pace;
 mod readers;
+mod sharing;
 mod transactions;
 mod writers;
 
@@ -46,6 +47,7 @@ const SHOWN_MAX: usize = 20;
 Examples:
   millstream verify
   millstream verify --transactions
+  millstream verify --share-consumers 4
   millstream verify --duration 600 --journal written.json     then cut the power
   millstream verify --again written.json                      once the broker is back
 
@@ -91,6 +93,10 @@ pub struct VerifyArgs {
     /// Members of the consumer group; the first one stays, the others join and leave
     #[arg(long, value_name = "N", default_value_t = 2)]
     members: usize,
+    /// Also read with a share group of N consumers, and report records that come again after their
+    /// acceptance was confirmed
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "again")]
+    share_consumers: usize,
     /// Save to this file, every second, what is acknowledged
     #[arg(long, value_name = "FILE", conflicts_with = "again")]
     journal: Option<PathBuf>,
@@ -171,6 +177,7 @@ fn write(
     eprintln!("writing to topic {}", topic.name);
     let progress = Arc::new(Progress::new(&topic, run, args.producers, args.transactions)?);
     let reader = || Reader { cluster: cluster.apart(), topic: topic.clone(), run, timeout };
+    let queue = reader().queue(args.share_consumers, &progress)?;
     let follower = reader().follow(Arc::clone(&progress))?;
     let members = reader().share(args.members, &progress)?;
     let shape = Shape {
@@ -187,7 +194,7 @@ fn write(
     };
     let written = progress.write(cluster, shape, &pace, args.journal.as_deref());
     // Join the readers before returning a write error. They stop on their own either way.
-    let read = [Some(follower), members].into_iter().flatten().map(|it| it());
+    let read = [Some(follower), members, queue].into_iter().flatten().map(|it| it());
     let read: Vec<_> = read.collect();
     let journal = written?;
     for verdict in read {

@@ -16,7 +16,7 @@ use crate::client::{
 use crate::protocol::ErrorCode;
 use crate::verification::{Finding, Ledger, Repeats, Written};
 
-const WAIT: Duration = Duration::from_millis(200);
+pub(super) const WAIT: Duration = Duration::from_millis(200);
 /// Base time that a group member stays before it leaves and rejoins. Each member adds a different
 /// extra time, and the first member never leaves.
 const STAY: Duration = Duration::from_secs(3);
@@ -35,14 +35,14 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Returns a copy of the reader with its own connections.
-    fn apart(&self) -> Self {
+    pub(super) fn apart(&self) -> Self {
         let (cluster, topic) = (self.cluster.apart(), self.topic.clone());
         Self { cluster, topic, ..*self }
     }
 
     /// Returns the offset range to read in each partition, beginning at the log start offset. With
     /// `is_bounded` the range stops at the current end offset; otherwise it has no end.
-    fn spans(&mut self, is_bounded: bool) -> Result<Vec<Span>, ClientError> {
+    pub(super) fn spans(&mut self, is_bounded: bool) -> Result<Vec<Span>, ClientError> {
         let partitions: Vec<i32> = self.topic.partitions.iter().map(|info| info.index).collect();
         let mut at = |at| {
             let patience = Patience::new(self.timeout);
@@ -140,9 +140,9 @@ impl Reader {
         let member = |number: usize| {
             let (reader, spans, group) = (self.apart(), spans.clone(), group.clone());
             let (ledger, progress) = (Arc::clone(&ledger), Arc::clone(progress));
-            // The first member stays for the whole run.
-            let stay = (number > 0).then(|| STAY.mul_f64(1.0 + number as f64 / 7.0));
-            thread::spawn(move || reader.belong(&group, &spans, stay, &ledger, &progress))
+            thread::spawn(move || {
+                reader.belong(&group, &spans, stay_of(number), &ledger, &progress)
+            })
         };
         let threads: Vec<_> = (0..members).map(member).collect();
         if threads.is_empty() {
@@ -153,17 +153,22 @@ impl Reader {
             for thread in threads {
                 thread.join().expect("a member does not panic")?;
             }
-            let gone = ErrorCode::GroupIdNotFound;
-            match remove(self.timeout, gone, || groups::delete(&mut self.cluster, &group)) {
-                // A member whose LeaveGroup was lost stays until its session ends.
-                Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
-                    eprintln!("millstream: {error}")
-                }
-                removed => removed?,
-            }
+            self.remove_group(&group)?;
             let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner).clone();
             Ok(judge("as a group", ledger, &progress.journal().producers))
         })))
+    }
+
+    pub(super) fn remove_group(&mut self, group: &str) -> Result<(), ClientError> {
+        let gone = ErrorCode::GroupIdNotFound;
+        match remove(self.timeout, gone, || groups::delete(&mut self.cluster, group)) {
+            // A member whose request to leave was lost stays until its session ends.
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
+                eprintln!("millstream: {error}");
+                Ok(())
+            }
+            removed => removed,
+        }
     }
 
     /// Consumes as a group member until no more records are expected. If `stay` is set, the member
@@ -198,6 +203,11 @@ impl Reader {
     }
 }
 
+/// Returns how long a member stays in its group; `None` for the first, which never leaves.
+pub(super) fn stay_of(member: usize) -> Option<Duration> {
+    (member > 0).then(|| STAY.mul_f64(1.0 + member as f64 / 7.0))
+}
+
 /// Leaves the group, ignoring errors caused by a failover or rebalance. A lost final commit only
 /// makes the group read records again.
 fn leave(member: Member) -> Result<(), ClientError> {
@@ -217,7 +227,7 @@ fn leave(member: Member) -> Result<(), ClientError> {
 }
 
 /// Detects when a reader has no more records to wait for.
-struct Silence {
+pub(super) struct Silence {
     /// Once the writers have finished, the reader gives up after this long without a new record.
     /// The limit allows for a broker that is temporarily down.
     limit: Duration,
@@ -226,12 +236,12 @@ struct Silence {
 }
 
 impl Silence {
-    fn new(limit: Duration) -> Self {
+    pub(super) fn new(limit: Duration) -> Self {
         Self { limit, records: 0, since: Instant::now() }
     }
 
     /// Returns true once all written records are read or the time limit has passed.
-    fn is_over(&mut self, progress: &Progress, ledger: &Ledger) -> bool {
+    pub(super) fn is_over(&mut self, progress: &Progress, ledger: &Ledger) -> bool {
         let written = progress.ended();
         if written.is_none() || ledger.records() != self.records {
             *self = Self { limit: self.limit, records: ledger.records(), since: Instant::now() };
@@ -240,7 +250,11 @@ impl Silence {
     }
 }
 
-fn judge(reading: &'static str, ledger: Ledger, written: &BTreeMap<u32, Written>) -> Verdict {
+pub(super) fn judge(
+    reading: &'static str,
+    ledger: Ledger,
+    written: &BTreeMap<u32, Written>,
+) -> Verdict {
     let records = ledger.records();
     let (findings, findings_count) = ledger.judge(written);
     Verdict { reading, records, findings, findings_count }

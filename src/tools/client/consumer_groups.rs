@@ -34,6 +34,7 @@ pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientE
             state: group.group_state.to_owned(),
             assignor: group.assignor_name.to_owned(),
             members: members.collect(),
+            is_share: false,
         })
     })
 }

@@ -19,7 +19,13 @@ fn operation(api: ApiKey, resource: AclResource) -> AclOperation {
     use ApiKey::*;
     match api {
         Produce | InitProducerId | AddPartitionsToTxn | EndTxn => AclOperation::Write,
-        OffsetDelete if resource == AclResource::Group => AclOperation::Delete,
+        OffsetDelete | DeleteShareGroupOffsets if resource == AclResource::Group => {
+            AclOperation::Delete
+        }
+        ShareGroupHeartbeat if resource == AclResource::Group => AclOperation::Read,
+        ShareFetch | ShareAcknowledge | AlterShareGroupOffsets | DeleteShareGroupOffsets => {
+            AclOperation::Read
+        }
         Fetch | DescribeProducers | OffsetCommit | OffsetDelete | JoinGroup | SyncGroup
         | Heartbeat | LeaveGroup => AclOperation::Read,
         CreateTopics => AclOperation::Create,

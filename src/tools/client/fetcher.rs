@@ -16,7 +16,7 @@ use crate::types::{Offset, Timestamp, Uuid};
 const RESPONSE_BYTES_MAX: i32 = 52 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
 /// Limit on the decompressed size of a batch, as protection against decompression bombs.
-const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 /// Upper limit on the fetch wait time when reading from several leaders. A poll ends only when all
 /// leaders have responded, so an idle leader must not delay the others for long.
 const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
@@ -124,10 +124,7 @@ impl Fetcher {
         }
         // Rotate the order, because the first partition gets the most room in a response.
         self.spans.rotate_left(1);
-        let wait = match by_leader.len() {
-            1 => wait,
-            _ => wait.min(if self.is_busy { BUSY_WAIT_MAX } else { SHARED_WAIT_MAX }),
-        };
+        let wait = wait_among(by_leader.len(), self.is_busy, wait);
         let before = self.spans.clone();
         let mut failure = None;
         let mut in_flight = Vec::new();
@@ -262,6 +259,15 @@ impl Fetcher {
             span.end = span.end.map(|limit| limit.min(end));
         }
         Ok(())
+    }
+}
+
+/// Returns the wait time of each fetch in a poll of this many leaders. `is_busy` is true if the
+/// last poll made progress.
+pub(super) fn wait_among(leaders: usize, is_busy: bool, wait: Duration) -> Duration {
+    match leaders {
+        1 => wait,
+        _ => wait.min(if is_busy { BUSY_WAIT_MAX } else { SHARED_WAIT_MAX }),
     }
 }
 
@@ -402,7 +408,7 @@ fn take_batch(
     Ok(Flow::More)
 }
 
-fn damaged(topic: &str, partition: i32, offset: Offset) -> ClientError {
+pub(super) fn damaged(topic: &str, partition: i32, offset: Offset) -> ClientError {
     ClientError::Invalid(format!(
         "{topic} partition {partition}: the batch at offset {offset} is damaged"
     ))

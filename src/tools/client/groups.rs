@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::coordinator::{Coordinated, find_coordinator};
-use super::{ClientError, Cluster, consumer_groups, streams_groups};
+use super::{ClientError, Cluster, consumer_groups, share_groups, streams_groups};
 use crate::protocol::ErrorCode::{GroupIdNotFound, UnstableOffsetCommit, UnsupportedVersion};
 use crate::protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
 use crate::protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -58,6 +58,8 @@ pub struct Group {
     /// Name of the partition assignor.
     pub assignor: String,
     pub members: Vec<Member>,
+    /// True for a share group, which has start offsets instead of committed ones.
+    pub is_share: bool,
 }
 
 impl Group {
@@ -127,11 +129,9 @@ pub(super) fn ask<'a, R: Request<'a>, T>(
 ///
 /// Fails if the coordinator rejects the request or does not respond.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    for describe in [consumer_groups::describe, streams_groups::describe] {
+    for describe in [consumer_groups::describe, streams_groups::describe, share_groups::describe] {
         match describe(cluster, id) {
-            // The group has another type, or the broker does not support this type. Try the next.
-            Err(ClientError::Unsupported { .. }) => {}
-            Err(error) if matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion)) => {}
+            Err(error) if is_of_other_type(&error) => {}
             described => return described,
         }
     }
@@ -156,8 +156,16 @@ pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
             state: group.group_state.to_owned(),
             assignor: group.protocol_data.to_owned(),
             members: members.collect(),
+            is_share: false,
         })
     })
+}
+
+/// Returns true if a request for one type of group failed because the group has another type, or
+/// the broker does not support that type.
+pub(super) fn is_of_other_type(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unsupported { .. })
+        || matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion))
 }
 
 /// Decodes a member's assignment. Returns no partitions if the bytes are not in the consumer

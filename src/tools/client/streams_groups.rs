@@ -36,6 +36,7 @@ pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientE
             // The response does not name the assignor, and `sticky` is the only one.
             assignor: "sticky".to_owned(),
             members: members.collect(),
+            is_share: false,
         })
     })
 }

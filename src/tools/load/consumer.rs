@@ -1,6 +1,7 @@
 //! A consumer that behaves like Kafka's clients: one fetch in flight per leader, in a fetch session
 //! (KIP-227) so that requests list only changed partitions.
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use super::aborted::AbortedFilter;
@@ -15,7 +16,7 @@ use crate::protocol::{Array, ErrorCode, Writer, write_request};
 use crate::record::{Batch, Batches, Codec};
 use crate::types::{Instant, Offset};
 
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Settings shared by all consumers.
 #[derive(Debug)]
@@ -251,7 +252,13 @@ fn read(
         if header.next_offset() > reading.position {
             (reading.position, reading.is_news) = (header.next_offset(), true);
             if !is_hidden {
-                observe(&batch, now, rules, observed);
+                observe(
+                    &batch,
+                    header.base_offset.get()..=header.last_offset().get(),
+                    now,
+                    rules,
+                    observed,
+                );
             }
         }
     }
@@ -262,9 +269,15 @@ fn read(
     }
 }
 
-/// Records a batch's size and end-to-end latencies. Records that are compressed or too small to
-/// carry their due time use the batch's millisecond timestamp instead.
-fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mut Observed) {
+/// Records the size and end-to-end latencies of a batch's records at `offsets`. Records that are
+/// compressed or too small to carry their due time use the batch's millisecond timestamp instead.
+pub(super) fn observe(
+    batch: &Batch<'_>,
+    offsets: RangeInclusive<i64>,
+    now: Instant,
+    rules: &ConsumerRules,
+    observed: &mut Observed,
+) {
     let header = batch.header();
     let mut latency = |due: Instant, count: u64| {
         if rules.window.contains(due) {
@@ -274,7 +287,8 @@ fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mu
     let of_header = Instant::new(header.base_timestamp.get().max(0) as u64 * 1_000_000);
     let mut scratch = Vec::new();
     if header.attributes.codec() != Ok(Codec::None) {
-        let records = u64::from(header.record_count.unsigned_abs());
+        let offsets = offsets.end().abs_diff(*offsets.start()).saturating_add(1);
+        let records = u64::from(header.record_count.unsigned_abs()).min(offsets);
         latency(of_header, records);
         let bytes = (records as f64 * rules.record_bytes) as u64;
         observed.consumed += Amount { records, bytes };
@@ -284,7 +298,7 @@ fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mu
     let mut amount = Amount::default();
     // Consecutive records with the same due time share one histogram update.
     let (mut due, mut alike) = (of_header, 0);
-    for record in records.map_while(Result::ok) {
+    for record in records.map_while(Result::ok).filter(|it| offsets.contains(&it.offset.get())) {
         let value = record.value.unwrap_or_default();
         amount +=
             Amount { records: 1, bytes: (value.len() + record.key.map_or(0, <[u8]>::len)) as u64 };

@@ -17,6 +17,8 @@ mod observed;
 mod payload;
 mod producer;
 pub mod report;
+mod share_reader;
+mod share_session;
 mod sizes;
 mod template;
 mod topology;
@@ -33,6 +35,11 @@ pub use keys::Keys;
 pub use objective::{Judgement, Measure, Objective, holds};
 pub use observed::{Amount, Fault, Latencies, Observed, Window};
 pub use payload::Payload;
+pub use share_reader::ShareTeam;
+pub use share_session::{
+    AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, ShareFetchLimits, ShareSession,
+    SharedPartition,
+};
 pub use sizes::Sizes;
 pub use template::RecordShape;
 pub use topology::{Topic, Topology, TransactionCoordinators};

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::ErrorCode;
 use crate::types::Instant;
 
-const DENIALS: [ErrorCode; 3] = [
+const DENIALS: [ErrorCode; 4] = [
+    ErrorCode::GroupAuthorizationFailed,
     ErrorCode::TopicAuthorizationFailed,
     ErrorCode::ClusterAuthorizationFailed,
     ErrorCode::TransactionalIdAuthorizationFailed,

@@ -74,6 +74,7 @@ fn workload(pace: Pace) -> Workload {
         groups: 1,
         consumers: 1,
         fetch: FetchShape::default(),
+        share_records: None,
         from_beginning: false,
         backlog_bytes: 0,
         warm_up: Duration::ZERO,

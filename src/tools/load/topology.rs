@@ -13,6 +13,8 @@ pub struct Topology {
     pub produce_version: i16,
     /// The Fetch version that all brokers support.
     pub fetch_version: i16,
+    /// The ShareFetch version that all brokers support, if the run has share consumers.
+    pub share_fetch_version: i16,
     pub coordinators: TransactionCoordinators,
 }
 

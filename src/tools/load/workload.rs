@@ -8,6 +8,7 @@ use super::generator::Rules;
 use super::keys::Keys;
 use super::observed::Window;
 use super::producer::ProducerRules;
+use super::share_session::ShareFetchLimits;
 use super::template::{RecordShape, Template};
 use super::transaction_protocol::ProducerProtocol;
 use crate::prng::Prng;
@@ -39,6 +40,8 @@ pub struct Workload {
     /// Number of consumers per group, spread over the topics.
     pub consumers: usize,
     pub fetch: FetchShape,
+    /// If set, the groups are share groups, and a fetch asks for this many records.
+    pub share_records: Option<i32>,
     /// If set, consumers start at the oldest records instead of at the end. Without producers they
     /// reread those records in a loop.
     pub from_beginning: bool,
@@ -48,6 +51,13 @@ pub struct Workload {
     pub warm_up: Duration,
     /// Length of the measurement.
     pub duration: Duration,
+}
+
+impl Workload {
+    /// Returns true if consumers start again when they reach the end.
+    pub fn repeats(&self) -> bool {
+        self.producers == 0 && self.from_beginning
+    }
 }
 
 /// The transaction settings of the producers.
@@ -107,9 +117,14 @@ impl Rules {
                 partition_bytes_max: fetch.partition_bytes_max,
                 record_bytes: bytes as f64 / records as f64,
                 read_committed: workload.transactions.is_some(),
-                again: workload.producers == 0 && workload.from_beginning,
+                again: workload.repeats(),
                 window,
             },
+            share_limits: workload.share_records.map(|records_max| ShareFetchLimits {
+                wait: fetch.wait,
+                records_max,
+                is_exact: false,
+            }),
             keys: workload.keys,
             transactions: workload.transactions,
             in_flight_max: workload.in_flight_max.max(1),

@@ -38,6 +38,8 @@ pub enum Finding {
     Torn { producer: u32, partitions: [i32; 2], records: [u64; 2] },
     /// A transaction never ends: the last stable offset stays below the high watermark.
     Unstable { partition: i32, offset: Offset },
+    /// A share group delivered a record again after its acceptance was confirmed.
+    Redelivered { partition: i32, offset: Offset },
     /// Records were read that their producer never sent.
     Invented {
         /// The producer named in the records.
@@ -86,6 +88,10 @@ impl fmt::Display for Finding {
             }
             Self::Unstable { partition, offset } => {
                 write!(f, "partition {partition}, offset {offset}: a transaction does not end")
+            }
+            Self::Redelivered { partition, offset } => {
+                write!(f, "partition {partition}, offset {offset}: ")?;
+                write!(f, "an accepted record was delivered again")
             }
             Self::Invented { producer, partition, numbers } => {
                 let count = numbers.end - numbers.start;

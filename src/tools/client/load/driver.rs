@@ -49,6 +49,11 @@ pub(super) enum Command {
         partition: i32,
         position: Offset,
     },
+    /// The groups of a team's first `passes` passes exist.
+    ShareGroups {
+        team: usize,
+        passes: usize,
+    },
     /// The requested backlog of records has accumulated, so consumers may start.
     Consume,
     /// Stop generating records.
@@ -177,6 +182,9 @@ impl Driver {
             }
             Command::Seek { consumer, partition, position } => {
                 self.generator.seek(consumer, partition, position, now);
+            }
+            Command::ShareGroups { team, passes } => {
+                self.generator.share_groups_prepared(team, passes)
             }
             Command::Consume => self.generator.release_consumers(now),
             Command::Stop | Command::End => {}

@@ -8,6 +8,7 @@ mod gathering;
 mod preparation;
 mod processes;
 mod securing;
+mod sharing;
 mod socket;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use self::driver::{Addresses, Command, Driver, News};
 use self::gathering::Gathering;
 use self::preparation::{PATIENCE, PreparedMember, identity, learn, members, transactional_ids};
 pub use self::processes::BrokerProcesses;
+use self::sharing::ShareTeams;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
 use crate::config::SecurityProtocol;
 use crate::load::report::{Moment, Part};
@@ -76,7 +78,23 @@ pub fn run(
     for name in topics {
         infos.push(cluster.await_topic(name, false, Patience::new(PATIENCE))?);
     }
+    let mut teams = ShareTeams::default();
+    let prepared = teams.prepare(cluster, &mut infos, workload, Clock::new().now().get());
+    let part = prepared.and_then(|()| drive(cluster, infos, &mut teams, workload, threads, watch));
+    teams.remove(cluster);
+    part
+}
+
+fn drive(
+    cluster: &mut Cluster,
+    mut infos: Vec<TopicInfo>,
+    teams: &mut ShareTeams,
+    workload: &Workload,
+    threads: &Threads,
+    watch: &mut dyn FnMut(&Moment) -> Flow,
+) -> Result<Part, ClientError> {
     let (members, behind) = members(cluster, &mut infos, workload)?;
+    let (readers, behind) = (members.len() + teams.consumers_len(), behind + teams.backlog());
     let clock = Clock::new();
     let seed = clock.now().get();
     let ids = transactional_ids(workload, seed);
@@ -84,14 +102,14 @@ pub fn run(
     let identities = (0..workload.producers).map(identify).collect::<Result<_, _>>()?;
     let (topology, addresses) = learn(cluster, &infos, workload, &ids)?;
     let brokers = BrokerProcesses::find(addresses.values().map(|address| &address.socket));
-    let connections = (workload.producers + members.len()) * addresses.len();
+    let connections = (workload.producers + readers) * addresses.len();
     // Start on a whole millisecond, since some records carry their due time only in milliseconds.
     let start = clock.now().after(time_to_connect(cluster, connections));
     let start = Instant::new(start.get() / 1_000_000 * 1_000_000);
     let from = start.after(workload.warm_up);
     let window = Window { from, until: from.after(workload.duration) };
     let cast = Cast { identities, transactional_ids: ids, members, seed, topics: infos.len() };
-    let count = threads.count.clamp(1, cast.identities.len().max(cast.members.len()).max(1));
+    let count = threads.count.clamp(1, cast.identities.len().max(readers).max(1));
     let (news_sender, news) = channel();
     let rules = Arc::new(Rules::new(workload, window, seed));
     let topology = Arc::new(topology);
@@ -99,7 +117,8 @@ pub fn run(
     for index in 0..count {
         let (sender, own_commands) = channel();
         commands.push(sender);
-        let generator = cast.generator((index, count), workload, &rules, &topology, start);
+        let mut generator = cast.generator((index, count), workload, &rules, &topology, start);
+        teams.add_to(&mut generator, (index, count));
         for (place, member) in cast.members.iter().skip(index).step_by(count).enumerate() {
             consumers.insert((index, place), member.topic);
         }
@@ -123,6 +142,7 @@ pub fn run(
         topics: infos,
         transactional_ids: cast.transactional_ids,
         consumers,
+        teams,
         commands,
         news,
         clock,
@@ -199,6 +219,7 @@ struct Run<'a> {
     transactional_ids: Vec<String>,
     /// Topic index of each consumer, keyed by driver and by the consumer's index in that driver.
     consumers: BTreeMap<(usize, usize), usize>,
+    teams: &'a mut ShareTeams,
     commands: Vec<Sender<Command>>,
     news: Receiver<(usize, News)>,
     clock: Clock,
@@ -341,6 +362,10 @@ impl Run<'_> {
                 let once = Patience::new(Duration::ZERO);
                 let found = offsets(self.cluster, topic, &[partition], OffsetAt::End, once)?;
                 Command::Seek { consumer, partition, position: found[&partition] }
+            }
+            Action::PrepareShareGroups { team, passes } => {
+                self.teams.create(self.cluster, team, passes)?;
+                Command::ShareGroups { team, passes }
             }
             Action::Denied { api, code } => {
                 return Err(ClientError::refused(format!("{api} failed"), code, None).during(api));

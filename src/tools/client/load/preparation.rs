@@ -35,7 +35,7 @@ pub(super) fn members(
     workload: &Workload,
 ) -> Result<(Vec<PreparedMember>, i64), ClientError> {
     let (mut members, mut records) = (Vec::new(), 0);
-    if workload.groups * workload.consumers == 0 {
+    if workload.groups * workload.consumers == 0 || workload.share_records.is_some() {
         return Ok((members, records));
     }
     let topics_len = topics.len();
@@ -100,10 +100,14 @@ pub(super) fn learn(
         (version_max.min(limit(ApiKey::Produce)), version_max);
     let mut add_partitions_version = limit(ApiKey::AddPartitionsToTxn);
     let mut end_version = limit(ApiKey::EndTxn);
+    let mut share_fetch_version = i16::MAX;
     for (node, address) in cluster.brokers()?.clone() {
         let connection = cluster.node(node)?;
         produce_version = connection.version(ApiKey::Produce, produce_version)?;
         fetch_version = connection.version(ApiKey::Fetch, fetch_version)?;
+        if workload.share_records.is_some() {
+            share_fetch_version = connection.version(ApiKey::ShareFetch, share_fetch_version)?;
+        }
         if workload.transactions.is_some() {
             add_partitions_version =
                 connection.version(ApiKey::AddPartitionsToTxn, add_partitions_version)?;
@@ -123,8 +127,8 @@ pub(super) fn learn(
         id: info.id,
         leaders: info.partitions.iter().map(|partition| partition.leader).collect(),
     });
-    Ok((
-        Topology { topics: topics.collect(), produce_version, fetch_version, coordinators },
-        addresses,
-    ))
+    let topics = topics.collect();
+    let topology =
+        Topology { topics, produce_version, fetch_version, share_fetch_version, coordinators };
+    Ok((topology, addresses))
 }

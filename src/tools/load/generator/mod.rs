@@ -3,15 +3,18 @@
 
 use core::cmp::Reverse;
 use core::time::Duration;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
+use self::sharing::TeamPass;
 use super::arrivals::Arrivals;
 use super::consumer::{Consumer, ConsumerRules};
 use super::keys::{KeyDrawer, Keys};
 use super::link::{Link, Outgoing};
 use super::observed::{Fault, Observed};
 use super::producer::{Producer, ProducerRules, produce_request};
+use super::share_reader::ShareReader;
+use super::share_session::ShareFetchLimits;
 use super::topology::Topology;
 use super::workload::TransactionShape;
 use crate::prng::Prng;
@@ -22,6 +25,7 @@ use crate::record::Producer as Identity;
 use crate::types::{Instant, Offset};
 
 mod coordinators;
+mod sharing;
 
 /// Maximum number of generated records waiting to be batched. At this limit, generation pauses.
 /// Later records keep their scheduled due times, and use no memory until they are generated.
@@ -37,7 +41,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Open a connection to the node.
+    /// Open a connection to the node, in place of the one that the link may have.
     Connect {
         /// Index of the connection.
         link: usize,
@@ -61,6 +65,8 @@ pub enum Action {
     Identify { producer: usize },
     /// Look up a new position for a consumer whose offset is out of range.
     Locate { consumer: usize, partition: i32 },
+    /// Create the share groups of a team's first `passes` passes.
+    PrepareShareGroups { team: usize, passes: usize },
     /// End the run, because a broker has denied a request with this error code.
     Denied { api: ApiKey, code: i16 },
 }
@@ -75,6 +81,10 @@ enum Owner {
         index: usize,
         node: usize,
     },
+    ShareReader {
+        index: usize,
+        node: usize,
+    },
     /// A producer's connection to its transaction coordinator.
     Coordinator {
         index: usize,
@@ -86,6 +96,7 @@ enum Owner {
 pub struct Rules {
     pub(super) producers: ProducerRules,
     pub(super) consumers: ConsumerRules,
+    pub(super) share_limits: Option<ShareFetchLimits>,
     pub(super) keys: Keys,
     pub(super) transactions: Option<TransactionShape>,
     /// Maximum number of requests in flight from one producer to one broker.
@@ -103,6 +114,9 @@ pub struct Generator {
     prng: Prng,
     producers: Vec<Producer>,
     consumers: Vec<Consumer>,
+    share_readers: Vec<ShareReader>,
+    /// The teams of the share consumers, by their index in the run.
+    teams: BTreeMap<usize, TeamPass>,
     /// The producer that the next record goes to.
     next_producer: usize,
     links: Vec<Link>,
@@ -144,6 +158,8 @@ impl Generator {
             prng: Prng::new(seed),
             producers: Vec::new(),
             consumers: Vec::new(),
+            share_readers: Vec::new(),
+            teams: BTreeMap::new(),
             next_producer: 0,
             links: Vec::new(),
             owners: Vec::new(),
@@ -217,6 +233,7 @@ impl Generator {
     /// Generates the records that are due and handles expired timers.
     pub fn turn(&mut self, now: Instant) {
         self.take_arrivals(now);
+        self.begin_share_passes();
         if now >= self.until {
             self.stop(now);
         }
@@ -333,6 +350,7 @@ impl Generator {
             Owner::Coordinator { index } => self.pump_coordinator(link, index, now),
             Owner::Producer { index, node } => self.pump_producer(link, (index, node), now),
             Owner::Consumer { index, node } => self.pump_consumer(link, (index, node), now),
+            Owner::ShareReader { index, node } => self.pump_share_reader(link, (index, node), now),
         };
         if let Some(at) = next {
             self.pump_at(at, link);
@@ -437,6 +455,7 @@ impl Generator {
                 self.ask_identity(index);
             }
             Owner::Consumer { index, node } => self.consumers[index].disconnected(node),
+            Owner::ShareReader { index, node } => self.share_readers[index].disconnected(node),
             Owner::Coordinator { index } => {
                 if !requests.is_empty() {
                     self.producers[index].coordinator_failed();
@@ -479,6 +498,7 @@ impl Generator {
         let (api, version) = match self.owners[link] {
             Owner::Producer { .. } => (ApiKey::Produce, self.topology.produce_version),
             Owner::Consumer { .. } => (ApiKey::Fetch, self.topology.fetch_version),
+            Owner::ShareReader { .. } => (ApiKey::ShareFetch, self.topology.share_fetch_version),
             Owner::Coordinator { index } => {
                 self.producers[index].transactional.as_ref()?.pending(&self.topology)
             }
@@ -486,7 +506,7 @@ impl Generator {
         let (header, body) = ResponseHeader::split_frame(frame, api, version).ok()?;
         let mut request = self.links[link].answered(header.correlation_id)?;
         // Coordinator requests do not take their buffers from the pool, so they return none to it.
-        if matches!(api, ApiKey::Produce | ApiKey::Fetch) {
+        if matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch) {
             request.frame.clear();
             self.frames.push(request.frame);
         }
@@ -519,6 +539,7 @@ impl Generator {
                 }
                 (moved, response.throttle_time_ms)
             }
+            Owner::ShareReader { index, node } => self.share_fetched((index, node), body, now)?,
         };
         self.actions.extend(self.observed.denial.take().map(|code| Action::Denied { api, code }));
         if moved {
@@ -592,6 +613,7 @@ impl Generator {
         self.next_check = self.next_check.min(now.after(CHECK_EVERY / 5));
         (0..self.producers.len()).for_each(|index| self.lead_producer(index));
         (0..self.consumers.len()).for_each(|index| self.lead_consumer(index));
+        (0..self.share_readers.len()).for_each(|index| self.lead_share_reader(index));
         self.pump_all(now);
     }
 
