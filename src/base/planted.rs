@@ -144,6 +144,16 @@ bugs! {
     AcceptOldShareLeader,
     /// Moves the log start of `__share_group_state` past snapshots that are still needed.
     PruneLiveShareState,
+    /// Responds to a share consumer's acknowledgement before its state is written.
+    ShareAnswerBeforeDurable,
+    /// Redelivers a record of a share group without raising its delivery count.
+    ShareCountNotRaised,
+    /// Moves a share partition's start offset past held records in front of an acknowledged one.
+    ShareStartPastUnacknowledged,
+    /// Lets a member of a share group acquire records that another member holds.
+    ShareAcquireHeld,
+    /// Delivers aborted records to a share group that reads only committed ones.
+    ShareDeliverAborted,
     /// Assigns partitions that other members have not yet revoked.
     AssignTaken,
     /// Keeps members whose sessions have expired.

@@ -34,6 +34,28 @@ pub struct Mark {
     pub ready: Instant,
 }
 
+/// Counts the records that share groups have consumed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ShareMetrics {
+    pub acquired: u64,
+    /// Acquisitions with a delivery count above 1.
+    pub redelivered: u64,
+    /// Indexed by Kafka's number of the acknowledgement type.
+    pub acknowledged: [u64; 5],
+    pub locks_expired: u64,
+}
+
+impl ShareMetrics {
+    fn add(&mut self, other: &Self) {
+        self.acquired += other.acquired;
+        self.redelivered += other.redelivered;
+        for (count, more) in self.acknowledged.iter_mut().zip(other.acknowledged) {
+            *count += more;
+        }
+        self.locks_expired += other.locks_expired;
+    }
+}
+
 /// One shard's counters, cumulative since startup.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -62,6 +84,7 @@ pub struct Metrics {
     pub share_state_records: u64,
     /// Calls of this broker to share coordinators that have failed, after any retries.
     pub share_state_failures: u64,
+    pub shares: ShareMetrics,
     /// Indexed by API key. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was returned.
@@ -130,6 +153,7 @@ impl Metrics {
         self.transactional_ids_expired_early += other.transactional_ids_expired_early;
         self.share_state_records += other.share_state_records;
         self.share_state_failures += other.share_state_failures;
+        self.shares.add(&other.shares);
         for (key, api) in other.apis() {
             let sum = self.api(key);
             sum.requests += api.requests;

@@ -117,9 +117,11 @@ impl Operation {
         let wait = match &self.kind {
             Kind::Fetch(fetch) => fetch.waited_nanos(),
             Kind::FollowerFetch(_) => u64::MAX,
-            // These requests wait for other group members, so count all their time as an intended
+            // These requests wait for other members or for records, so count all their time as an intended
             // wait rather than as processing.
-            _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup) => u64::MAX,
+            _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => {
+                u64::MAX
+            }
             _ => 0,
         };
         self.stamps.times(now, wait)
@@ -216,7 +218,8 @@ impl Operation {
         match &mut self.kind {
             Kind::Fetch(fetch) => fetch.unwatch(ctx),
             Kind::FollowerFetch(fetch) => fetch.abandon(ctx),
-            _ => {}
+            Kind::Other(pending) => pending.abandon(ctx),
+            Kind::Produce(_) => {}
         }
     }
 }

@@ -24,9 +24,9 @@ use crate::handlers::{
     describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_groups,
-    share_state, streams_group_describe, streams_group_heartbeat, sync_group, telemetry,
-    txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_delivery,
+    share_groups, share_state, streams_group_describe, streams_group_heartbeat, sync_group,
+    telemetry, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::protocol::ApiKey;
 use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
@@ -462,6 +462,15 @@ static TABLE: &[Row] = &[
     row(ApiKey::StreamsGroupDescribe, Reads(Groups))
         .needs(Describe, Group)
         .local(0..=0, streams_group_describe::handle),
+    // A request of a share session must find the acquisitions and acknowledgements of earlier ones.
+    row(ApiKey::ShareFetch, Changes)
+        .data_path()
+        .needs(Read, Group)
+        .local(1..=2, share_delivery::fetch),
+    row(ApiKey::ShareAcknowledge, Changes)
+        .data_path()
+        .needs(Read, Group)
+        .local(1..=2, share_delivery::acknowledge),
     row(ApiKey::AlterShareGroupOffsets, Changes)
         .needs(Read, Group)
         .local(0..=0, share_groups::alter_offsets::handle),

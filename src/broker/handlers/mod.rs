@@ -52,6 +52,7 @@ pub(crate) mod produce;
 pub(crate) mod raft_voters;
 pub(crate) mod refusals;
 mod screening;
+pub(crate) mod share_delivery;
 pub(crate) mod share_groups;
 pub(crate) mod share_state;
 pub(crate) mod streams_group_describe;

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use super::delivery::{DeliveryQuestion, DeliveryRequest};
 use super::host_questions::{CoordinatorQuestion, CoordinatorRequest};
 use super::job::Job;
 use super::questions::Ask;
@@ -36,6 +37,7 @@ pub struct Question {
 pub enum HeldQuestion {
     Partition(TopicPartition, Ask, Reply),
     Host(CoordinatorQuestion),
+    Delivery(TopicPartition, Box<DeliveryQuestion>),
 }
 
 /// The work that a shard has queued for other shards, workers and the controller. Also counts the
@@ -49,6 +51,8 @@ pub struct Outbound {
     pub coordinator_questions: Vec<CoordinatorQuestion>,
     /// Requests for share coordinators, on this broker or another.
     pub share_questions: Vec<(ShareRequest, Reply)>,
+    /// Requests for share sessions and share partitions on any shard, including this one.
+    pub delivery_questions: Vec<DeliveryQuestion>,
     /// Requests for partitions that are moving between shards, oldest first.
     pub held: VecDeque<HeldQuestion>,
     /// Number of pending jobs that search for a record.
@@ -79,6 +83,7 @@ impl Outbound {
             questions: Vec::new(),
             coordinator_questions: Vec::new(),
             share_questions: Vec::new(),
+            delivery_questions: Vec::new(),
             held: VecDeque::new(),
             record_searches: 0,
             commands: Vec::new(),
@@ -123,11 +128,17 @@ impl Outbound {
         self.share_questions.push((request, reply));
     }
 
+    /// Queues a request for a share session or a share partition of this broker. The answer is
+    /// always asynchronous.
+    pub fn ask_delivery(&mut self, request: DeliveryRequest, reply: Reply) {
+        self.delivery_questions.push(DeliveryQuestion { request, reply });
+    }
+
     /// Whether any controller command or coordinator question is queued.
     pub fn is_asking(&self) -> bool {
-        !self.commands.is_empty()
-            || !self.coordinator_questions.is_empty()
-            || !self.share_questions.is_empty()
+        // This runs after every input, and one test is cheaper than a branch for each queue.
+        let shares = self.share_questions.len() | self.delivery_questions.len();
+        self.commands.len() | self.coordinator_questions.len() | shares != 0
     }
 
     /// Whether any question, job or event is queued.

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use super::delivery::DeliveryAnswer;
 use crate::coordinator::group;
 use crate::coordinator::share::ShareResponse;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
-use crate::log::{AbortedTransaction, Parts, TimestampTarget};
+use crate::log::{AbortedTransaction, BatchRuns, Parts, TimestampTarget};
 use crate::record::BatchHeader;
 use crate::replication::{FetchPosition, FollowerId};
 use crate::store::{AppendAnswer, AppendError, Marker};
@@ -209,6 +210,10 @@ pub enum Answer {
     Transaction(Box<TransactionResponse>),
     /// Answers [`super::Outbound::ask_share_state`].
     ShareState(Box<ShareResponse>),
+    /// Answers [`super::Outbound::ask_delivery`].
+    Delivery(Box<DeliveryAnswer>),
+    /// Answers [`super::Partitions::read_runs`]. Its failures arrive as [`Answer::Read`].
+    Runs(Box<BatchRuns>),
     /// Answers [`Ask::Size`].
     Size(Result<PartitionSize, AskError>),
     /// Answers [`Ask::Producers`], sorted by producer id.

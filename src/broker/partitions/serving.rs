@@ -6,7 +6,7 @@ use super::leading::PendingDeletion;
 use super::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FoundRecord, PartitionSize, ReadResult,
 };
-use crate::log::{FoundBatch, Parts, ReadError, ReadLimits};
+use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch};
 use crate::partition::{Partition, ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
@@ -212,6 +212,22 @@ impl Partitions<'_> {
         }
     }
 
+    /// Reads batches of a partition of this shard for a share partition.
+    pub fn read_runs(
+        &mut self,
+        id: TopicPartition,
+        search: RunSearch,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let Some(slot) = self.store.slot(id) else {
+            return Some(Answer::Read(Err(AskError::NotHere)));
+        };
+        match self.store.read_runs(slot, search, reply) {
+            ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
+            ReadOutcome::Pending => None,
+        }
+    }
+
     fn size(&self, slot: u32) -> PartitionSize {
         let partition = self.store.partition(slot);
         let copied = self.store.moved(partition.id).unwrap_or((0, partition.log.start_offset()));
@@ -282,6 +298,7 @@ impl Partitions<'_> {
             Ok(ReadDone::WithAborted(parts, aborted)) => {
                 Some(Answer::Read(Ok(ReadResult { aborted, ..read_result(partition, parts) })))
             }
+            Ok(ReadDone::Runs(runs)) => Some(Answer::Runs(runs)),
             Ok(ReadDone::Found(None)) => Some(self.record_found(id, Ok(None))),
             Ok(ReadDone::Found(Some(found))) => self.find_record(id, reply, *found),
             Ok(ReadDone::Header(header)) => {

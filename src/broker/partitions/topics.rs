@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::config::{self, BrokerSettings, Described, Timestamps, TopicSettings, describe_topic};
 use crate::log::LogSettings;
-use crate::metadata::{Image, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic};
+use crate::metadata::{Image, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic};
 use crate::partition::{Durability, PartitionSettings};
 use crate::prng::Prng;
 use crate::record::{Codec, Compression, Rules, SECTION_BYTES_MAX, TimestampRule, Validation};
@@ -14,7 +14,7 @@ use crate::types::{Map, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Whether the topic is internal, so that clients may not write to it.
 pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | "__share_group_state")
+    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC)
 }
 
 #[derive(Clone, Debug)]
@@ -86,14 +86,20 @@ impl TopicEntry {
     /// Returns the storage settings of one of the topic's partitions.
     pub fn partition_settings(&self, partition: PartitionIndex) -> PartitionSettings {
         let segments = &self.settings.segments;
-        let cleanup = self.settings.cleanup;
+        let mut cleanup = self.settings.cleanup;
+        // Only the share coordinator knows which of its records are still needed.
+        if *self.topic.name == *SHARE_STATE_TOPIC {
+            (cleanup.retention, cleanup.retention_bytes) = (None, None);
+        }
         // Compaction skips the active segment, so roll it in time to meet `max.compaction.lag.ms`.
         let age_max = match cleanup.compact {
             true => segments.age_max.min(cleanup.compaction_lag_max),
             false => segments.age_max,
         };
-        // Internal topics ignore memory durability and always wait for the disk.
-        let memory = self.settings.durability == config::Durability::Memory && !self.is_internal();
+        // Internal topics and dead letters ignore memory durability and always wait for the disk.
+        let memory = self.settings.durability == config::Durability::Memory
+            && !self.is_internal()
+            && !self.settings.takes_dead_letters;
         PartitionSettings {
             log: LogSettings {
                 segment_bytes: segments.bytes_max,

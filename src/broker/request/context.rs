@@ -307,6 +307,9 @@ pub trait Pending: Debug + Send {
         Step::Waiting
     }
 
+    /// Runs when the request's connection closes before the response.
+    fn abandon(&mut self, _ctx: &mut Context<'_>) {}
+
     /// Approximate memory use of the pending request. With `None` the shard estimates the use from
     /// the request size. That suits requests to the controller, whose command holds a copy of the
     /// whole request.

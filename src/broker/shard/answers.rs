@@ -2,6 +2,7 @@
 
 use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
+use super::delivery::DeliveryHost;
 use super::{Effect, Message, Shard, directories, moves};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
@@ -26,6 +27,9 @@ impl Shard {
                 self.store_event(now, event);
             }
             self.store_events = events;
+            if !self.parts.outbound.delivery_questions.is_empty() {
+                self.with_delivery(now, |host| host.route_questions());
+            }
             if !self.parts.outbound.share_questions.is_empty() {
                 self.with_coordinators(now, move |host| host.route_share_calls(now));
             }
@@ -73,6 +77,17 @@ impl Shard {
         let depth = self.coordinators.depth();
         input(&mut self.coordinator_host());
         while let Some((reply, answer)) = self.coordinator_host().next_answer(now, depth) {
+            self.deliver(now, reply, answer);
+        }
+    }
+
+    /// Passes an input to the share sessions and share partitions, and delivers their answers.
+    #[inline(never)]
+    pub(super) fn with_delivery(&mut self, now: Now, input: impl FnOnce(&mut DeliveryHost<'_>)) {
+        let Self { delivery, parts, effects, metrics, .. } = self;
+        input(&mut DeliveryHost { now, delivery, parts, effects, metrics });
+        self.delivery.reschedule();
+        while let Some((reply, answer)) = self.delivery.answers.pop_front() {
             self.deliver(now, reply, answer);
         }
     }
@@ -162,6 +177,9 @@ impl Shard {
             Destination::Connection => self.silently_appended(now, ConnectionId::new(reply.key)),
             Destination::Coordinators => {
                 self.with_coordinators(now, move |host| host.answered(now, reply.key, answer))
+            }
+            Destination::Delivery => {
+                self.with_delivery(now, move |host| host.answered(reply.key, answer))
             }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
@@ -276,6 +294,9 @@ impl Shard {
                 }
             }
             Message::AskHost(it) => self.with_coordinators(now, move |host| host.asked(now, it)),
+            Message::Delivery(question) => {
+                self.with_delivery(now, move |host| host.asked(*question))
+            }
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),

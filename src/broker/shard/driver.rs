@@ -169,6 +169,7 @@ impl Shard {
             connections: &self.connections,
             operations: &self.operations,
             coordinators: &self.coordinators,
+            delivery: &self.delivery,
             following: &self.following,
             node: self.node.as_deref(),
             metrics: &self.metrics,

@@ -64,6 +64,7 @@ impl Shard {
         }
         self.seal_strays(now, &before);
         self.coordinators.metadata_changed(&self.parts, topics_created, configured);
+        self.with_delivery(now, move |host| host.metadata_changed(configured));
         self.images.unacknowledged.push(index);
         if self.parts.serving {
             self.coordinators.start_all(&mut self.parts);

@@ -8,6 +8,7 @@ use crate::controller;
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::node::FoundDirectory;
+use crate::partitions::delivery::DeliveryQuestion;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::quota::{Usage, Verdict};
 use crate::request::ClusterView;
@@ -26,7 +27,9 @@ pub enum Message {
     },
     /// A request for the receiving shard's coordinator layer.
     AskHost(CoordinatorQuestion),
-    /// The answer to an `Ask` or `AskHost` that the receiving shard sent.
+    /// A request for a share session or a share partition of the receiving shard.
+    Delivery(Box<DeliveryQuestion>),
+    /// The answer to a request that the receiving shard sent.
     Answer {
         reply: Reply,
         answer: Answer,

@@ -11,6 +11,7 @@ mod balancing;
 mod cluster;
 mod connections;
 mod coordinators;
+mod delivery;
 mod directories;
 mod driver;
 mod effect;
@@ -42,6 +43,7 @@ use self::balancing::Balancing;
 use self::cluster::Errands;
 use self::connections::Connections;
 use self::coordinators::Coordinators;
+use self::delivery::Delivery;
 use self::effect::Effects;
 use self::images::PendingImages;
 use self::logins::Logins;
@@ -81,7 +83,7 @@ pub use self::message::Message;
 pub use self::replica_host::ReplicationInput;
 pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
-    Report, Stage, UnstablePartition,
+    Report, SharePartitionReport, ShareReport, Stage, UnstablePartition,
 };
 
 /// Batches in flight to other cores may use 1/4 of the request memory.
@@ -132,6 +134,7 @@ pub struct Shard {
     startup: Startup,
     images: PendingImages,
     coordinators: Coordinators,
+    delivery: Delivery,
     balancing: Balancing,
 
     peers: Peers,
@@ -219,6 +222,7 @@ impl Shard {
             startup: Startup::default(),
             images: PendingImages::default(),
             coordinators: Coordinators::default(),
+            delivery: Delivery::default(),
             balancing: Balancing::new(config.balance, shard, shards),
             peers,
             errands: Errands::default(),
@@ -314,6 +318,11 @@ impl Shard {
         }
         self.admission.decide(now, &mut self.effects);
         self.parts.store.tick(now);
+        if self.delivery.deadline().is_some_and(|due| due <= now.instant) {
+            self.with_delivery(now, |host| host.tick());
+            // The writes reach a share coordinator of this shard in time for this turn's commit.
+            self.settle(now);
+        }
         if self.coordinators.deadline().is_some_and(|due| due <= now.instant) {
             self.with_coordinators(now, move |host| host.tick(now));
         }
@@ -358,6 +367,7 @@ impl Shard {
         let mut deadline = earlier(self.operations.deadline(), self.connections.deadline());
         deadline = earlier(deadline, self.parts.store.deadline());
         deadline = earlier(deadline, self.coordinators.deadline());
+        deadline = earlier(deadline, self.delivery.deadline());
         deadline = earlier(deadline, self.lookups.deadline());
         deadline = earlier(deadline, self.throttle.deadline());
         deadline = earlier(deadline, self.admission.deadline());

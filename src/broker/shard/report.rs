@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Connections, Coordinators, Following, Parts, Timing};
+use super::{Connections, Coordinators, Delivery, Following, Parts, Timing};
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::share::{ShareStateCensus, ShareStates};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
@@ -83,6 +83,7 @@ pub struct Report {
     pub transactions: TransactionCensus,
     /// The share partitions whose state the shard coordinates.
     pub share_states: ShareStateCensus,
+    pub shares: ShareReport,
     pub unstable: Vec<UnstablePartition>,
     /// The unfenced brokers, each with the advertised address of its first listener.
     pub brokers: Vec<(NodeId, String)>,
@@ -114,6 +115,27 @@ pub struct ClusterReport {
 }
 
 pub type NamedPartition = (Arc<Topic>, PartitionIndex);
+
+/// The delivery to share groups on one shard.
+#[derive(Clone, Debug)]
+pub struct ShareReport {
+    /// Only the first shard has sessions.
+    pub sessions: usize,
+    pub partitions: Vec<SharePartitionReport>,
+}
+
+/// A share partition that is loaded at its leader.
+#[derive(Clone, Debug)]
+pub struct SharePartitionReport {
+    pub group: Arc<str>,
+    pub name: NamedPartition,
+    /// The first offset whose delivery has not ended.
+    pub start_offset: Offset,
+    /// Records that members hold.
+    pub in_flight: u64,
+    /// Acquisitions with a delivery count above 1 since the share partition was loaded.
+    pub redelivered: u64,
+}
 
 /// A partition whose last stable offset is below its high watermark.
 #[derive(Clone, Debug)]
@@ -227,6 +249,7 @@ pub(super) struct Reporter<'a> {
     pub(super) connections: &'a Connections,
     pub(super) operations: &'a Operations,
     pub(super) coordinators: &'a Coordinators,
+    pub(super) delivery: &'a Delivery,
     pub(super) following: &'a Following,
     pub(super) node: Option<&'a ClusterNode>,
     pub(super) metrics: &'a Metrics,
@@ -284,6 +307,7 @@ impl Reporter<'_> {
             groups: self.group_reports(),
             transactions: self.transaction_census(),
             share_states: self.share_state_census(),
+            shares: self.delivery.report(self.parts),
             unstable,
             node: self.parts.settings.node_id,
             replication: self.following.figures(self.parts),

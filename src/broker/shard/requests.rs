@@ -647,6 +647,7 @@ impl Shard {
                 operation.abandon(&mut self.parts.context(now, id));
             }
         }
+        self.delivery.connection_closed(connection, &mut self.parts);
         drop((closed.outbox, closed.pipeline));
         self.review_unsent();
         self.wake_permits(now);

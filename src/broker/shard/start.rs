@@ -75,6 +75,8 @@ impl Shard {
             // Exit at once: nothing was acknowledged yet, so there is nothing to write to disk.
             return self.effects.push(Effect::Exit(Exit::Stopped));
         }
+        // A stopping shard leads nothing, so this drops all share partitions.
+        self.with_delivery(now, |host| host.metadata_changed(false));
         self.with_coordinators(now, |host| host.unload_all());
         if self.director.is_none() {
             return self.parts.store.stop(now);

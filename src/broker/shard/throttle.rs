@@ -41,7 +41,10 @@ impl Throttle {
 
     /// The most bytes that the client's quota allows in a fetch response.
     pub(super) fn fetch_bytes_max(&self, session: &Session, asked: &Asked<'_>) -> u64 {
-        if asked.api != ApiKey::Fetch || self.quotas.is_empty() || session.party != Party::Client {
+        if self.quotas.is_empty()
+            || !matches!(asked.api, ApiKey::Fetch | ApiKey::ShareFetch)
+            || session.party != Party::Client
+        {
             return u64::MAX;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
@@ -203,7 +206,7 @@ impl Throttle {
         let user = user_of(&session.requester);
         let bandwidth = match api {
             ApiKey::Produce => quotas.throttle(Kind::Produce, user, client, now),
-            ApiKey::Fetch => {
+            ApiKey::Fetch | ApiKey::ShareFetch => {
                 quotas.charge(Kind::Fetch, user, client, bytes as f64, now);
                 quotas.throttle(Kind::Fetch, user, client, now)
             }

@@ -195,9 +195,12 @@ impl Shard {
         }
     }
 
-    /// Runs a woken request now, or queues it in the backlog.
+    /// Runs a woken request now, or queues it in the backlog. Share partitions wait for records
+    /// under ids that no request has.
     pub(super) fn look_again(&mut self, now: Now, id: OperationId) {
-        let Some(operation) = self.operations.get_mut(id) else { return };
+        let Some(operation) = self.operations.get_mut(id) else {
+            return self.with_delivery(now, move |host| host.log_grew(id));
+        };
         let (connection, api, work) = (operation.connection, operation.api, Work::Operation(id));
         if !self.backlog.admit_woken(api, operation.kind.partitions()) {
             return self.backlog.push(api, work);

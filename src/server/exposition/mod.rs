@@ -6,6 +6,7 @@ mod groups;
 mod kafka;
 mod process;
 mod security;
+mod share_delivery;
 mod share_states;
 mod topics;
 mod transactions;
@@ -48,6 +49,7 @@ pub(super) fn text(
     page.cleanup(reports);
     page.groups(reports);
     page.transactions(reports, &sum);
+    page.share_delivery(reports, &sum);
     page.share_states(reports, &sum);
     page.lags(lags, timestamps, now);
     reports.first().iter().for_each(|report| page.security(&report.security));

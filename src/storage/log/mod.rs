@@ -17,6 +17,7 @@ mod read;
 mod recovery;
 mod relocation;
 mod retention;
+mod runs;
 mod scan;
 mod scrub;
 mod segment;
@@ -57,6 +58,7 @@ pub use self::read::{Load, Part, Parts, Read, ReadEnd, ReadError, ReadLimits, St
 pub use self::recovery::{LogCheckpoint, LogRecovery, RecoveryError, ReplayedBytes};
 pub use self::relocation::{Relocation, RelocationError};
 pub use self::retention::{Expired, Lack, Removed, RetentionLimits};
+pub use self::runs::{BatchRun, BatchRuns, RunLimits, RunSearch, WantedOffsets};
 pub use self::scan::SegmentScan;
 pub use self::scrub::{LogScrub, ScrubTarget, ScrubWant};
 pub use self::segment::{FileKind, SealedSegment, file_name, parse_file_name};

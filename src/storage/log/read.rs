@@ -358,9 +358,9 @@ impl Read {
 
 /// Finds the batch that holds an offset, or the next one.
 #[derive(Debug, Default)]
-struct BatchSearch {
+pub(super) struct BatchSearch {
     /// `None` if the batch is in the in-memory tail.
-    cursor: Option<Cursor>,
+    pub(super) cursor: Option<Cursor>,
     /// The last offset that the first batch scanned must have according to the index. Cleared once
     /// that batch has been checked.
     landing: Option<Offset>,
@@ -372,7 +372,11 @@ struct BatchSearch {
 impl BatchSearch {
     /// Advances the search. When done, returns the place and length of the batch for `offset`.
     #[inline]
-    fn step(&mut self, log: &Log, offset: Offset) -> Result<Step<(Place, u64)>, ReadError> {
+    pub(super) fn step(
+        &mut self,
+        log: &Log,
+        offset: Offset,
+    ) -> Result<Step<(Place, u64)>, ReadError> {
         if self.cursor.is_none()
             && let Some(Found { segment_base_offset, position, bytes }) = log.tail.find(offset)
         {
@@ -518,7 +522,7 @@ impl Log {
     /// # Errors
     ///
     /// An earlier send of this file range failed because the range is unreadable.
-    fn parts(&self, place: Place, len: u64) -> Result<Step<Parts>, ReadError> {
+    pub(super) fn parts(&self, place: Place, len: u64) -> Result<Step<Parts>, ReadError> {
         let Place { segment_base_offset: base, position: mut at } = place;
         let end = at.plus(len);
         let mut parts = Parts::new();

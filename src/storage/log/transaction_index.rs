@@ -5,6 +5,7 @@
 use super::Log;
 use super::read::{Load, Step};
 use crate::planted::{Bug, planted};
+use crate::record::BatchHeader;
 use crate::types::{Offset, ProducerId};
 
 /// Size of an entry: a 16-bit version, which is 0, and four 64-bit numbers, big-endian.
@@ -23,6 +24,14 @@ pub struct AbortedTransaction {
 }
 
 impl AbortedTransaction {
+    /// Whether a batch has records of this transaction.
+    pub fn contains(&self, header: &BatchHeader) -> bool {
+        header.attributes.is_transactional()
+            && !header.attributes.is_control()
+            && header.producer_id == self.producer_id
+            && (self.first_offset..self.marker_offset).contains(&header.last_offset())
+    }
+
     /// Parses an index file; `None` if it is damaged. Unlike the other indexes it is not a cache:
     /// without an entry, consumers would treat aborted records as committed.
     pub fn parse_index(bytes: &[u8]) -> Option<Vec<Self>> {

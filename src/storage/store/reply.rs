@@ -16,6 +16,8 @@ pub enum Destination {
     /// A batch that is held back until its transaction is verified. The key identifies the
     /// verification.
     Verification,
+    /// A share partition. The key identifies it on its shard.
+    Delivery,
     /// The timestamp lookups. One runs at a time, so there is no key.
     Lookup,
     /// The store's compaction. The job names its partition, so there is no key.

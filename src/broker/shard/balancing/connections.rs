@@ -4,9 +4,10 @@
 use super::Balancing;
 use crate::balance::{Affinity, ShardVotes};
 use crate::gate::{Party, Session};
+use crate::partitions::delivery::SessionOwner;
 use crate::partitions::{FetchSession, FollowerSession};
 use crate::shard::connections::{Connection, Connections, Paused};
-use crate::shard::{Effect, Effects, Parts, SHARED_BUFFER_BYTES};
+use crate::shard::{Delivery, Effect, Effects, Parts, SHARED_BUFFER_BYTES};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 /// Maximum number of connections, across all shards, that move to their partitions' shards per
@@ -44,6 +45,8 @@ pub struct TransferredConnection {
     unhandled: Vec<u8>,
     fetch_session: Option<FetchSession>,
     follower_session: Option<FollowerSession>,
+    /// Set if the connection has opened a share session.
+    pub(super) share_owner: Option<SessionOwner>,
 }
 
 impl Balancing {
@@ -92,6 +95,7 @@ impl LeavingConnection {
         now: Now,
         connections: &mut Connections,
         parts: &mut Parts,
+        delivery: &mut Delivery,
         effects: &mut Effects,
     ) -> Departure {
         let (connection, may_leave) = (self.connection, self.may_leave(connections, parts));
@@ -109,6 +113,7 @@ impl LeavingConnection {
             unhandled: open.inbox.held().to_vec(),
             fetch_session: parts.sessions.take(open.affinity.fetch_session),
             follower_session: parts.leading.sessions.take(connection),
+            share_owner: delivery.owners.remove(&connection),
             session: open.session,
             is_counted: open.is_counted,
             affinity: open.affinity,

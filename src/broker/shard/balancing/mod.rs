@@ -171,9 +171,27 @@ impl Shard {
     }
 
     fn transfer_host(&mut self) -> TransferHost<'_> {
-        let Self { balancing, parts, following, coordinators, history, metrics, effects, .. } =
-            self;
-        TransferHost { balancing, parts, following, coordinators, history, metrics, effects }
+        let Self {
+            balancing,
+            parts,
+            following,
+            coordinators,
+            delivery,
+            history,
+            metrics,
+            effects,
+            ..
+        } = self;
+        TransferHost {
+            balancing,
+            parts,
+            following,
+            coordinators,
+            delivery,
+            history,
+            metrics,
+            effects,
+        }
     }
 
     pub(super) fn balance_message(&mut self, now: Now, from: ShardId, message: BalanceMessage) {
@@ -227,8 +245,8 @@ impl Shard {
     /// event loop iteration, so that the driver has no pending input for a moved connection.
     fn hand_connections_over(&mut self, now: Now) {
         for leaving in std::mem::take(&mut self.balancing.leaving) {
-            match leaving.try_leave(now, &mut self.connections, &mut self.parts, &mut self.effects)
-            {
+            let Self { connections, parts, delivery, effects, .. } = self;
+            match leaving.try_leave(now, connections, parts, delivery, effects) {
                 Departure::Pending => self.balancing.leaving.push(leaving),
                 Departure::Cancelled => self.resume(now, leaving.connection),
                 Departure::Closed => {}
@@ -246,6 +264,7 @@ impl Shard {
         connection: ConnectionId,
         state: TransferredConnection,
     ) {
+        self.delivery.owners.extend(state.share_owner.map(|owner| (connection, owner)));
         state.arrive(now, connection, &mut self.connections, &mut self.parts, &mut self.effects);
         self.metrics.connection_transfers += 1;
         self.resume(now, connection);

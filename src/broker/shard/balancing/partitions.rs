@@ -16,7 +16,7 @@ use crate::planted::{Bug, planted};
 use crate::replication::Leadership;
 use crate::shard::replica_host::{Following, Roles};
 use crate::shard::report::{PartitionHistory, ReportHistory};
-use crate::shard::{Coordinators, Effects, Message, Parts};
+use crate::shard::{Coordinators, Delivery, Effects, Message, Parts};
 use crate::store::{TransferRoom, TransferredPartition};
 use crate::types::{Instant, Now, ShardId, TopicPartition};
 
@@ -68,6 +68,7 @@ pub(super) struct TransferHost<'a> {
     pub(super) parts: &'a mut Parts,
     pub(super) following: &'a mut Following,
     pub(super) coordinators: &'a Coordinators,
+    pub(super) delivery: &'a Delivery,
     pub(super) history: &'a mut ReportHistory,
     pub(super) metrics: &'a mut Metrics,
     pub(super) effects: &'a mut Effects,
@@ -79,9 +80,9 @@ impl TransferHost<'_> {
     }
 
     /// Returns the partition's index in the store, if the partition may be transferred and has no
-    /// ISR change or deletion pending.
+    /// share partition and no ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
-        let slot = self.parts.store.slot(id)?;
+        let slot = self.parts.store.slot(id).filter(|_| !self.delivery.holds(id))?;
         (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
     }
 
@@ -244,6 +245,7 @@ impl TransferHost<'_> {
             let (id, message) = match next? {
                 HeldQuestion::Partition(id, ask, reply) => (id, Message::Ask { id, ask, reply }),
                 HeldQuestion::Host(question) => (question.id, Message::AskHost(question)),
+                HeldQuestion::Delivery(id, question) => (id, Message::Delivery(question)),
             };
             match self.parts.placement.owner(id) {
                 own if own == self.parts.shard => return Some(message),

@@ -86,12 +86,8 @@ impl FirstRecordSearch {
     }
 
     fn is_hidden(&self, header: &BatchHeader) -> bool {
-        let is_part_of = |aborted: &AbortedTransaction| {
-            aborted.producer_id == header.producer_id
-                && (aborted.first_offset..aborted.marker_offset).contains(&header.last_offset())
-        };
         header.attributes.is_control()
             || header.record_count == 0
-            || header.attributes.is_transactional() && self.aborted.iter().any(is_part_of)
+            || self.aborted.iter().any(|aborted| aborted.contains(header))
     }
 }

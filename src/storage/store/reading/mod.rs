@@ -11,8 +11,8 @@ use self::first_record::FirstRecordSearch;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{DiskDone, DiskQueue, DiskResult, MemoryRange};
 use crate::log::{
-    AbortedTransaction, FoundBatch, Load, Log, Part, Parts, Place, Read, ReadError, ReadLimits,
-    ReadStep, TimestampSearch, TimestampTarget,
+    AbortedTransaction, BatchRuns, FoundBatch, Load, Log, Part, Parts, Place, Read, ReadError,
+    ReadLimits, ReadStep, RunSearch, TimestampSearch, TimestampTarget,
 };
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
@@ -33,6 +33,7 @@ pub enum ReadDone {
     Found(Option<Box<FoundBatch>>),
     /// The header of the first batch that has records for consumers.
     Header(BatchHeader),
+    Runs(Box<BatchRuns>),
 }
 
 pub type ReadAnswer = Result<ReadDone, ReadFailure>;
@@ -59,6 +60,7 @@ enum Kind {
     Read(Read),
     Search(TimestampSearch),
     Header(Box<FirstRecordSearch>),
+    Runs(Box<RunSearch>),
 }
 
 impl Kind {
@@ -75,6 +77,10 @@ impl Kind {
                 ReadStep::Done(found) => ReadStep::Done(ReadDone::Found(found.map(Box::new))),
                 ReadStep::Load(load) => ReadStep::Load(load),
             },
+            Self::Runs(search) => match search.step(log)? {
+                ReadStep::Done(runs) => ReadStep::Done(ReadDone::Runs(Box::new(runs))),
+                ReadStep::Load(load) => ReadStep::Load(load),
+            },
             Self::Header(search) => match search.step(log)? {
                 ReadStep::Done(Some(header)) => ReadStep::Done(ReadDone::Header(header)),
                 ReadStep::Done(None) => ReadStep::Done(ReadDone::Found(None)),
@@ -88,6 +94,7 @@ impl Kind {
             Self::Read(read) => read.loaded(load, bytes),
             Self::Header(search) => search.loaded(load, bytes),
             Self::Search(search) => search.loaded(load, bytes),
+            Self::Runs(search) => search.loaded(load, bytes),
         }
     }
 }
@@ -123,6 +130,7 @@ impl ReadDone {
     fn bytes(&self) -> u64 {
         match self {
             Self::Parts(parts) | Self::WithAborted(parts, _) => parts.iter().map(Part::len).sum(),
+            Self::Runs(found) => found.bytes(),
             Self::Found(_) | Self::Header(_) => 0,
         }
     }
@@ -137,6 +145,11 @@ impl Store {
     /// Like [`Store::read`], but also returns the aborted transactions among the records.
     pub fn read_committed(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
         self.start_job(slot, Kind::Read(Read::with_aborted(limits)), reply)
+    }
+
+    /// Reads the whole batches that hold ranges of offsets.
+    pub fn read_runs(&mut self, slot: u32, search: RunSearch, reply: Reply) -> ReadOutcome {
+        self.start_job(slot, Kind::Runs(Box::new(search)), reply)
     }
 
     /// Looks for a timestamp in the log of `slot`.
@@ -161,8 +174,10 @@ impl Store {
             Err(error) => return ReadOutcome::Done(Err(ReadFailure::Segment(error))),
             Ok(ReadStep::Load(_)) => {}
         }
-        if let Kind::Read(read) = &kind {
-            self.note_cold_read(slot, read.offset());
+        match &kind {
+            Kind::Read(read) => self.note_cold_read(slot, read.offset()),
+            Kind::Runs(search) => self.note_cold_read(slot, search.offset()),
+            Kind::Search(_) | Kind::Header(_) => {}
         }
         let id = self.partitions[slot as usize].id;
         let job = Job { slot, id, kind, reply, waits_for: None, layout: 0 };

@@ -1,0 +1,178 @@
+//! Writes the responses of ShareFetch and ShareAcknowledge. Records stay in memory and files.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use crate::coordinator::share::ShareFailure;
+use crate::log::Part;
+use crate::partitions::delivery::Supply;
+use crate::protocol::messages::share_acknowledge::{self, ShareAcknowledgeResponse};
+use crate::protocol::messages::share_fetch::{self, AcquiredRecords, ShareFetchResponse};
+use crate::protocol::{ApiKey, Array, ErrorCode, Records};
+use crate::request::context::Context;
+use crate::request::leader_hints::LeaderHints;
+use crate::types::{TopicPartition, Uuid};
+
+#[derive(Debug, Default)]
+pub(super) struct PartitionOutcome {
+    pub(super) fetched: Option<Result<Supply, ShareFailure>>,
+    pub(super) acknowledge_failure: Option<ShareFailure>,
+}
+
+impl PartitionOutcome {
+    fn supply(&self) -> Option<&Supply> {
+        self.fetched.as_ref()?.as_ref().ok()
+    }
+}
+
+type Outcomes = BTreeMap<TopicPartition, PartitionOutcome>;
+
+/// Responds with an error for the whole request.
+pub(super) fn refuse(
+    ctx: &mut Context<'_>,
+    (api, version): (ApiKey, i16),
+    correlation_id: i32,
+    failure: &ShareFailure,
+) {
+    let (error_code, error_message) = code_and_message(Some(failure));
+    if api == ApiKey::ShareFetch {
+        let response = ShareFetchResponse { error_code, error_message, ..Default::default() };
+        ctx.responder.respond(correlation_id, version, &response, []);
+    } else {
+        let response = ShareAcknowledgeResponse { error_code, error_message, ..Default::default() };
+        ctx.responder.respond(correlation_id, version, &response, []);
+    }
+}
+
+pub(super) fn write(
+    ctx: &mut Context<'_>,
+    (api, version): (ApiKey, i16),
+    correlation_id: i32,
+    (listener, lock): (&str, Duration),
+    outcomes: &Outcomes,
+) {
+    let hints = LeaderHints::new(ctx, listener);
+    let lock_ms = i32::try_from(lock.as_millis()).unwrap_or(i32::MAX);
+    match api {
+        ApiKey::ShareFetch => write_fetch(ctx, (correlation_id, version), lock_ms, hints, outcomes),
+        _ => write_acknowledge(ctx, (correlation_id, version), lock_ms, hints, outcomes),
+    }
+}
+
+fn code_and_message(failure: Option<&ShareFailure>) -> (i16, Option<&str>) {
+    failure.map_or((0, None), |failure| (failure.code.code(), Some(&*failure.message)))
+}
+
+/// The leader's id and epoch for a partition's response. Kafka leaves both 0 unless the error
+/// concerns the leader.
+fn current_leader(hints: &mut LeaderHints<'_>, id: TopicPartition, error_code: i16) -> (i32, i32) {
+    let fenced = ErrorCode::FencedLeaderEpoch.code();
+    match error_code == fenced || error_code == ErrorCode::NotLeaderOrFollower.code() {
+        // This broker may still lead after it was fenced by a state epoch.
+        true => hints.leader(id, fenced).unwrap_or((-1, -1)),
+        false => (0, 0),
+    }
+}
+
+/// Groups `partitions`, which has one element for each outcome, by topic.
+fn by_topic<'a, P>(outcomes: &Outcomes, mut partitions: &'a [P]) -> Vec<(Uuid, Array<'a, P>)> {
+    let ids: Vec<Uuid> = outcomes.keys().map(|id| id.topic).collect();
+    let topics = ids
+        .chunk_by(|a, b| a == b)
+        .map(|ids| (ids[0], Array::new(partitions.split_off(..ids.len()).unwrap_or_default())));
+    topics.collect()
+}
+
+fn write_fetch(
+    ctx: &mut Context<'_>,
+    (correlation_id, version): (i32, i16),
+    acquisition_lock_timeout_ms: i32,
+    mut hints: LeaderHints<'_>,
+    outcomes: &Outcomes,
+) {
+    use share_fetch::{LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse};
+    let supplies = || outcomes.values().filter_map(PartitionOutcome::supply);
+    let ranges = supplies().flat_map(|supply| &supply.ranges).map(|range| AcquiredRecords {
+        first_offset: range.first.get(),
+        last_offset: range.last.get(),
+        delivery_count: range.delivery_count,
+    });
+    let ranges: Vec<_> = ranges.collect();
+    let mut rest = &ranges[..];
+    let partitions = outcomes.iter().map(|(id, outcome)| {
+        let failure = outcome.fetched.as_ref().and_then(|fetched| fetched.as_ref().err());
+        let (error_code, error_message) = code_and_message(failure);
+        let (acknowledge_error_code, acknowledge_error_message) =
+            code_and_message(outcome.acknowledge_failure.as_ref());
+        let (leader_id, leader_epoch) = current_leader(&mut hints, *id, error_code);
+        let (count, parts) =
+            outcome.supply().map_or((0, &[][..]), |it| (it.ranges.len(), &it.parts[..]));
+        let bytes = parts.iter().map(Part::len).sum::<u64>();
+        PartitionData {
+            partition_index: id.partition.get(),
+            error_code,
+            error_message,
+            acknowledge_error_code,
+            acknowledge_error_message,
+            current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
+            records: Records::Cut { bytes: usize::try_from(bytes).expect("bounded by MaxBytes") },
+            acquired_records: Array::new(rest.split_off(..count).unwrap_or_default()),
+        }
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let topics = by_topic(outcomes, &partitions).into_iter();
+    let topics: Vec<_> = topics
+        .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions })
+        .collect();
+    let nodes = hints.into_nodes();
+    let nodes: Vec<_> = nodes
+        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
+        .collect();
+    let response = ShareFetchResponse {
+        acquisition_lock_timeout_ms,
+        responses: Array::new(&topics),
+        node_endpoints: Array::new(&nodes),
+        ..Default::default()
+    };
+    let parts = supplies().flat_map(|supply| supply.parts.iter().cloned());
+    ctx.responder.respond(correlation_id, version, &response, parts);
+}
+
+fn write_acknowledge(
+    ctx: &mut Context<'_>,
+    (correlation_id, version): (i32, i16),
+    acquisition_lock_timeout_ms: i32,
+    mut hints: LeaderHints<'_>,
+    outcomes: &Outcomes,
+) {
+    use share_acknowledge::{
+        LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
+    };
+    let partitions = outcomes.iter().map(|(id, outcome)| {
+        let (error_code, error_message) = code_and_message(outcome.acknowledge_failure.as_ref());
+        let (leader_id, leader_epoch) = current_leader(&mut hints, *id, error_code);
+        let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+        PartitionData {
+            partition_index: id.partition.get(),
+            error_code,
+            error_message,
+            current_leader,
+        }
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let topics = by_topic(outcomes, &partitions).into_iter();
+    let topics: Vec<_> = topics
+        .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions })
+        .collect();
+    let nodes = hints.into_nodes();
+    let nodes: Vec<_> = nodes
+        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
+        .collect();
+    let response = ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms,
+        responses: Array::new(&topics),
+        node_endpoints: Array::new(&nodes),
+        ..Default::default()
+    };
+    ctx.responder.respond(correlation_id, version, &response, []);
+}
