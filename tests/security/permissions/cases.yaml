@@ -306,6 +306,26 @@ cases:
     by: [consumer, wildcard, denied-one]
     request: {<<: *consumer, subscribed_topic_names: null, subscribed_topic_regex: .*-topic|public}
     until: $public
+  # Without records to acquire, the outcomes do not depend on the share coordinator.
+  - api: ShareFetch
+    request:
+      group_id: in-shares
+      member_id: m
+      max_records: 0
+      topics:
+        - {topic_id: $in-topic, partitions: [{partition_index: 0}]}
+        - {topic_id: $out-topic, partitions: [{partition_index: 0}]}
+  - api: ShareAcknowledge
+    before:
+      - {api: ShareFetch, request: {group_id: in-shares, member_id: m}}
+    request:
+      group_id: in-shares
+      member_id: m
+      share_session_epoch: 1
+      topics:
+        - topic_id: $in-topic
+          partitions: &accepted [{acknowledgement_batches: [{acknowledge_types: [1]}]}]
+        - {topic_id: $out-topic, partitions: *accepted}
   - {api: StreamsGroupHeartbeat, request: {<<: *streams, group_id: in-$unique}, hide: [status]}
   - api: StreamsGroupHeartbeat
     what: with a hidden topic

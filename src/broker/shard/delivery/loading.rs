@@ -16,8 +16,9 @@ use crate::protocol::ErrorCode;
 use crate::request::error::ask_error_code;
 use crate::types::{Instant, LeaderEpoch, Offset, Timestamp};
 
-/// The pause before a load that has failed for a passing reason is repeated.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The pause before a load that has failed for a passing reason is repeated. It doubles each time.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(2);
+const RETRY_AFTER_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub(super) enum LoadStep {
@@ -100,6 +101,7 @@ impl DeliveryHost<'_> {
             unwritten: Vec::new(),
             writing: Vec::new(),
             last_used: self.now.instant,
+            retry_after: RETRY_AFTER_MIN,
             due: None,
             redelivered: 0,
         });
@@ -128,7 +130,7 @@ impl DeliveryHost<'_> {
         share: &mut HostedShare,
         answer: Answer,
     ) -> Result<(), Unload> {
-        let paused = LoadStep::Paused(self.now.instant.after(RETRY_AFTER));
+        let paused = LoadStep::Paused(self.now.instant.after(share.retry_after));
         let ShareStage::Loading(step) = &mut share.stage else { return Ok(()) };
         let result = match (std::mem::replace(step, paused), answer) {
             (LoadStep::Reading, Answer::ShareState(response)) => match *response {
@@ -151,6 +153,7 @@ impl DeliveryHost<'_> {
         ) {
             return Err(Unload::Failed(failure));
         }
+        share.retry_after = (2 * share.retry_after).min(RETRY_AFTER_MAX);
         // Java's consumer takes COORDINATOR_NOT_AVAILABLE for a fatal error, so fetches get no
         // records instead.
         for acquire in share.queued.drain(..) {

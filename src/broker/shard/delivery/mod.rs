@@ -56,6 +56,8 @@ struct HostedShare {
     generation: u64,
     settings: ShareGroupSettings,
     stage: ShareStage,
+    /// The pause after the next failed load.
+    retry_after: Duration,
     waiting: WaitingFetches,
     /// Acquisitions that wait for the load or for `reading`.
     queued: VecDeque<QueuedAcquire>,
