@@ -123,6 +123,8 @@ bugs! {
     ForgetOffline,
     /// Recreates a missing log directory.
     MakeMissingDirectory,
+    /// Archives a share group's record when the append of its dead letter starts.
+    ArchiveBeforeDeadLetter,
     /// Acknowledges an offset commit before it is durable.
     AnswerOffsetsEarly,
     /// Exposes committed offsets before they are durable.

@@ -79,6 +79,14 @@ pub enum Event {
         topic: String,
         problem: String,
     },
+    /// A share group's dead letters cannot be written.
+    NoDeadLetters {
+        group: String,
+        topic: String,
+        problem: String,
+        /// Number of records that are archived without letters; 0 if the write is retried.
+        dropped: u64,
+    },
     /// A connection was closed because its address has reached the connection limit.
     TooManyConnections {
         address: IpAddr,

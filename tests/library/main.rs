@@ -3,6 +3,7 @@
 
 mod allocations;
 mod config;
+mod dead_letters;
 mod groups;
 mod protocol;
 mod record;

@@ -85,6 +85,11 @@ pub struct Metrics {
     /// Calls of this broker to share coordinators that have failed, after any retries.
     pub share_state_failures: u64,
     pub shares: ShareMetrics,
+    /// Records written to dead letter topics.
+    pub dead_letters: u64,
+    /// Records archived without their dead letter, because no topic could take it.
+    pub dead_letters_dropped: u64,
+    pub dead_letter_failures: u64,
     /// Indexed by API key. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was returned.
@@ -154,6 +159,9 @@ impl Metrics {
         self.share_state_records += other.share_state_records;
         self.share_state_failures += other.share_state_failures;
         self.shares.add(&other.shares);
+        self.dead_letters += other.dead_letters;
+        self.dead_letters_dropped += other.dead_letters_dropped;
+        self.dead_letter_failures += other.dead_letter_failures;
         for (key, api) in other.apis() {
             let sum = self.api(key);
             sum.requests += api.requests;

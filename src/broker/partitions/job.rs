@@ -2,6 +2,7 @@
 //! inputs, and runs on a worker thread.
 
 use super::coordinator_log::{self, LoadedBatches};
+use super::dead_letters::{LetterBatch, LetterOrder};
 use super::questions::{Ask, AskError, FoundRecord};
 use super::topics::Topics;
 use crate::io::MemoryRange;
@@ -40,6 +41,7 @@ enum Work {
     },
     LoadedBatches(Vec<u8>),
     Compact(Box<CompactionStep>),
+    Letters(Box<LetterOrder>),
 }
 
 /// A validated batch in its topic's compression.
@@ -74,6 +76,8 @@ pub enum JobResult {
     },
     /// The result of one step of a compaction.
     Compacted(Box<CompactionWork>),
+    /// A batch of dead letters; `None` if their records are damaged.
+    Letters(Option<Box<LetterBatch>>),
 }
 
 impl Job {
@@ -103,6 +107,10 @@ impl Job {
     pub fn compact(id: TopicPartition, shard: ShardId, step: Box<CompactionStep>) -> Self {
         let reply = Reply::new(shard, Destination::Compaction, 0);
         Self { id, reply, work: Work::Compact(step) }
+    }
+
+    pub fn compose_letters(reply: Reply, order: Box<LetterOrder>) -> Self {
+        Self { id: order.key.partition, reply, work: Work::Letters(order) }
     }
 
     /// Whether a client's batch should be prepared by a job: it is large and must be decompressed
@@ -136,7 +144,7 @@ impl Job {
                 let plain = header.attributes.codec() == Ok(Codec::None);
                 append_time || (plain && header.total_bytes() <= SMALL_BYTES)
             }
-            Work::Prepare { .. } | Work::Compact(_) => false,
+            Work::Prepare { .. } | Work::Compact(_) | Work::Letters(_) => false,
             Work::LoadedBatches(bytes) => coordinator_log::is_small(bytes),
         }
     }
@@ -152,6 +160,7 @@ impl Job {
                 let prepared = prepare(&bytes, &rules, compression);
                 JobResult::Prepared { connection, prepared, working_bytes_max }
             }
+            Work::Letters(order) => JobResult::Letters(order.compose().map(Box::new)),
             Work::Compact(step) => JobResult::Compacted(Box::new(step.run())),
         }
     }

@@ -5,6 +5,7 @@
 
 mod append_order;
 mod coordinator_log;
+pub mod dead_letters;
 pub mod delivery;
 pub(crate) mod fetch_session;
 mod follower_session;

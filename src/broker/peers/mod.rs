@@ -42,6 +42,8 @@ pub enum Lane {
     Repair,
     Markers(u8),
     Verification(u8),
+    /// Produce requests with the dead letters of share groups.
+    Letters(u8),
     /// Calls to share coordinators.
     ShareState(u8),
 }
@@ -62,6 +64,7 @@ impl Lane {
                 | Self::Markers(_)
                 | Self::Verification(_)
                 | Self::ShareState(_)
+                | Self::Letters(_)
         )
     }
 }

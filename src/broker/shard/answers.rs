@@ -2,7 +2,7 @@
 
 use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
-use super::delivery::DeliveryHost;
+use super::delivery::{DeliveryHost, LETTERS_DISK};
 use super::{Effect, Message, Shard, directories, moves};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
@@ -181,6 +181,9 @@ impl Shard {
             Destination::Delivery => {
                 self.with_delivery(now, move |host| host.answered(reply.key, answer))
             }
+            Destination::DeadLetters => {
+                self.with_delivery(now, move |host| host.letter_answered(reply.key, answer))
+            }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
             Destination::Compaction => unreachable!("a compaction asks no partition"),
@@ -195,6 +198,10 @@ impl Shard {
         }
         if reply.to == Destination::Coordinators {
             return self.with_coordinators(now, move |host| host.commanded(now, reply.key, answer));
+        }
+        if reply.to == Destination::DeadLetters {
+            return self
+                .with_delivery(now, move |host| host.letter_topic_created(reply.key, answer));
         }
         let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };
@@ -222,6 +229,10 @@ impl Shard {
             }
             JobResult::LoadedBatches(read) => {
                 self.with_coordinators(now, move |host| host.batches_loaded(now, reply.key, read))
+            }
+            JobResult::Letters(batch) => {
+                self.with_delivery(now, move |host| host.letters_composed(reply.key, batch));
+                self.send_letters(now);
             }
             JobResult::Compacted(work) => {
                 if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
@@ -357,6 +368,9 @@ impl Shard {
             }
             Owner::Outside(QUORUM_DISK) => {
                 self.with_node(now, move |node, _| node.quorum.disk_answered(now, token, result))
+            }
+            Owner::Outside(LETTERS_DISK) => {
+                self.with_delivery(now, move |host| host.letter_file_read(token, result))
             }
             Owner::Outside(_) => {
                 self.with_coordinators(now, move |host| host.loading_part_read(now, token, result))

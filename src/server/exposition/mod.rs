@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod cluster;
+mod dead_letters;
 mod groups;
 mod kafka;
 mod process;
@@ -51,6 +52,7 @@ pub(super) fn text(
     page.transactions(reports, &sum);
     page.share_delivery(reports, &sum);
     page.share_states(reports, &sum);
+    page.dead_letters(&sum);
     page.lags(lags, timestamps, now);
     reports.first().iter().for_each(|report| page.security(&report.security));
     page.process();

@@ -33,6 +33,7 @@ const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing
 /// Rate limiters shared by all shards, since a client's connections can land on any shard.
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
+static DEAD_LETTERS: Mutex<Limiter<(String, bool)>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TRANSACTIONS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 
@@ -60,6 +61,9 @@ impl Log {
                 TransactionEvent::TimedOut { transactional_id, .. }
                 | TransactionEvent::MarkerFenced { transactional_id, .. },
             ) => admit(&TRANSACTIONS, now, transactional_id.clone()),
+            Event::NoDeadLetters { group, dropped, .. } => {
+                admit(&DEAD_LETTERS, now, (group.clone(), *dropped > 0))
+            }
             Event::Cluster(_) => Some(LeftOut::default()),
             Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
             _ if self.is_news(now, &event) => {
@@ -114,6 +118,22 @@ fn disconnected(shard: u16, client: &DisconnectedClient, left_out: LeftOut) {
     );
 }
 
+fn dead_letters(
+    shard: u16,
+    group: &str,
+    topic: &str,
+    problem: &str,
+    records: u64,
+    left_out: LeftOut,
+) {
+    let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
+    if records > 0 {
+        log!(error, shard, group, topic, records, problem, left_out, "dead letters dropped");
+    } else {
+        log!(warn, shard, group, topic, problem, left_out, "dead letters delayed");
+    }
+}
+
 fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
     let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
     match event {
@@ -165,6 +185,9 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
             let left_out = left_out.same + left_out.others;
             let left_out = (left_out > 0).then_some(left_out);
             log!(warn, shard, topic, left_out, "topic not created on demand: {problem}");
+        }
+        Event::NoDeadLetters { group, topic, problem, dropped } => {
+            dead_letters(shard, group, topic, problem, *dropped, left_out)
         }
         Event::TooManyConnections { address } => {
             log!(warn, shard, %address, "connections refused: see max.connections.per.ip");

@@ -20,6 +20,8 @@ pub enum Destination {
     Delivery,
     /// The timestamp lookups. One runs at a time, so there is no key.
     Lookup,
+    /// The writer of dead letters. The key identifies its attempt.
+    DeadLetters,
     /// The store's compaction. The job names its partition, so there is no key.
     Compaction,
 }

@@ -4,6 +4,7 @@
 mod administration;
 mod cluster;
 mod consumer_groups;
+mod dead_letters;
 mod directories;
 mod disconnected;
 mod groups;

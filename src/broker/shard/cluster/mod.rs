@@ -106,6 +106,16 @@ impl Shard {
         }
     }
 
+    /// Sends the dead letters whose topic another broker leads.
+    pub(super) fn send_letters(&mut self, now: Now) {
+        let Self { delivery, peers, parts, node, effects, .. } = self;
+        let mut caller = Caller { peers, parts, node: node.as_deref(), effects };
+        for unsent in delivery.letters.send(now, &mut caller) {
+            let failure = Err(CallFailure::Unreachable);
+            self.with_delivery(now, |host| host.letters_produced(unsent.into(), failure));
+        }
+    }
+
     /// Advances replication. Runs at the end of each event loop iteration, before the write-ahead
     /// log commit begins, so that followers write in parallel with the leader.
     fn tick_replication(&mut self, now: Now) {
@@ -217,6 +227,9 @@ impl Shard {
                             host.remote_item_answered(now, &item, answer)
                         });
                     }
+                }
+                Lane::Letters(_) => {
+                    self.with_delivery(now, |host| host.letters_produced(token, result))
                 }
                 lane @ (Lane::InSync | Lane::Fetcher(_) | Lane::Repair) => {
                     self.replica_host().answered(now, lane, token, result)

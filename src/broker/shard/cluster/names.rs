@@ -48,6 +48,7 @@ impl Caller<'_> {
             | Lane::Repair
             | Lane::Markers(_)
             | Lane::Verification(_)
+            | Lane::Letters(_)
             | Lane::ShareState(_) => {
                 let head = self.node.and_then(ClusterNode::controller_image);
                 let is_there = |at: &Endpoint| at.port == to.port && at.host == to.host;

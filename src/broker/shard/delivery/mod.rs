@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use self::fetches::{PendingRead, QueuedAcquire};
+use self::letters::DeadLetters;
+pub(super) use self::letters::LETTERS_DISK;
 use self::loading::LoadStep;
 use super::report::{SharePartitionReport, ShareReport};
 use super::{Effects, Message, Parts};
@@ -128,6 +130,7 @@ pub(super) struct Delivery {
     /// The resolved settings of groups that have overrides.
     group_settings: BTreeMap<Arc<str>, ShareGroupSettings>,
     sessions: ShareSessions,
+    pub(super) letters: DeadLetters,
     /// This shard's connections that have opened a session.
     pub(super) owners: Map<ConnectionId, SessionOwner>,
     /// Answers that the shard has to deliver.
@@ -142,7 +145,8 @@ impl Delivery {
 
     /// Updates [`Delivery::deadline`] after an input.
     pub(super) fn reschedule(&mut self) {
-        self.due = self.timers.first().map(|(due, _)| *due);
+        let timer = self.timers.first().map(|(due, _)| *due);
+        self.due = timer.into_iter().chain(self.letters.deadline()).min();
     }
 
     /// Whether the partition has share partitions, which keep it on this shard.
@@ -250,6 +254,7 @@ impl DeliveryHost<'_> {
 
     /// Runs the timers, and sends the writes that this turn has gathered.
     pub(super) fn tick(&mut self) {
+        self.tick_letters();
         let now = self.now.instant;
         let due: Vec<_> =
             self.delivery.timers.extract_if(..=(now, ShareId::MAX), |_| true).collect();

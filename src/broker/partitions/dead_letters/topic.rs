@@ -1,0 +1,100 @@
+//! Finds the topic for a share partition's dead letters, and checks that it may receive them.
+
+use std::sync::Arc;
+
+use crate::config::{BrokerSettings, GroupSettings, dead_letter_topic};
+use crate::controller::NewTopic;
+use crate::coordinator::share::ShareKey;
+use crate::metadata::{DEAD_LETTERS_LEVEL, Image, SHARE_VERSION, resource_type};
+use crate::partitions::Topics;
+use crate::record::Compression;
+use crate::types::{PartitionIndex, TopicPartition};
+
+const CONSENT: &str = "errors.deadletterqueue.group.enable";
+
+/// The partition that receives a share partition's letters, and the form that they take there.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LetterTopic {
+    pub id: TopicPartition,
+    pub name: Arc<str>,
+    /// The name of the topic that the records come from.
+    pub source: Arc<str>,
+    /// Whether a letter has the key and value of its record.
+    pub copies: bool,
+    /// Set for a compacted topic, which refuses records without a key.
+    pub needs_keys: bool,
+    /// Size of the largest batch that the topic takes.
+    pub bytes_max: usize,
+    pub compression: Compression,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LetterRoute {
+    /// Dead letters are switched off, or the records' topic is gone.
+    Off,
+    /// The settings forbid the topic that the group names.
+    Refused {
+        topic: Arc<str>,
+        problem: String,
+    },
+    Create(NewTopic),
+    To(LetterTopic),
+}
+
+impl LetterRoute {
+    /// Applies the rules of KIP-1191 to the present settings.
+    pub fn find(key: &ShareKey, image: &Image, topics: &Topics, broker: &BrokerSettings) -> Self {
+        let is_enabled = image.feature_level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL;
+        let overrides = image.settings(resource_type::GROUP, &key.group).filter(|_| is_enabled);
+        let (Some(overrides), Some(source)) = (overrides, image.topic(key.partition.topic)) else {
+            return Self::Off;
+        };
+        let Some(name) = dead_letter_topic(overrides) else { return Self::Off };
+        let refused = |problem: String| Self::Refused { topic: name.into(), problem };
+        let rules = &broker.dead_letters;
+        if name.starts_with("__") {
+            return refused("its name starts with __, which marks internal topics".to_owned());
+        }
+        if !name.starts_with(&rules.prefix) {
+            return refused(format!(
+                "its name does not start with {:?} (errors.deadletterqueue.topic.name.prefix)",
+                rules.prefix
+            ));
+        }
+        let entry = match topics.by_name(name) {
+            Some(entry) if entry.settings.takes_dead_letters => entry,
+            Some(_) => return refused(format!("the topic does not have {CONSENT}=true")),
+            None if rules.automatic => return Self::Create(new_topic(name)),
+            None => {
+                return refused(format!(
+                    "the topic does not exist: create it with {CONSENT}=true, or set \
+                     errors.deadletterqueue.auto.create.topics.enable"
+                ));
+            }
+        };
+        let partitions = i32::try_from(entry.topic.partitions.len()).unwrap_or(i32::MAX);
+        let partition = PartitionIndex::new(key.partition.partition.get() % partitions);
+        let segment_bytes = usize::try_from(entry.settings.segments.bytes_max);
+        Self::To(LetterTopic {
+            id: TopicPartition { topic: entry.topic.id, partition },
+            name: Arc::clone(&entry.topic.name),
+            source: Arc::clone(&source.name),
+            copies: GroupSettings::resolve_fitting(overrides, broker).share.copies_dead_letters,
+            needs_keys: entry.settings.cleanup.compact,
+            bytes_max: entry.settings.message_bytes_max.min(segment_bytes.unwrap_or(usize::MAX)),
+            compression: entry.compression().unwrap_or_default(),
+        })
+    }
+}
+
+/// The topic as Kafka creates it: with the default numbers of partitions and replicas.
+fn new_topic(name: &str) -> NewTopic {
+    let settings = [(CONSENT, "true"), ("message.timestamp.type", "CreateTime")];
+    NewTopic {
+        name: name.to_owned(),
+        partitions: -1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        settings: settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into(),
+    }
+}
