@@ -123,7 +123,6 @@ impl ShareRun {
         if request.call == ShareCall::Delete {
             // Deleted state has no epoch that could fence a late request.
             self.late.clear();
-            self.states.values_mut().for_each(|(_, is_used)| *is_used = false);
         }
         let result = if self.apply(&request) { Ok(()) } else { Err(UNAVAILABLE) };
         self.life.answer_call(&call, result);
@@ -145,6 +144,10 @@ impl ShareRun {
     }
 
     fn take_answers(&mut self) {
+        // A partition whose deletion has begun starts anew, even if the call is lost.
+        for (_, request) in self.life.calls.iter().filter(|it| it.1.call == ShareCall::Delete) {
+            self.states.entry(request.key.partition).and_modify(|(_, is_used)| *is_used = false);
+        }
         for (reply, response) in std::mem::take(&mut self.life.answers) {
             assert!(self.waiting.remove(&reply), "each request is answered once");
             let Response::ShareHeartbeat(Ok(beat)) = response else { continue };
