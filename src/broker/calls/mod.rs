@@ -3,6 +3,7 @@
 
 pub(crate) mod broker;
 pub(crate) mod controller;
+pub(crate) mod end_offsets;
 pub(crate) mod letters;
 mod producer_ids;
 pub(crate) mod share_state;

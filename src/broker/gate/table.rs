@@ -471,6 +471,9 @@ static TABLE: &[Row] = &[
         .data_path()
         .needs(Read, Group)
         .local(1..=2, share_delivery::acknowledge),
+    row(ApiKey::DescribeShareGroupOffsets, Reads(Groups))
+        .needs(Describe, Group)
+        .local(0..=1, share_groups::describe_offsets::handle),
     row(ApiKey::AlterShareGroupOffsets, Changes)
         .needs(Read, Group)
         .local(0..=0, share_groups::alter_offsets::handle),

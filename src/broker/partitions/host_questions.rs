@@ -5,6 +5,7 @@ use super::verification::VerificationRequest;
 use crate::coordinator::group::{GroupError, Request};
 use crate::coordinator::share::{ShareFailure, ShareRequest};
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
+use crate::protocol::ErrorCode;
 use crate::store::{AppendError, Marker, Reply};
 use crate::types::TopicPartition;
 
@@ -24,6 +25,9 @@ pub enum CoordinatorRequest {
     /// Verifies that a partition is part of a producer's transaction; answered by
     /// [`Answer::Transaction`].
     Verify(Box<VerificationRequest>),
+    /// Finds the high watermark of any partition, whichever broker leads it; answered by
+    /// [`Answer::EndOffset`].
+    EndOffset,
 }
 
 impl CoordinatorRequest {
@@ -41,6 +45,7 @@ impl CoordinatorRequest {
             Self::ShareStates(_) => {
                 Answer::ShareState(Box::new(Err(ShareFailure::NOT_COORDINATOR)))
             }
+            Self::EndOffset => Answer::EndOffset(Err(ErrorCode::UnknownTopicOrPartition)),
             Self::Marker(_) => AppendError::NotHere.into(),
         }
     }

@@ -9,6 +9,7 @@ use crate::coordinator::share::ShareResponse;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
 use crate::log::{AbortedTransaction, BatchRuns, Parts, TimestampTarget};
+use crate::protocol::ErrorCode;
 use crate::record::BatchHeader;
 use crate::replication::{FetchPosition, FollowerId};
 use crate::store::{AppendAnswer, AppendError, Marker};
@@ -214,6 +215,8 @@ pub enum Answer {
     Delivery(Box<DeliveryAnswer>),
     /// Answers [`super::Partitions::read_runs`]. Its failures arrive as [`Answer::Read`].
     Runs(Box<BatchRuns>),
+    /// Answers [`super::CoordinatorRequest::EndOffset`].
+    EndOffset(Result<Offset, ErrorCode>),
     /// Answers [`Ask::Size`].
     Size(Result<PartitionSize, AskError>),
     /// Answers [`Ask::Producers`], sorted by producer id.

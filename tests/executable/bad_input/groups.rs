@@ -1,9 +1,11 @@
 //! Valid requests of the group APIs and of DeleteRecords.
 
 use millstream::protocol::messages::{
-    consumer_group_describe, consumer_group_heartbeat, delete_groups, delete_records,
-    describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit, offset_delete,
-    offset_fetch, streams_group_describe, streams_group_heartbeat, sync_group,
+    alter_share_group_offsets, consumer_group_describe, consumer_group_heartbeat, delete_groups,
+    delete_records, delete_share_group_offsets, describe_groups, describe_share_group_offsets,
+    heartbeat, join_group, leave_group, list_groups, offset_commit, offset_delete, offset_fetch,
+    share_group_describe, share_group_heartbeat, streams_group_describe, streams_group_heartbeat,
+    sync_group,
 };
 use millstream::protocol::{ApiKey, Array};
 use millstream_testing::client::request;
@@ -14,7 +16,7 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
         ($($api:ident: $module:ident::$message:ident),* $(,)?) => {
             match api {
                 $(ApiKey::$api => request(1, version, &$module::$message::default()),)*
-                _ => return None,
+                _ => return of_share_groups(api, version, name),
             }
         };
     }
@@ -97,4 +99,48 @@ fn joining_application(version: i16, name: &str) -> Vec<u8> {
         ..Default::default()
     };
     request(1, version, &heartbeat)
+}
+
+fn of_share_groups(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
+    let (names, group_id, topic_name) = ([name], name, name);
+    Some(match api {
+        ApiKey::ShareGroupHeartbeat => {
+            let heartbeat = share_group_heartbeat::ShareGroupHeartbeatRequest {
+                group_id,
+                member_id: name,
+                subscribed_topic_names: Some(Array::new(&names)),
+                ..Default::default()
+            };
+            request(1, version, &heartbeat)
+        }
+        ApiKey::ShareGroupDescribe => {
+            let group_ids = Array::new(&names);
+            let describe =
+                share_group_describe::ShareGroupDescribeRequest { group_ids, ..Default::default() };
+            request(1, version, &describe)
+        }
+        ApiKey::DescribeShareGroupOffsets => {
+            use describe_share_group_offsets::*;
+            let partitions = Array::new(&[0]);
+            let topics = [DescribeShareGroupOffsetsRequestTopic { topic_name, partitions }];
+            let topics = Some(Array::new(&topics));
+            let groups = [DescribeShareGroupOffsetsRequestGroup { group_id, topics }];
+            request(1, version, &DescribeShareGroupOffsetsRequest { groups: Array::new(&groups) })
+        }
+        ApiKey::AlterShareGroupOffsets => {
+            use alter_share_group_offsets::*;
+            let partitions = [AlterShareGroupOffsetsRequestPartition::default()];
+            let partitions = Array::new(&partitions);
+            let topics = [AlterShareGroupOffsetsRequestTopic { topic_name, partitions }];
+            let topics = Array::new(&topics);
+            request(1, version, &AlterShareGroupOffsetsRequest { group_id, topics })
+        }
+        ApiKey::DeleteShareGroupOffsets => {
+            use delete_share_group_offsets::*;
+            let topics = [DeleteShareGroupOffsetsRequestTopic { topic_name }];
+            let topics = Array::new(&topics);
+            request(1, version, &DeleteShareGroupOffsetsRequest { group_id, topics })
+        }
+        _ => return None,
+    })
 }

@@ -16,6 +16,7 @@ mod moves;
 mod offsets;
 mod pipelined;
 mod settings;
+mod share_groups;
 mod signals;
 mod starting;
 mod streams_groups;

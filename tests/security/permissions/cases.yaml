@@ -85,6 +85,12 @@ setup:
       <<: *streams
       group_id: in-streams-of-out
       topology: {subtopologies: [{subtopology_id: s, source_topics: [out-topic]}]}
+  - api: ShareGroupHeartbeat
+    request: {group_id: in-shares, member_id: m, subscribed_topic_names: [in-topic]}
+    until: $in-topic
+  - api: ShareGroupHeartbeat
+    request: {group_id: in-shares-of-out, member_id: m, subscribed_topic_names: [out-topic]}
+    until: $out-topic
   - {api: InitProducerId, request: {transactional_id: out-txn, transaction_timeout_ms: 900000}}
   - api: InitProducerId
     request: {transactional_id: in-txn, transaction_timeout_ms: 900000}
@@ -342,6 +348,43 @@ cases:
       <<: *streams
       group_id: in-$unique
       topology: {subtopologies: [{subtopology_id: s, source_topics: [in-topic], state_changelog_topics: [{name: in-$unique}]}]}
+
+  # Share groups
+  - api: ShareGroupHeartbeat
+    request: &share {group_id: in-shares, member_id: m, subscribed_topic_names: [in-topic]}
+    hide: [assignment]
+  - {api: ShareGroupHeartbeat, what: with a hidden topic, request: {<<: *share, group_id: in-shares-of-out, subscribed_topic_names: [out-topic]}, hide: [assignment]}
+  - api: ShareGroupDescribe
+    request: {group_ids: [in-shares, in-shares-of-out, in-missing, out-missing], include_authorized_operations: true}
+    show: [subscribed_topic_names]
+    hide: [topic_id]
+  - api: DescribeShareGroupOffsets
+    what: by topic
+    request:
+      groups:
+        - group_id: in-shares
+          topics: &shared
+            - {topic_name: in-topic, partitions: [0]}
+            - {topic_name: out-topic, partitions: [0]}
+            - {topic_name: in-missing, partitions: [0]}
+            - {topic_name: out-missing, partitions: [0]}
+        - {group_id: out-missing, topics: *shared}
+  - api: DescribeShareGroupOffsets
+    what: of all topics
+    request: {groups: [{group_id: in-shares, topics: null}, {group_id: in-shares-of-out, topics: null}, {group_id: out-missing, topics: null}]}
+  # Kafka tells the id of a topic that the client may not read.
+  - api: AlterShareGroupOffsets
+    hide: [topic_id]
+    request:
+      group_id: in-idle-shares
+      topics:
+        - {topic_name: in-topic, partitions: [{partition_index: 0}, {partition_index: 9}]}
+        - {topic_name: out-topic, partitions: [{partition_index: 0}]}
+        - {topic_name: in-missing, partitions: [{partition_index: 0}]}
+        - {topic_name: out-missing, partitions: [{partition_index: 0}]}
+  # The case above has created the group, which has no state for these topics.
+  - api: DeleteShareGroupOffsets
+    request: {group_id: in-idle-shares, topics: [{topic_name: public}, {topic_name: in-missing}, {topic_name: out-missing}]}
 
   # Transactions
   - {api: DescribeTransactions, request: {transactional_ids: [in-txn, out-txn, in-missing, out-missing]}}

@@ -3,6 +3,7 @@
 pub(crate) mod alter_offsets;
 pub(crate) mod delete_offsets;
 pub(crate) mod describe;
+pub(crate) mod describe_offsets;
 pub(crate) mod heartbeat;
 
 use crate::acl::{AclOperation, AclResource};

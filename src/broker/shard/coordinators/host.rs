@@ -161,6 +161,7 @@ impl CoordinatorHost<'_> {
                 let wait = Wait::ReceivedMarker(id, marker, reply);
                 self.ask_partition(now, id, Ask::EndTransaction(marker), wait);
             }
+            (CoordinatorRequest::EndOffset, _) => self.find_end_offset(now, id, reply),
             (CoordinatorRequest::Verify(request), _) => self.verify(now, id, *request, reply),
             (request, _) => self.deliver(reply, request.without_partition()),
         }

@@ -3,6 +3,7 @@
 //! operations. [`CoordinatorHost`] routes requests and responses, appends records, reports commits
 //! and runs timers.
 
+mod end_offsets;
 mod groups;
 mod guest;
 mod host;

@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::end_offsets::EndOffsetItem;
 use super::transactions::MarkerOutcome;
 use super::{CoordinatorHost, Wait};
 use crate::calls;
@@ -17,7 +18,7 @@ use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallResponse, CallResult, ErrorCode};
 use crate::shard::cluster::Caller;
-use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
+use crate::types::{Address, Instant, NodeId, Now, Offset, TopicPartition};
 
 /// Timeout of a WriteTxnMarkers call. It is long because a marker waits for the high watermark,
 /// which a dead follower can stall for `replica.lag.time.max.ms`.
@@ -49,6 +50,7 @@ const UNREACHABLE: ShareFailure = ShareFailure::constant(
 pub(in crate::shard) enum RemoteItem {
     Transaction(TransactionItem),
     Share(ShareItem),
+    EndOffset(EndOffsetItem),
 }
 
 #[derive(Debug)]
@@ -77,14 +79,21 @@ impl RemoteItem {
             }
             Self::Transaction(_) => CallPurpose::Verification,
             Self::Share(_) => CallPurpose::ShareState,
+            Self::EndOffset(_) => CallPurpose::EndOffsets,
         }
     }
 
     fn share_request(&self) -> Option<&ShareRequest> {
         match self {
             Self::Share(item) => Some(&item.request),
-            Self::Transaction(_) => None,
+            Self::Transaction(_) | Self::EndOffset(_) => None,
         }
+    }
+
+    /// The topic and the partition whose end offset is wanted.
+    fn end_offset_of(&self) -> Option<(&str, i32)> {
+        let Self::EndOffset(item) = self else { return None };
+        Some((&item.topic, item.partition))
     }
 }
 
@@ -93,6 +102,7 @@ impl RemoteItem {
 pub(in crate::shard) enum RemoteAnswer {
     Transaction(ErrorCode),
     Share(ShareResponse),
+    EndOffset(Result<Offset, ErrorCode>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -100,12 +110,14 @@ enum CallPurpose {
     Verification,
     Markers,
     ShareState,
+    EndOffsets,
 }
 
 impl CallPurpose {
     fn lane(self, caller: &Caller<'_>, to: &Address) -> Option<Lane> {
         match self {
-            Self::Verification => caller.free_lane(Lane::Verification, to),
+            // Neither call waits for replication, so they can share connections.
+            Self::Verification | Self::EndOffsets => caller.free_lane(Lane::Verification, to),
             Self::Markers => caller.free_lane(Lane::Markers, to),
             Self::ShareState => {
                 let lanes = (0..SHARE_LANES).map(Lane::ShareState);
@@ -122,6 +134,11 @@ impl CallPurpose {
             let requests: Vec<_> = taken.iter().filter_map(RemoteItem::share_request).collect();
             let call = calls::share_state::call(&requests);
             return (taken, call, SHARE_TIMEOUT);
+        }
+        if self == Self::EndOffsets {
+            let taken: Vec<_> = queued.drain(..queued.len().min(PARTITIONS_MAX)).collect();
+            let call = calls::end_offsets::call(taken.iter().filter_map(RemoteItem::end_offset_of));
+            return (taken, call, VERIFICATION_TIMEOUT);
         }
         let (subjects, taken) = take_request(queued);
         match self {
@@ -143,6 +160,11 @@ impl CallPurpose {
                 results.remove(&item.share_request()?.key.partition).map(RemoteAnswer::Share)
             };
             return items.iter().map(answer).collect();
+        }
+        if self == Self::EndOffsets {
+            let results = calls::end_offsets::results(response);
+            let answers = items.iter().map(|item| results.get(&item.end_offset_of()?).copied());
+            return answers.map(|answer| answer.map(RemoteAnswer::EndOffset)).collect();
         }
         let codes = match self {
             Self::Markers => calls::broker::marker_codes(response),
@@ -325,6 +347,13 @@ impl CoordinatorHost<'_> {
                 self.transaction_item_answered(now, item, Some(code));
             }
             (RemoteItem::Transaction(item), _) => self.transaction_item_answered(now, item, None),
+            (RemoteItem::EndOffset(item), answer) => {
+                let result = match answer {
+                    Some(RemoteAnswer::EndOffset(result)) => result,
+                    _ => Err(ErrorCode::LeaderNotAvailable),
+                };
+                self.deliver(item.reply, Answer::EndOffset(result));
+            }
             (RemoteItem::Share(item), answer) => {
                 let response = match answer {
                     Some(RemoteAnswer::Share(response)) => response,

@@ -1,0 +1,47 @@
+//! Builds the ListOffsets request that asks another broker for the high watermarks of partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use crate::protocol::{Array, Call, CallResponse, ErrorCode};
+use crate::types::Offset;
+
+/// The replica id of a consumer. A follower would get the log end offset.
+const CONSUMER: i32 = -1;
+const LATEST: i64 = -1;
+
+/// `partitions` are topic names and partition indexes, which may repeat.
+pub(crate) fn call<'a>(partitions: impl Iterator<Item = (&'a str, i32)>) -> Call {
+    let mut by_topic = BTreeMap::<&str, BTreeSet<i32>>::new();
+    partitions.for_each(|(topic, index)| _ = by_topic.entry(topic).or_default().insert(index));
+    let latest = |&partition_index: &i32| ListOffsetsPartition {
+        partition_index,
+        current_leader_epoch: -1,
+        timestamp: LATEST,
+    };
+    let lists: Vec<Vec<_>> = by_topic.values().map(|it| it.iter().map(latest).collect()).collect();
+    let topics = by_topic.keys().zip(&lists);
+    let topics = topics.map(|(name, list)| ListOffsetsTopic { name, partitions: Array::new(list) });
+    let topics: Vec<_> = topics.collect();
+    let topics = Array::new(&topics);
+    Call::new(5..=9, &ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() })
+}
+
+/// The results of a response, by topic name and partition index.
+pub(crate) fn results(
+    response: CallResponse<'_>,
+) -> BTreeMap<(&str, i32), Result<Offset, ErrorCode>> {
+    let mut results = BTreeMap::new();
+    for topic in response.decode::<ListOffsetsResponse<'_>>().unwrap_or_default().topics {
+        for partition in topic.partitions {
+            let result = match ErrorCode::from_code(partition.error_code) {
+                Some(ErrorCode::None) => Ok(Offset::new(partition.offset)),
+                code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
+            };
+            results.insert((topic.name, partition.partition_index), result);
+        }
+    }
+    results
+}

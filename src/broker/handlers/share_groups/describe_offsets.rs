@@ -1,0 +1,243 @@
+//! DescribeShareGroupOffsets: the start offsets of share partitions, and their lag (KIP-1226).
+//!
+//! If the request names no topics for a group, the group's coordinator lists them. Then each
+//! partition's share coordinator is asked for its state, and its leader for its end offset.
+
+use std::sync::Arc;
+
+use super::{admit, code_fields};
+use crate::acl::{AclOperation, AclResource};
+use crate::coordinator::group::{AssignedTopic, Request, Response};
+use crate::coordinator::share::{ShareCall, ShareKey, ShareRequest};
+use crate::partitions::{Answer, CoordinatorRequest};
+use crate::protocol::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestTopic,
+    DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup,
+    DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
+};
+use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::coordinator_call::{Caller, QUESTIONS_MAX};
+use crate::request::error::group_error_code;
+use crate::types::{PartitionIndex, Requester, TopicPartition, Uuid};
+
+const LAG_FROM: i16 = 1;
+/// The start offset or the lag of a partition without one.
+const UNKNOWN: i64 = -1;
+
+#[derive(Debug)]
+struct DescribeShareOffsets {
+    caller: Caller,
+    requester: Requester,
+    groups: Vec<ShareOffsetsGroup>,
+    /// The partitions of all groups. Their indexes are the items of their questions.
+    partitions: Vec<ShareOffsetsPartition>,
+    /// The number of topics and partitions that the response may still take.
+    room: usize,
+    waiting: usize,
+}
+
+#[derive(Debug)]
+struct ShareOffsetsGroup {
+    id: Arc<str>,
+    code: ErrorCode,
+    /// Each topic's name and id, and the range of its partitions.
+    topics: Vec<(String, Uuid, core::ops::Range<usize>)>,
+}
+
+#[derive(Debug)]
+struct ShareOffsetsPartition {
+    id: TopicPartition,
+    /// The number of offsets from the start offset on whose delivery has ended.
+    completed: i32,
+    result: DescribeShareGroupOffsetsResponsePartition<'static>,
+}
+
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = DescribeShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a DescribeShareGroupOffsets request that cannot be decoded");
+    };
+    if request.groups.len() > QUESTIONS_MAX {
+        return Handled::Close("a DescribeShareGroupOffsets request with too many groups");
+    }
+    let mut call = DescribeShareOffsets {
+        caller: Caller::of(frame),
+        requester: frame.requester.clone(),
+        groups: Vec::new(),
+        partitions: Vec::new(),
+        room: QUESTIONS_MAX,
+        waiting: 0,
+    };
+    for (index, asked) in request.groups.iter().enumerate() {
+        let refused = admit(ctx, frame, AclOperation::Describe, asked.group_id).err();
+        let code = refused.map_or(ErrorCode::None, |refused| group_error_code(refused.error));
+        call.groups.push(ShareOffsetsGroup { id: asked.group_id.into(), code, topics: Vec::new() });
+        match (asked.topics, ctx.partition_of_group(asked.group_id)) {
+            _ if code.is_error() => {}
+            (Some(topics), _) => call.add_named(ctx, index, topics),
+            (None, None) => call.groups[index].code = ErrorCode::NotCoordinator,
+            (None, Some(id)) => {
+                let request = Request::SharePartitions { group: asked.group_id.to_owned() };
+                let reply = ctx.reply(index);
+                ctx.outbound.ask_host(id, CoordinatorRequest::Groups(Box::new(request)), reply);
+                call.waiting += 1;
+            }
+        }
+    }
+    if call.waiting > 0 {
+        return Handled::wait_for(call);
+    }
+    call.respond(ctx);
+    Handled::Responded
+}
+
+impl DescribeShareOffsets {
+    /// Adds the topics that the request names for a group.
+    fn add_named(
+        &mut self,
+        ctx: &mut Context<'_>,
+        group: usize,
+        topics: Array<'_, DescribeShareGroupOffsetsRequestTopic<'_>>,
+    ) {
+        if !self.reserve(group, topics.iter().map(|topic| 1 + topic.partitions.len()).sum()) {
+            return;
+        }
+        for topic in topics {
+            let name = topic.topic_name;
+            let denial =
+                ctx.denial(&self.requester, AclOperation::Describe, AclResource::Topic, name);
+            let known = ctx.image.topic_named(name).filter(|_| denial.is_none());
+            let id = known.map_or(Uuid::ZERO, |topic| topic.id);
+            let partitions = topic.partitions.iter().collect();
+            let topic = AssignedTopic { id, name: name.to_owned(), partitions };
+            self.add(ctx, group, topic, denial.unwrap_or(ErrorCode::None));
+        }
+    }
+
+    /// Adds the topics that a group's coordinator has listed, if the client may describe them.
+    fn add_listed(&mut self, ctx: &mut Context<'_>, group: usize, mut topics: Vec<AssignedTopic>) {
+        let who = &self.requester;
+        topics.retain(|it| ctx.sees(who, AclOperation::Describe, AclResource::Topic, &it.name));
+        if self.reserve(group, topics.iter().map(|topic| 1 + topic.partitions.len()).sum()) {
+            topics.into_iter().for_each(|topic| self.add(ctx, group, topic, ErrorCode::None));
+        }
+    }
+
+    /// Takes room for a group's topics and partitions, or fails the group.
+    fn reserve(&mut self, group: usize, items: usize) -> bool {
+        let room = self.room.checked_sub(items);
+        match room {
+            Some(room) => self.room = room,
+            None => self.groups[group].code = ErrorCode::InvalidRequest,
+        }
+        room.is_some()
+    }
+
+    /// Adds a topic, and asks for the state of its partitions. As in Kafka, a partition that does
+    /// not exist has no start offset and no error.
+    fn add(&mut self, ctx: &mut Context<'_>, group: usize, topic: AssignedTopic, code: ErrorCode) {
+        let (group, first) = (&mut self.groups[group], self.partitions.len());
+        for index in topic.partitions {
+            let id = TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
+            if ctx.image.partition(id).is_some() {
+                let key = ShareKey { group: Arc::clone(&group.id), partition: id };
+                let reply = ctx.reply(self.partitions.len());
+                ctx.outbound.ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
+                self.waiting += 1;
+            }
+            let result = without_offset(index, code);
+            self.partitions.push(ShareOffsetsPartition { id, completed: 0, result });
+        }
+        group.topics.push((topic.name, topic.id, first..self.partitions.len()));
+    }
+
+    fn respond(&self, ctx: &mut Context<'_>) {
+        let partitions: Vec<_> = self.partitions.iter().map(|it| it.result).collect();
+        let topics = self.groups.iter().map(|group| {
+            let topics = group.topics.iter().map(|(topic_name, topic_id, range)| {
+                let (topic_id, partitions) = (*topic_id, Array::new(&partitions[range.clone()]));
+                DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions }
+            });
+            topics.collect()
+        });
+        let topics: Vec<Vec<_>> = topics.collect();
+        let groups = self.groups.iter().zip(&topics).map(|(group, topics)| {
+            let (error_code, mut error_message) = code_fields(group.code);
+            if group.code == ErrorCode::InvalidRequest {
+                error_message = Some("The request is about too many partitions: split it.");
+            }
+            DescribeShareGroupOffsetsResponseGroup {
+                group_id: &group.id,
+                topics: topics.into(),
+                error_code,
+                error_message,
+            }
+        });
+        let groups: Vec<_> = groups.collect();
+        let response =
+            DescribeShareGroupOffsetsResponse { groups: (&groups).into(), ..Default::default() };
+        ctx.responder.respond(self.caller.correlation_id, self.caller.version, &response, []);
+    }
+}
+
+impl Pending for DescribeShareOffsets {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer, _: i32) -> Step {
+        let item = item as usize;
+        match answer {
+            Answer::Group(response) => match *response {
+                Response::SharePartitions(Ok(topics)) => self.add_listed(ctx, item, topics),
+                Response::SharePartitions(Err(error)) => {
+                    self.groups[item].code = group_error_code(error);
+                }
+                other => unreachable!("a list of partitions was answered by {other:?}"),
+            },
+            // As in Kafka, state that cannot be read is reported like missing state.
+            Answer::ShareState(response) => {
+                if let Ok(Some(state)) = *response {
+                    let partition = &mut self.partitions[item];
+                    partition.result.start_offset = state.start_offset.get();
+                    partition.result.leader_epoch = state.leader_epoch.get();
+                    partition.completed = state.delivery_complete_count;
+                    let has_lag = state.start_offset.get() != UNKNOWN && partition.completed >= 0;
+                    if has_lag && self.caller.version >= LAG_FROM {
+                        let reply = ctx.reply(item);
+                        ctx.outbound.ask_host(partition.id, CoordinatorRequest::EndOffset, reply);
+                        self.waiting += 1;
+                    }
+                }
+            }
+            Answer::EndOffset(end) => {
+                let ShareOffsetsPartition { completed, result, .. } = &mut self.partitions[item];
+                match end {
+                    Ok(end) => {
+                        let ahead = end.get().saturating_sub(result.start_offset);
+                        result.lag = ahead.saturating_sub((*completed).into());
+                    }
+                    Err(code) => *result = without_offset(result.partition_index, code),
+                }
+            }
+            other => unreachable!("a share partition's offset was answered by {other:?}"),
+        }
+        self.waiting -= 1;
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx);
+        Step::Responded
+    }
+}
+
+fn without_offset(
+    partition_index: i32,
+    code: ErrorCode,
+) -> DescribeShareGroupOffsetsResponsePartition<'static> {
+    let (error_code, error_message) = code_fields(code);
+    DescribeShareGroupOffsetsResponsePartition {
+        partition_index,
+        start_offset: UNKNOWN,
+        leader_epoch: 0,
+        lag: UNKNOWN,
+        error_code,
+        error_message,
+    }
+}

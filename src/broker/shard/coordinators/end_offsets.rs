@@ -1,0 +1,42 @@
+//! Finds the high watermark of any partition of the cluster, for the lag of share groups.
+
+use std::sync::Arc;
+
+use super::CoordinatorHost;
+use super::remote::RemoteItem;
+use crate::partitions::{Answer, Ask};
+use crate::protocol::ErrorCode;
+use crate::request::error::ask_error_code;
+use crate::store::Reply;
+use crate::types::{LeaderEpoch, Now, TopicPartition};
+
+/// A question for the broker that leads a partition.
+#[derive(Debug)]
+pub(in crate::shard) struct EndOffsetItem {
+    pub(super) topic: Arc<str>,
+    pub(super) partition: i32,
+    pub(super) reply: Reply,
+}
+
+impl CoordinatorHost<'_> {
+    pub(super) fn find_end_offset(&mut self, now: Now, id: TopicPartition, reply: Reply) {
+        let result = match (self.parts.image.topic(id.topic), self.remote_leader(id)) {
+            (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
+            (Some(topic), Some(leader)) => {
+                let (topic, partition) = (Arc::clone(&topic.name), id.partition.get());
+                let item = RemoteItem::EndOffset(EndOffsetItem { topic, partition, reply });
+                return self.coordinators.remote.push(leader, item);
+            }
+            (Some(_), None) => {
+                let ask =
+                    Ask::Latest { current_leader_epoch: LeaderEpoch::UNKNOWN, is_replica: false };
+                let answer = self.parts.partitions(now).serve(id, ask, reply);
+                let Some(Answer::Bounds(bounds)) = answer else {
+                    unreachable!("the latest offset was answered by {answer:?}")
+                };
+                bounds.map(|bounds| bounds.high_watermark).map_err(ask_error_code)
+            }
+        };
+        self.deliver(reply, Answer::EndOffset(result));
+    }
+}
