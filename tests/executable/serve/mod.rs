@@ -17,6 +17,7 @@ mod offsets;
 mod pipelined;
 mod settings;
 mod share_groups;
+mod share_state;
 mod signals;
 mod starting;
 mod streams_groups;

@@ -57,6 +57,7 @@ setup:
         - {topic_id: $out-topic, partition_data: [{records: $batch}]}
   - {api: FindCoordinator, request: {key_type: 0, coordinator_keys: [in-group]}}
   - {api: FindCoordinator, request: {key_type: 1, coordinator_keys: [in-txn]}}
+  - {api: FindCoordinator, request: {key_type: 2, coordinator_keys: ["in-state:AAAAAAAAAAEAAAAAAAAAAg:0"]}}
   - api: OffsetCommit
     request:
       group_id: in-group
@@ -434,6 +435,18 @@ cases:
   - api: WriteTxnMarkers
     what: that commits
     request: {markers: [{producer_id: 999998, transaction_result: true, topics: [{name: out-topic, partition_indexes: [0]}]}]}
+
+  # The state of share partitions
+  - api: FindCoordinator
+    what: of share partitions
+    from: 5
+    request: {key_type: 2, coordinator_keys: ["in-state:AAAAAAAAAAEAAAAAAAAAAg:0", in-state]}
+  - api: InitializeShareGroupState
+    request: &state {group_id: in-state, topics: [{topic_id: $in-topic, partitions: [{partition: 0}]}]}
+  - {api: ReadShareGroupState, request: *state}
+  - {api: WriteShareGroupState, request: *state}
+  - {api: ReadShareGroupStateSummary, request: *state}
+  - {api: DeleteShareGroupState, request: *state}
 
   # Administration
   - api: DescribeConfigs

@@ -11,12 +11,12 @@ use super::transactions::MarkerOutcome;
 use super::{CoordinatorHost, Wait};
 use crate::calls;
 use crate::calls::broker::{RemoteSubject, Subjects};
-use crate::coordinator::share::{ShareFailure, ShareRequest, ShareResponse};
+use crate::coordinator::share::{ShareCall, ShareFailure, ShareRequest, ShareResponse};
 use crate::coordinator::transaction::TransactionResponse;
 use crate::partitions::Answer;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
-use crate::protocol::{Call, CallResponse, CallResult, ErrorCode};
+use crate::protocol::{Call, CallFailure, CallResponse, CallResult, ErrorCode};
 use crate::shard::cluster::Caller;
 use crate::types::{Address, Instant, NodeId, Now, Offset, TopicPartition};
 
@@ -44,6 +44,13 @@ const SHARE_CALLS_MAX: usize = 16;
 const UNREACHABLE: ShareFailure = ShareFailure::constant(
     ErrorCode::CoordinatorNotAvailable,
     "The share coordinator has no broker, or its broker does not respond.",
+);
+/// The failure of an initialization that may still reach its coordinator. It is not repeated: if it
+/// arrived after its repetition, it would reset a share partition that is in use by then. The group
+/// tries again with a higher state epoch, which fences it.
+pub(super) const UNCONFIRMED: ShareFailure = ShareFailure::constant(
+    ErrorCode::CoordinatorNotAvailable,
+    "The share coordinator has not confirmed the initialization.",
 );
 
 #[derive(Debug)]
@@ -265,10 +272,22 @@ impl RemoteCalls {
         result: CallResult<'_>,
     ) -> Vec<(RemoteItem, Option<RemoteAnswer>)> {
         let (to, _, items) = self.sent.remove(&token).expect("each call is answered once");
-        let answers = result.map(|response| to.purpose.answers(&items, response));
-        let mut answers = answers.unwrap_or_default().into_iter();
+        let answers = match result {
+            Ok(response) => to.purpose.answers(&items, response),
+            Err(CallFailure::Closed | CallFailure::TimedOut)
+                if items.iter().all(is_initialization) =>
+            {
+                items.iter().map(|_| Some(RemoteAnswer::Share(Err(UNCONFIRMED)))).collect()
+            }
+            Err(_) => Vec::new(),
+        };
+        let mut answers = answers.into_iter();
         items.into_iter().map(|item| (item, answers.next().flatten())).collect()
     }
+}
+
+fn is_initialization(item: &RemoteItem) -> bool {
+    item.share_request().is_some_and(|it| matches!(it.call, ShareCall::Initialize { .. }))
 }
 
 /// Takes the oldest item out of `queued`, with the others of its group and API.

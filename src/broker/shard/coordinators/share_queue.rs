@@ -163,3 +163,87 @@ fn merge(call: &mut ShareCall, next: &ShareCall) -> bool {
     write.batches.extend_from_slice(&next.batches);
     true
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::share::{DeliveryState, ShareState, StateBatch};
+    use crate::types::{LeaderEpoch, Offset, ShardId};
+
+    const START: Instant = Instant::new(0);
+    const DONE: CallOutcome = CallOutcome::Final(Ok(None));
+    const MOVED: CallOutcome = CallOutcome::Transient(ShareFailure::NOT_COORDINATOR);
+
+    /// A write that moves the start to each of `offsets`, and has a batch there.
+    fn write(leader_epoch: i32, offsets: &[i64]) -> ShareCall {
+        let batch = |at: &i64| StateBatch {
+            first_offset: Offset::new(*at),
+            last_offset: Offset::new(*at),
+            state: DeliveryState::Acknowledged,
+            delivery_count: 1,
+        };
+        ShareCall::Write(ShareState {
+            state_epoch: 1,
+            leader_epoch: LeaderEpoch::new(leader_epoch),
+            start_offset: Offset::new(offsets[offsets.len() - 1]),
+            delivery_complete_count: 1,
+            batches: offsets.iter().map(batch).collect(),
+        })
+    }
+
+    fn push(queue: &mut ShareQueue, item: u32, call: ShareCall) {
+        queue.push(START, call, Reply::to_request(ShardId::FIRST, 0, item));
+    }
+
+    /// Returns the items that have ended, each with whether it has succeeded, and any pause.
+    fn answer(
+        queue: &mut ShareQueue,
+        now: Instant,
+        numbers: Range<u64>,
+        outcome: CallOutcome,
+    ) -> (Vec<(u32, bool)>, Option<Duration>) {
+        let mut answers = Vec::new();
+        let pause = queue.answered(now, numbers, outcome, &mut answers);
+        (answers.iter().map(|(reply, it)| (reply.item, it.is_ok())).collect(), pause)
+    }
+
+    #[test]
+    fn writes_for_another_broker_wait_and_merge() {
+        let mut queue = ShareQueue::default();
+        push(&mut queue, 0, write(1, &[0]));
+        assert_eq!(queue.next_attempt(false).unwrap().numbers, 0..1);
+        for (item, leader_epoch) in [(1, 1), (2, 1), (3, 2)] {
+            push(&mut queue, item, write(leader_epoch, &[item.into()]));
+        }
+        assert!(queue.next_attempt(false).is_none() && queue.next_attempt(true).is_none());
+        assert_eq!(answer(&mut queue, START, 0..1, DONE), (vec![(0, true)], None));
+        let merged = queue.next_attempt(false).unwrap();
+        assert_eq!((merged.numbers, merged.call), (1..3, write(1, &[1, 2])));
+        assert_eq!(answer(&mut queue, START, 1..3, DONE).0, [(1, true), (2, true)]);
+        assert_eq!(queue.next_attempt(false).unwrap().call, write(2, &[3]));
+    }
+
+    #[test]
+    fn a_call_that_was_overtaken_fails_and_the_others_are_repeated() {
+        let mut queue = ShareQueue::default();
+        for item in 0..3 {
+            push(&mut queue, item, ShareCall::Summary);
+            assert!(queue.next_attempt(true).is_some());
+        }
+        assert_eq!(answer(&mut queue, START, 0..1, MOVED), (vec![], None));
+        push(&mut queue, 3, ShareCall::Delete);
+        assert!(queue.next_attempt(true).is_none());
+        assert_eq!(answer(&mut queue, START, 1..2, DONE), (vec![], None));
+        let ended = answer(&mut queue, START, 2..3, MOVED);
+        assert_eq!(ended, (vec![(0, false), (1, true)], Some(PAUSE_MIN)));
+        assert!(queue.next_attempt(true).is_none());
+        queue.resume();
+        assert_eq!(queue.next_attempt(false).unwrap().numbers, 2..3);
+        assert_eq!(answer(&mut queue, START, 2..3, MOVED), (vec![], Some(2 * PAUSE_MIN)));
+        queue.resume();
+        assert_eq!(queue.next_attempt(false).unwrap().numbers, 2..3);
+        let ended = answer(&mut queue, START.after(PATIENCE), 2..3, MOVED);
+        assert_eq!(ended, (vec![(2, false), (3, false)], None));
+        assert!(queue.is_empty());
+    }
+}

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::host::Step;
-use super::remote::{RemoteItem, ShareItem};
+use super::remote::{RemoteItem, ShareItem, UNCONFIRMED};
 use super::share_queue::{CallOutcome, ShareAttempt, ShareQueue};
 use super::{CoordinatorHost, Wait};
 use crate::controller;
@@ -142,7 +142,7 @@ impl CoordinatorHost<'_> {
 
     fn is_transient(&self, key: &ShareKey, failure: &ShareFailure) -> bool {
         match failure.code {
-            _ if self.parts.stopping => false,
+            _ if self.parts.stopping || *failure == UNCONFIRMED => false,
             ErrorCode::NotCoordinator
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::CoordinatorNotAvailable => true,
