@@ -139,10 +139,15 @@ impl SharePartition {
         held.map(|(first, span)| span.end.abs_diff(first)).sum()
     }
 
+    /// Whether no write and no dead letter is pending.
+    pub fn is_settled(&self) -> bool {
+        let has_letters = self.spans.iter().any(|(_, span)| span.state == DeliveryState::Archiving);
+        self.writing.is_none() && !self.has_changes && !has_letters
+    }
+
     /// Whether the share coordinator's state is all that a successor would need.
     pub fn is_at_rest(&self) -> bool {
-        let is_busy = |span: &Span| span.lock.is_some() || span.state == DeliveryState::Archiving;
-        self.writing.is_none() && !self.has_changes && !self.spans.iter().any(|it| is_busy(it.1))
+        self.is_settled() && self.spans.iter().all(|(_, span)| span.lock.is_none())
     }
 
     /// When [`SharePartition::expire`] or [`SharePartition::take_write`] has something to do.

@@ -14,6 +14,7 @@ use crate::metrics::Metrics;
 use crate::partitions::HeldQuestion;
 use crate::planted::{Bug, planted};
 use crate::replication::Leadership;
+use crate::shard::delivery::TransferredShares;
 use crate::shard::replica_host::{Following, Roles};
 use crate::shard::report::{PartitionHistory, ReportHistory};
 use crate::shard::{Coordinators, Delivery, Effects, Message, Parts};
@@ -40,6 +41,7 @@ pub struct TransferredReplica {
     stored: TransferredPartition,
     leadership: Option<Leadership>,
     history: PartitionHistory,
+    shares: TransferredShares,
 }
 
 /// The source shard's state during a transfer.
@@ -68,7 +70,7 @@ pub(super) struct TransferHost<'a> {
     pub(super) parts: &'a mut Parts,
     pub(super) following: &'a mut Following,
     pub(super) coordinators: &'a Coordinators,
-    pub(super) delivery: &'a Delivery,
+    pub(super) delivery: &'a mut Delivery,
     pub(super) history: &'a mut ReportHistory,
     pub(super) metrics: &'a mut Metrics,
     pub(super) effects: &'a mut Effects,
@@ -80,9 +82,9 @@ impl TransferHost<'_> {
     }
 
     /// Returns the partition's index in the store, if the partition may be transferred and has no
-    /// share partition and no ISR change or deletion pending.
+    /// ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
-        let slot = self.parts.store.slot(id).filter(|_| !self.delivery.holds(id))?;
+        let slot = self.parts.store.slot(id)?;
         (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
     }
 
@@ -159,10 +161,12 @@ impl TransferHost<'_> {
     }
 
     /// Whether the partition is idle and can leave this shard. It must stay while a transaction
-    /// verification or a record search is pending, because their results are delivered here.
+    /// verification, a record search or a call of a share partition is pending, because their
+    /// results are delivered here.
     fn is_at_rest(&self, id: TopicPartition, slot: u32) -> bool {
         self.parts.store.is_at_rest(slot)
             && !self.coordinators.is_verifying(id)
+            && self.delivery.may_give_away(id)
             && self.parts.outbound.record_searches == 0
     }
 
@@ -193,6 +197,7 @@ impl TransferHost<'_> {
             self.following.release(now.instant, id);
             self.parts.placement.set_owner(id, target);
             replicas.push(TransferredReplica {
+                shares: self.delivery.give_away(id, self.parts),
                 stored: self.parts.store.give_away(slot, target),
                 leadership: self.parts.leading.leaderships.by_partition.remove(&id),
                 history: self.history.remove(id),
@@ -212,11 +217,12 @@ impl TransferHost<'_> {
     ) {
         let ids: Arc<[_]> = all.iter().map(|it| it.stored.id()).collect();
         let mut partitions = Vec::new();
-        for TransferredReplica { stored, leadership, history } in all {
+        for TransferredReplica { stored, leadership, history, shares } in all {
             let id = stored.id();
             self.parts.placement.set_owner(id, self.parts.shard);
             self.parts.leading.leaderships.by_partition.extend(leadership.map(|it| (id, it)));
             self.history.insert(id, history);
+            self.delivery.take_over(shares);
             partitions.push(stored);
         }
         self.parts.store.take_over(source, partitions);

@@ -11,6 +11,7 @@ use crate::partitions::delivery::{
 };
 use crate::partitions::{Answer, AskError};
 use crate::planted::{Bug, planted};
+use crate::shard::Parts;
 use crate::store::Reply;
 use crate::types::{Offset, TopicPartition};
 
@@ -37,6 +38,12 @@ pub(super) struct PendingRead {
 
 fn watch_id(id: ShareId) -> u64 {
     u64::from(id) << 32 | WATCH_MARK
+}
+
+pub(super) fn stop_watching_log(parts: &mut Parts, id: ShareId, partition: TopicPartition) {
+    if let Some(slot) = parts.store.slot(partition) {
+        parts.store.partition_mut(slot).replica.unwatch(parts.shard, watch_id(id));
+    }
 }
 
 fn visible_end(partition: &Partition, share: &HostedShare) -> ReadEnd {
@@ -195,12 +202,6 @@ impl DeliveryHost<'_> {
         } else {
             let bytes = partition.replica.visible_bytes() + 1;
             store.watch(slot, Waiter { shard, fetch, bytes });
-        }
-    }
-
-    pub(super) fn stop_watching_log(&mut self, id: ShareId, partition: TopicPartition) {
-        if let Some(slot) = self.parts.store.slot(partition) {
-            self.parts.store.partition_mut(slot).replica.unwatch(self.parts.shard, watch_id(id));
         }
     }
 

@@ -3,10 +3,9 @@
 
 use core::time::Duration;
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use super::states::consumer_failure;
-use super::{DeliveryHost, HostedShare, NO_SHARE, ShareId, ShareStage, Unload, not_leader};
+use super::{DeliveryHost, HostedShare, SHARES_BYTES_MAX, ShareId, ShareStage, Unload, not_leader};
 use crate::config::OffsetReset;
 use crate::coordinator::share::{ShareCall, ShareFailure, ShareKey, ShareState};
 use crate::log::TimestampTarget;
@@ -67,6 +66,11 @@ impl DeliveryHost<'_> {
             }
             self.with_share(id, |_, _| Err(Unload::not_leader()));
         }
+        if self.delivery.shares_bytes >= SHARES_BYTES_MAX {
+            let message = "the broker has too many share partitions: retry when some have been idle \
+                           for five minutes";
+            return Err(ShareFailure::new(ErrorCode::OffsetNotAvailable, message));
+        }
         Ok(self.begin_load(key, leader_epoch, generation))
     }
 
@@ -84,11 +88,8 @@ impl DeliveryHost<'_> {
         leader_epoch: LeaderEpoch,
         generation: u64,
     ) -> ShareId {
-        let mut id = self.delivery.last_id.wrapping_add(1);
-        while id == NO_SHARE || self.delivery.shares.contains_key(&id) {
-            id = id.wrapping_add(1);
-        }
-        let share = Box::new(HostedShare {
+        let id = self.delivery.next_id();
+        let share = HostedShare {
             id,
             key: key.clone(),
             leader_epoch,
@@ -104,11 +105,9 @@ impl DeliveryHost<'_> {
             retry_after: RETRY_AFTER_MIN,
             due: None,
             redelivered: 0,
-        });
+        };
         self.ask_coordinator(&share, ShareCall::Read { leader_epoch });
-        self.delivery.last_id = id;
-        self.delivery.ids.entry(key.partition).or_default().insert(Arc::clone(&key.group), id);
-        self.delivery.shares.insert(id, share);
+        self.delivery.insert(share);
         id
     }
 

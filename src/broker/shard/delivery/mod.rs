@@ -2,23 +2,24 @@
 //! leads and, on the first shard, the share sessions.
 //!
 //! A share partition is loaded by its first fetch. It is dropped when it has been idle for a while,
-//! when the leadership ends, or when the share coordinator fences it. Its partition does not change
-//! shards meanwhile.
+//! when the leadership ends, or when the share coordinator fences it.
 
 mod fetches;
 mod letters;
 mod loading;
 mod sessions;
 mod states;
+mod transfers;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use self::fetches::{PendingRead, QueuedAcquire};
+use self::fetches::{PendingRead, QueuedAcquire, stop_watching_log};
 use self::letters::DeadLetters;
 pub(super) use self::letters::LETTERS_DISK;
 use self::loading::LoadStep;
+pub(super) use self::transfers::TransferredShares;
 use super::report::{SharePartitionReport, ShareReport};
 use super::{Effects, Message, Parts};
 use crate::config::{GroupSettings, ShareGroupSettings};
@@ -36,6 +37,9 @@ use crate::types::{ConnectionId, Instant, LeaderEpoch, Map, Now, ShardId, TopicP
 
 /// A share partition without requests is dropped after this time.
 const IDLE_MAX: Duration = Duration::from_secs(300);
+/// A shard loads no further share partition once its others take this much memory. Their offsets in
+/// flight do not count, since the limit of locks bounds those.
+const SHARES_BYTES_MAX: usize = 64 << 20;
 /// The key of a [`Reply`] whose answer nobody needs.
 const NO_SHARE: ShareId = 0;
 
@@ -114,6 +118,10 @@ impl Unload {
     }
 }
 
+fn memory_bytes(key: &ShareKey) -> usize {
+    size_of::<HostedShare>() + key.group.len()
+}
+
 fn not_leader() -> ShareFailure {
     let message = "this broker does not lead the partition: look for its leader again";
     ShareFailure::new(ErrorCode::NotLeaderOrFollower, message)
@@ -124,6 +132,7 @@ pub(super) struct Delivery {
     shares: Map<ShareId, Box<HostedShare>>,
     ids: BTreeMap<TopicPartition, BTreeMap<Arc<str>, ShareId>>,
     last_id: ShareId,
+    shares_bytes: usize,
     /// A timer may fire early: it is moved only to an earlier time.
     timers: BTreeSet<(Instant, ShareId)>,
     due: Option<Instant>,
@@ -149,9 +158,20 @@ impl Delivery {
         self.due = timer.into_iter().chain(self.letters.deadline()).min();
     }
 
-    /// Whether the partition has share partitions, which keep it on this shard.
-    pub(super) fn holds(&self, id: TopicPartition) -> bool {
-        self.ids.contains_key(&id)
+    fn next_id(&mut self) -> ShareId {
+        loop {
+            self.last_id = self.last_id.wrapping_add(1);
+            if self.last_id != NO_SHARE && !self.shares.contains_key(&self.last_id) {
+                return self.last_id;
+            }
+        }
+    }
+
+    fn insert(&mut self, share: HostedShare) {
+        self.shares_bytes += memory_bytes(&share.key);
+        let ShareKey { group, partition } = share.key.clone();
+        self.ids.entry(partition).or_default().insert(group, share.id);
+        self.shares.insert(share.id, Box::new(share));
     }
 
     fn id_of(&self, key: &ShareKey) -> Option<ShareId> {
@@ -383,9 +403,10 @@ impl DeliveryHost<'_> {
 
     fn unload(&mut self, share: HostedShare, reason: Unload) {
         let HostedShare { id, key, due, waiting, queued, reading, unwritten, writing, .. } = share;
-        self.stop_watching_log(id, key.partition);
+        stop_watching_log(self.parts, id, key.partition);
         self.forget_letters(&key);
         let delivery = &mut *self.delivery;
+        delivery.shares_bytes -= memory_bytes(&key);
         due.map(|due| delivery.timers.remove(&(due, id)));
         if let Some(groups) = delivery.ids.get_mut(&key.partition) {
             groups.remove(&key.group);
