@@ -8,4 +8,5 @@ mod groups;
 mod protocol;
 mod record;
 mod shard;
+mod share_partition;
 mod transaction_coordinator;

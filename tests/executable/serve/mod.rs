@@ -16,6 +16,7 @@ mod moves;
 mod offsets;
 mod pipelined;
 mod settings;
+mod share_delivery;
 mod share_groups;
 mod share_state;
 mod signals;

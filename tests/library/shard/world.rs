@@ -562,6 +562,8 @@ pub fn empty_requests() -> Vec<Vec<u8>> {
         messages::offset_for_leader_epoch::OffsetForLeaderEpochRequest<'_>,
         messages::push_telemetry::PushTelemetryRequest<'_>,
         messages::renew_delegation_token::RenewDelegationTokenRequest<'_>,
+        messages::share_acknowledge::ShareAcknowledgeRequest<'_>,
+        messages::share_fetch::ShareFetchRequest<'_>,
         messages::unregister_broker::UnregisterBrokerRequest,
         messages::update_features::UpdateFeaturesRequest<'_>,
     );
