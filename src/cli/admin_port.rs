@@ -10,7 +10,6 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use serde::de::DeserializeOwned;
 
 use super::client_settings::{ClientOptions, ClientSettings, Destination};
 use super::{Bootstrap, CliError};
@@ -155,11 +154,6 @@ struct HttpResponse {
 impl AdminPort {
     /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
-        self.status_as()
-    }
-
-    /// Requests the broker's `/status`, and decodes the fields that `T` has.
-    pub(super) fn status_as<T: DeserializeOwned>(&self) -> Result<T, CliError> {
         let admin = &self.admin;
         let answer = self.reporting_silence(|| self.ask("/status"));
         let answer = answer.map_err(|error| CliError::Message(self.explain(&error)))?;

@@ -44,5 +44,7 @@ pub use observer::{CoreReport, Observer, SendCounts};
 pub use refusal::Refusal;
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;
-pub use status::{ApiStatus, CoreStatus, Durations, MemberStatus, SlowStatus, Status};
+pub use status::{
+    ApiStatus, CoreStatus, Durations, MemberStatus, SharePartitionStatus, SlowStatus, Status,
+};
 pub use zero_copy::SendOutcome;

@@ -1,5 +1,5 @@
-//! The JSON document that the admin port serves at `/status`, for `millstream top` and `millstream
-//! slowlog`.
+//! The JSON document that the admin port serves at `/status`, for `millstream top`, `slowlog` and
+//! `groups`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,38 @@ pub struct Status {
     /// The node's role in its cluster; `None` for a standalone broker.
     #[serde(default)]
     pub cluster: Option<MemberStatus>,
+    /// The share partitions that this node leads and has loaded.
+    #[serde(default)]
+    pub share_partitions: Vec<SharePartitionStatus>,
+}
+
+/// The figures of a share group's partition that only its leader has.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SharePartitionStatus {
+    pub group: String,
+    pub topic_id: String,
+    pub partition: i32,
+    /// The first offset whose delivery has not ended.
+    pub start_offset: i64,
+    /// Records that members hold.
+    pub in_flight: u64,
+    /// Deliveries after a record's first, since the share partition was loaded.
+    pub redelivered: u64,
+}
+
+impl SharePartitionStatus {
+    fn all(reports: &[Arc<CoreReport>]) -> Vec<Self> {
+        let partitions = reports.iter().flat_map(|report| &report.shard.shares.partitions);
+        let statuses = partitions.map(|it| Self {
+            group: it.group.to_string(),
+            topic_id: it.name.0.id.to_string(),
+            partition: it.name.1.get(),
+            start_offset: it.start_offset.get(),
+            in_flight: it.in_flight,
+            redelivered: it.redelivered,
+        });
+        statuses.collect()
+    }
 }
 
 /// A node's role in its cluster.
@@ -156,6 +188,7 @@ impl Status {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: MemberStatus::of(reports),
+            share_partitions: SharePartitionStatus::all(reports),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),
             apis: sum

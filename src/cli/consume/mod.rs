@@ -15,7 +15,7 @@ use super::signals::Signals;
 use super::{Bootstrap, CliError};
 use crate::client::{
     ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Progress, Span, TopicInfo, groups,
-    offsets,
+    offsets, share_groups,
 };
 use crate::load::AcknowledgeType;
 use crate::record::Record;
@@ -230,7 +230,11 @@ pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
             (progress, fetcher.take_warnings())
         });
     };
-    name_new_group(&mut cluster, group);
+    let is_new = name_new_group(&mut cluster, group);
+    // If this lookup fails, joining reports the cause.
+    if !is_new && share_groups::exists(&mut cluster, group).unwrap_or(false) {
+        return Err(CliError::Message(format!("{group} is a share group: use --share-group")));
+    }
     let signals = Signals::register()?;
     let mut member = Member::new(group, cluster, topics, spans, timeout);
     print_all(args, |take| {

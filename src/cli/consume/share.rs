@@ -35,7 +35,9 @@ pub(super) fn run(
         let starts = spans.iter().map(|span| (named(span), span.position)).collect_tree();
         set_missing_starts(&mut cluster, group, starts)?;
     } else if is_new {
-        eprintln!("millstream: it starts at its share.auto.offset.reset, by default at the end");
+        eprintln!(
+            "millstream: without --from it starts at share.auto.offset.reset, by default latest"
+        );
     }
     let end = |span: &Span| Some((named(span), span.end.filter(|end| *end > Offset::ZERO)?));
     let ends = spans.iter().filter_map(end).collect_tree();

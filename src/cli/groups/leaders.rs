@@ -4,29 +4,11 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use serde::Deserialize;
-
 use crate::cli::admin_port::AdminAccess;
 use crate::cli::{Bootstrap, CliError};
 use crate::client::configs::{self, Resource};
 use crate::client::{Cluster, host_of};
-
-/// A share partition in the `/status` of its leader.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct LeaderFigures {
-    pub(super) group: String,
-    pub(super) topic_id: String,
-    pub(super) partition: i32,
-    pub(super) start_offset: i64,
-    pub(super) in_flight: u64,
-    pub(super) redelivered: u64,
-}
-
-#[derive(Debug, Deserialize)]
-struct SharePartitions {
-    #[serde(default)]
-    share_partitions: Vec<LeaderFigures>,
-}
+use crate::runtime::SharePartitionStatus;
 
 /// Asks each admin port at most once.
 #[derive(Debug)]
@@ -35,7 +17,7 @@ pub(super) struct Leaders<'a> {
     /// The value of `--admin`.
     admin: Option<&'a str>,
     asked: BTreeSet<i32>,
-    figures: Vec<LeaderFigures>,
+    figures: Vec<SharePartitionStatus>,
 }
 
 impl<'a> Leaders<'a> {
@@ -49,7 +31,7 @@ impl<'a> Leaders<'a> {
         &mut self,
         cluster: &mut Cluster,
         node: i32,
-    ) -> Result<&[LeaderFigures], CliError> {
+    ) -> Result<&[SharePartitionStatus], CliError> {
         let is_first = self.asked.is_empty();
         if !self.asked.insert(node) {
             return Ok(&self.figures);
@@ -57,14 +39,14 @@ impl<'a> Leaders<'a> {
         let access = AdminAccess::beside(self.bootstrap, self.admin)?;
         let named = access.named_ports();
         for port in named.iter().filter(|_| is_first) {
-            match port.status_as::<SharePartitions>() {
+            match port.status() {
                 Ok(status) => self.figures.extend(status.share_partitions),
                 Err(error) => eprintln!("millstream: {error}"),
             }
         }
         if named.is_empty()
             && let Some(address) = admin_address(cluster, node)
-            && let Ok(status) = access.found_port(&address).status_as::<SharePartitions>()
+            && let Ok(status) = access.found_port(&address).status()
         {
             self.figures.extend(status.share_partitions);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::leaders::{LeaderFigures, Leaders};
+use super::leaders::Leaders;
 use super::standing::ages;
 use super::{extents, with_remedy};
 use crate::cli::CliError;
@@ -10,6 +10,7 @@ use crate::cli::json::Json;
 use crate::client::Cluster;
 use crate::client::groups::{Group, NamedPartition};
 use crate::client::share_groups::{self, ShareProgress};
+use crate::runtime::SharePartitionStatus;
 use crate::types::Offset;
 
 /// A share group's position in one partition.
@@ -19,7 +20,7 @@ pub(super) struct Queue {
     stored: ShareProgress,
     /// Start and end offsets of the log, or `None` while the partition has no leader.
     extent: Option<(Offset, Offset)>,
-    live: Option<LeaderFigures>,
+    live: Option<SharePartitionStatus>,
     /// Age of the oldest unfinished record.
     pub(super) age_nanos: Option<u64>,
 }
@@ -123,13 +124,9 @@ mod tests {
                 partition: ("t".to_owned(), 0),
                 stored: ShareProgress { topic_id, start, lag: stored_lag, has_failed: false },
                 extent: Some((Offset::new(first), Offset::new(10))),
-                live: live_start.map(|start_offset| LeaderFigures {
-                    group: String::new(),
-                    topic_id: String::new(),
-                    partition: 0,
+                live: live_start.map(|start_offset| SharePartitionStatus {
                     start_offset,
-                    in_flight: 0,
-                    redelivered: 0,
+                    ..Default::default()
                 }),
                 age_nanos: None,
             };

@@ -6,6 +6,7 @@ mod directories;
 mod disk;
 mod plan;
 mod segments;
+mod share_states;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -18,13 +19,14 @@ use clap::Args;
 use self::contents::Contents;
 use self::plan::Plan;
 use self::segments::{RecordListing, Scan};
+use self::share_states::share_states;
 use self::transactions::{TransactionScan, snapshots, states};
 use super::CliError;
 use super::json::Json;
 use crate::consensus::METADATA_TOPIC;
 use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
-use crate::metadata::TRANSACTIONS_TOPIC;
+use crate::metadata::{SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::record::Batch;
 use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
 
@@ -159,11 +161,10 @@ fn partition(
     let source = id.and_then(|id| contents.sources.partitions.get(&id));
     let plan = Plan::of(source, &files, id.and_then(|id| contents.findings.get(&id)));
     let mut transactions = TransactionScan::new(&directory, &files);
-    let has_states = split_name(name).is_some_and(|(topic, _)| topic == TRANSACTIONS_TOPIC);
-    let mut decoded = (args.records && has_states).then(Vec::new);
+    let (decoder, mut decoded) = (state_decoder(name).filter(|_| args.records), Vec::new());
     let mut visit = |batch: &Batch<'_>| {
         transactions.take(batch);
-        decoded.iter_mut().for_each(|rows| rows.extend(states(batch)));
+        decoded.extend(decoder.iter().flat_map(|(_, decode)| decode(batch)));
     };
     let listing = match split_name(name) {
         _ if !args.records => RecordListing::Off,
@@ -195,10 +196,22 @@ fn partition(
     if args.records {
         fields.push(("transaction_index".to_owned(), transactions.index_entries()));
         fields.push(("producer_snapshots".to_owned(), snapshots(&directory, &files)));
-        fields.extend(decoded.map(|rows| ("transaction_states".to_owned(), Json::List(rows))));
+        fields.extend(decoder.map(|(field, _)| (field.to_owned(), Json::List(decoded))));
         fields.push(("records".to_owned(), Json::List(records)));
     }
     Ok(Json::Object(fields))
+}
+
+type DecodeStates = fn(&Batch<'_>) -> Vec<Json>;
+
+/// For a partition that holds a coordinator's state, returns the name of the field for its decoded
+/// records, and the decoder.
+fn state_decoder(name: &str) -> Option<(&'static str, DecodeStates)> {
+    match split_name(name)?.0 {
+        TRANSACTIONS_TOPIC => Some(("transaction_states", states)),
+        SHARE_STATE_TOPIC => Some(("share_states", share_states)),
+        _ => None,
+    }
 }
 
 /// The lengths of a partition's files, keyed by segment base offset and file kind.

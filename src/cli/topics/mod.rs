@@ -15,7 +15,7 @@ use super::{Bootstrap, CliError, moves, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::configs::{self, Resource};
 use crate::client::{ClientError, Cluster, OffsetAt, PartitionInfo, TopicInfo, offsets};
-use crate::metadata::OFFSETS_TOPIC;
+use crate::metadata::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use crate::protocol::ErrorCode::{self, UnknownTopicOrPartition};
 use crate::types::Offset;
 
@@ -247,6 +247,7 @@ fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
     let name = &topic.name;
     let lost = match name.as_str() {
         OFFSETS_TOPIC => "every group would lose its members and its committed offsets",
+        SHARE_STATE_TOPIC => "every share group would lose its progress",
         _ => "the brokers would lose what they store in it",
     };
     Err(CliError::Message(format!(

@@ -398,13 +398,20 @@ impl Cluster {
     /// them.
     pub(super) fn await_spread(&mut self, name: &str) {
         let mut patience = Patience::new(LOOKUP_TIMEOUT_FIRST);
-        for address in self.listed.iter().filter(|_| self.has_several) {
-            let Ok(mut broker) = self.only_at(address) else { continue };
-            broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
+        let mut await_at = |broker: &mut Self| {
             while let Err(error) = broker.topic(name, false)
                 && error.code().is_some()
                 && patience.after(error).is_ok()
             {}
+        };
+        // Even a single Kafka node responds before its broker has applied the change.
+        if !self.has_several {
+            return await_at(self);
+        }
+        for address in self.listed.iter() {
+            let Ok(mut broker) = self.only_at(address) else { continue };
+            broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
+            await_at(&mut broker);
         }
     }
 

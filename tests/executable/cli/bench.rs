@@ -80,6 +80,21 @@ fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
 }
 
 #[test]
+fn share_groups_get_each_record_once_in_each_pass() {
+    let broker = Node::start_with(&["--set", "share.coordinator.state.topic.num.partitions=1"]);
+    let options = ["--topic", "t", "--rate", "500", "--groups", "2", "--share-consumers", "5"];
+    is_whole(&measure(&broker, &options)["parts"][0], 2);
+    let again =
+        "bench --json -t t -d 1 --warm-up 0 --producers 0 --from-beginning --share-consumers 4";
+    let result: Value =
+        serde_json::from_slice(&broker.run(&again.split(' ').collect::<Vec<_>>())).unwrap();
+    let part = &result["parts"][0];
+    assert!(part["consumed"]["records"].as_u64().unwrap() > 500, "{part}");
+    assert_eq!(part["errors"], serde_json::json!({}));
+    assert_eq!(broker.run(&["groups", "list", "--json"]), b"[]\n", "its groups are deleted");
+}
+
+#[test]
 fn an_objective_decides_the_exit_code() {
     let broker = Node::start();
     let run = |objective| {

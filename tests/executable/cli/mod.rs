@@ -10,6 +10,7 @@ mod groups;
 mod inspect;
 mod records;
 mod sending;
+mod share_groups;
 mod strays;
 mod terminal;
 mod topics;

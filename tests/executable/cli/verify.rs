@@ -13,8 +13,12 @@ const SHORT: [&str; 8] =
 
 #[test]
 fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
-    let mut broker = Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0"]);
-    let verify = broker.command(&["verify", "--json", "--duration", "5", "--record-size", "300"]);
+    let few = "share.coordinator.state.topic.num.partitions=2";
+    let mut broker =
+        Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0", "--set", few]);
+    let mut verify =
+        broker.command(&["verify", "--json", "--duration", "5", "--record-size", "300"]);
+    verify.args(["--share-consumers", "2"]);
     let verify = thread::spawn(move || finish(verify, b""));
     for _ in 0..4 {
         thread::sleep(Duration::from_millis(700));
@@ -28,7 +32,7 @@ fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
     assert!(acknowledged > 100, "{result}");
     let verdicts = result["verdicts"].as_array().unwrap();
     let readings: Vec<_> = verdicts.iter().map(|it| it["reading"].as_str().unwrap()).collect();
-    assert_eq!(readings, ["meanwhile", "as a group", "afterwards"]);
+    assert_eq!(readings, ["meanwhile", "as a group", "as a share group", "afterwards"]);
     assert!(verdicts.iter().all(|it| it["records"].as_u64().unwrap() >= acknowledged), "{result}");
     assert_eq!(broker.run(&["topics", "list", "--json"]), b"[]\n", "its topic is deleted");
 }

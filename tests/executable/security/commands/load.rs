@@ -28,6 +28,6 @@ fn bench_and_consume_log_in_again_without_losing_a_connection() {
 
 #[test]
 fn verify_works_over_tls() {
-    let broker = SecuredBroker::start("");
-    broker.admin("millstream verify --duration 1 --rate 500 --transactions");
+    let broker = SecuredBroker::start("share.coordinator.state.topic.num.partitions=1\n");
+    broker.admin("millstream verify --duration 1 --rate 500 --transactions --share-consumers 1");
 }
