@@ -35,9 +35,15 @@ impl StateCatalog {
     pub(super) fn begin_initialization(
         &mut self,
         partitions: impl Iterator<Item = TopicPartition>,
+        image: &Image,
     ) {
         for partition in partitions {
-            self.deleting.remove(&partition.topic);
+            // After an unfinished deletion, the topic's other partitions may still have state.
+            if self.deleting.remove(&partition.topic)
+                && let Some(topic) = image.topic(partition.topic)
+            {
+                self.initializing.extend(topic.states().map(|(other, _)| other));
+            }
             if !self.initialized.contains(&partition) {
                 self.initializing.insert(partition);
             }

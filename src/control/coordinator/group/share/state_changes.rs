@@ -114,8 +114,9 @@ impl ShareGroup {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Box<StateJob> {
         if !offsets.is_empty() {
-            self.edit_catalog(&turn.cluster.image, draft, |catalog| {
-                catalog.begin_initialization(offsets.keys().copied());
+            let image = &turn.cluster.image;
+            self.edit_catalog(image, draft, |catalog| {
+                catalog.begin_initialization(offsets.keys().copied(), image);
             });
         }
         let state_epoch = self.epoch();
