@@ -165,7 +165,7 @@ fn a_share_group_keeps_its_members_and_offsets_until_it_is_deleted() {
     assert_eq!(delete_offsets(address), (0, vec![UNKNOWN, UNKNOWN]));
     assert_eq!(offsets(address, Some(&[0, 9])), [(-1, -1), (-1, -1)]);
     assert_eq!(alter(address).0, 0);
-    assert_eq!(offsets(address, Some(&[0])), [(2, 3)]);
+    assert_eq!(offsets(address, Some(&[0, 1, 0])), [(2, 3), (-1, -1), (2, 3)]);
     assert_eq!(delete_groups(address), [not_found, 0]);
     assert_eq!(offsets(address, Some(&[0])), [(-1, -1)]);
     assert_eq!(describe(address, "g").0, not_found);

@@ -12,7 +12,7 @@ use crate::protocol::messages::alter_share_group_offsets::{
 };
 use crate::protocol::{ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond, only};
 use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
 
 #[derive(Debug)]
@@ -33,6 +33,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterShareGroupOffsets request that cannot be decoded");
     };
+    if request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum::<usize>() > QUESTIONS_MAX
+    {
+        return Handled::Close("an AlterShareGroupOffsets request with too many partitions");
+    }
     if let Err(refused) = admit_change(ctx, frame, AclOperation::Read, request.group_id) {
         refuse(ctx, &refused, Caller::of(frame));
         return Handled::Responded;

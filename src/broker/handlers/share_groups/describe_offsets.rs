@@ -3,6 +3,7 @@
 //! If the request names no topics for a group, the group's coordinator lists them. Then each
 //! partition's share coordinator is asked for its state, and its leader for its end offset.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{admit, code_fields};
@@ -32,6 +33,9 @@ struct DescribeShareOffsets {
     groups: Vec<ShareOffsetsGroup>,
     /// The partitions of all groups. Their indexes are the items of their questions.
     partitions: Vec<ShareOffsetsPartition>,
+    /// The index of each share partition's first mention, by group id. Only that one is asked for,
+    /// so that repetitions cannot crowd out the partition's acknowledgements.
+    asked: BTreeMap<Arc<str>, BTreeMap<TopicPartition, usize>>,
     /// The number of topics and partitions that the response may still take.
     room: usize,
     waiting: usize,
@@ -48,6 +52,8 @@ struct ShareOffsetsGroup {
 #[derive(Debug)]
 struct ShareOffsetsPartition {
     id: TopicPartition,
+    /// The index of the entry that has the result: this one, or an earlier mention.
+    source: usize,
     /// The number of offsets from the start offset on whose delivery has ended.
     completed: i32,
     result: DescribeShareGroupOffsetsResponsePartition<'static>,
@@ -65,6 +71,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         requester: frame.requester.clone(),
         groups: Vec::new(),
         partitions: Vec::new(),
+        asked: BTreeMap::new(),
         room: QUESTIONS_MAX,
         waiting: 0,
     };
@@ -137,22 +144,26 @@ impl DescribeShareOffsets {
     /// not exist has no start offset and no error.
     fn add(&mut self, ctx: &mut Context<'_>, group: usize, topic: AssignedTopic, code: ErrorCode) {
         let (group, first) = (&mut self.groups[group], self.partitions.len());
+        let asked = self.asked.entry(Arc::clone(&group.id)).or_default();
         for index in topic.partitions {
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
-            if ctx.image.partition(id).is_some() {
+            let (item, exists) = (self.partitions.len(), ctx.image.partition(id).is_some());
+            let source = if exists { *asked.entry(id).or_insert(item) } else { item };
+            if exists && source == item {
                 let key = ShareKey { group: Arc::clone(&group.id), partition: id };
-                let reply = ctx.reply(self.partitions.len());
+                let reply = ctx.reply(item);
                 ctx.outbound.ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
                 self.waiting += 1;
             }
             let result = without_offset(index, code);
-            self.partitions.push(ShareOffsetsPartition { id, completed: 0, result });
+            self.partitions.push(ShareOffsetsPartition { id, source, completed: 0, result });
         }
         group.topics.push((topic.name, topic.id, first..self.partitions.len()));
     }
 
     fn respond(&self, ctx: &mut Context<'_>) {
-        let partitions: Vec<_> = self.partitions.iter().map(|it| it.result).collect();
+        let partitions: Vec<_> =
+            self.partitions.iter().map(|it| self.partitions[it.source].result).collect();
         let topics = self.groups.iter().map(|group| {
             let topics = group.topics.iter().map(|(topic_name, topic_id, range)| {
                 let (topic_id, partitions) = (*topic_id, Array::new(&partitions[range.clone()]));
