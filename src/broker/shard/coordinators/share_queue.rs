@@ -147,9 +147,12 @@ impl ShareQueue {
     }
 }
 
-/// Adds `next` to `call` if both are writes of the same epochs. The result has the same effect as
-/// both in a row, because the order of batches does not matter.
+/// Adds `next` to `call` if both are summaries, or writes of the same epochs. The result has the
+/// same effect as both in a row, because the order of batches does not matter.
 fn merge(call: &mut ShareCall, next: &ShareCall) -> bool {
+    if *next == ShareCall::Summary {
+        return *call == ShareCall::Summary;
+    }
     let (ShareCall::Write(write), ShareCall::Write(next)) = (call, next) else { return false };
     if (write.state_epoch, write.leader_epoch) != (next.state_epoch, next.leader_epoch)
         || write.batches.len() + next.batches.len() > MERGED_BATCHES_MAX
@@ -221,6 +224,9 @@ mod tests {
         assert_eq!((merged.numbers, merged.call), (1..3, write(1, &[1, 2])));
         assert_eq!(answer(&mut queue, START, 1..3, DONE).0, [(1, true), (2, true)]);
         assert_eq!(queue.next_attempt(false).unwrap().call, write(2, &[3]));
+        (4..6).for_each(|item| push(&mut queue, item, ShareCall::Summary));
+        answer(&mut queue, START, 3..4, DONE);
+        assert_eq!(queue.next_attempt(false).unwrap().numbers, 4..6);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::remote::{RemoteItem, ShareItem, UNCONFIRMED};
 use super::share_queue::{CallOutcome, ShareAttempt, ShareQueue};
 use super::{CoordinatorHost, Wait};
 use crate::controller;
-use crate::coordinator::share::{ShareFailure, ShareKey, ShareRequest, ShareResponse};
+use crate::coordinator::share::{ShareCall, ShareFailure, ShareKey, ShareRequest, ShareResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::ErrorCode;
 use crate::request::CoordinatorKind;
@@ -20,6 +20,9 @@ use crate::types::{Instant, Now};
 const KIND: CoordinatorKind = CoordinatorKind::ShareStates;
 /// Limit on the unanswered calls of a shard. Further calls fail at once.
 const CALLS_MAX: usize = 200_000;
+/// Summaries fail from this number of calls on, so that describing groups cannot crowd out
+/// acknowledgements.
+const SUMMARIES_UNTIL: usize = CALLS_MAX / 2;
 /// The pause after an attempt to create the topic.
 const CREATION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -60,13 +63,18 @@ impl CoordinatorHost<'_> {
         let mut steps = Vec::new();
         let routing = &mut self.coordinators.share_routing;
         for (ShareRequest { key, call }, reply) in self.parts.outbound.share_questions.drain(..) {
-            if routing.calls >= CALLS_MAX {
+            let calls_max = if call == ShareCall::Summary { SUMMARIES_UNTIL } else { CALLS_MAX };
+            if routing.calls >= calls_max {
                 steps.push(answer_step((reply, Err(TOO_MANY_CALLS))));
                 continue;
             }
             routing.calls += 1;
-            routing.queues.entry(key.clone()).or_default().push(now.instant, call, reply);
-            steps.push(Step::SendShareCalls(key));
+            let queue = routing.queues.entry(key.clone()).or_default();
+            // An earlier step or the answer to an attempt sends the calls that wait already.
+            if !queue.has_unsent() {
+                steps.push(Step::SendShareCalls(key));
+            }
+            queue.push(now.instant, call, reply);
         }
         self.push_all(steps);
     }
