@@ -207,6 +207,21 @@ fn the_end_of_an_earlier_session_releases_nothing_of_a_later_one() {
 }
 
 #[test]
+fn only_writes_current_locks_and_recent_dead_letters_prevent_a_reload() {
+    let mut leader = Leader::of_batches(DeliveryRules { has_dead_letters: true, ..RULES }, 1, 4);
+    let may_reload = |it: &Leader, first_session| it.machine.may_reload(first_session, it.now);
+    leader.fetch("a", 500, false);
+    assert!(!may_reload(&leader, 2) && may_reload(&leader, 3));
+    leader.ack("a", 0, 0, Reject);
+    leader.pass(LOCK / 3);
+    assert!(!may_reload(&leader, 3));
+    leader.commit();
+    assert!(!may_reload(&leader, 3));
+    leader.pass(LOCK / 3);
+    assert!(may_reload(&leader, 3));
+}
+
+#[test]
 fn dead_records_hold_the_start_offset_until_their_letters_are_written() {
     let rules = DeliveryRules { deliveries_max: 2, has_dead_letters: true, ..RULES };
     let mut leader = Leader::of_batches(rules, 1, 2);

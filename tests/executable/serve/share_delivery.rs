@@ -457,6 +457,11 @@ fn bad_requests_get_the_codes_of_kafka_and_change_nothing() {
     assert_eq!(other.fetch(&[]).acquired, [(0, 4, 2)]);
     assert_eq!(other.close(&[(0, 4, &[ACCEPT]), (6, 9, &[ACCEPT])]), OK);
 
+    let mut crowded = queue.member("g", "c");
+    crowded.partitions.extend((0..65).map(|index| (Uuid::ZERO, index)));
+    crowded.terms.max_wait_ms = i32::MAX;
+    assert_eq!(crowded.fetch(&[]).partitions.len(), 66, "such a fetch does not wait");
+
     let uninitialized = queue.member("unknown", "a").fetch(&[]);
     assert_eq!(uninitialized.partitions, [(ErrorCode::UnknownServerError, OK)]);
     queue.broker.stop().unwrap();

@@ -17,6 +17,10 @@ use crate::request::authorizer::Grant;
 use crate::request::context::Context;
 use crate::types::{Instant, Requester, TopicPartition};
 
+/// A fetch with more unknown or denied partitions does not wait. Many connections can continue one
+/// session, so only the metadata may bound the memory of their waiting fetches.
+const REFUSED_WAITING_MAX: usize = 64;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchTerms {
     pub(super) until: Instant,
@@ -71,7 +75,7 @@ impl Fetching {
         (group, holder): (Arc<str>, ShareHolder),
         session: &ShareSessionView,
         epoch: i32,
-        terms: FetchTerms,
+        mut terms: FetchTerms,
     ) -> Self {
         let is_idle = terms.records_max == 0 || terms.bytes_max == 0;
         let first_new = session.partitions.len() - session.added;
@@ -83,6 +87,9 @@ impl Fetching {
             is_new: index >= first_new && !is_idle,
         });
         let mut shares: Vec<_> = shares.collect();
+        if shares.iter().filter(|share| share.supply.is_err()).count() > REFUSED_WAITING_MAX {
+            terms.until = ctx.now.instant;
+        }
         // Each request begins at another partition, so that none is starved.
         let first = (epoch.unsigned_abs() as usize).checked_rem(shares.len()).unwrap_or(0);
         shares.rotate_left(first);

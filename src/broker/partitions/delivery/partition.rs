@@ -15,6 +15,9 @@ use crate::types::{Instant, LeaderEpoch, Offset};
 /// follows within this time, the moved start offset gets a write of its own.
 const START_WRITE_DELAY: Duration = Duration::from_secs(1);
 
+/// Dead letters that are pending for longer than this after the last write count as stuck.
+const LETTERS_STUCK_AFTER: Duration = Duration::from_secs(5);
+
 /// The group's settings that a share partition follows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeliveryRules {
@@ -73,6 +76,8 @@ pub struct SharePartition {
     stored_start: i64,
     /// The start offset of the write in flight.
     writing: Option<i64>,
+    /// When the last write ended, or the state was loaded.
+    written_at: Instant,
     /// Set while a span has a change that is not sent yet.
     pub(super) has_changes: bool,
     /// When a moved start offset is written without any change.
@@ -117,6 +122,7 @@ impl SharePartition {
             state_epoch: state.state_epoch,
             stored_start: start,
             writing: None,
+            written_at: now,
             has_changes: false,
             start_due: None,
             is_closing: false,
@@ -148,6 +154,16 @@ impl SharePartition {
     /// Whether the share coordinator's state is all that a successor would need.
     pub fn is_at_rest(&self) -> bool {
         self.is_settled() && self.spans.iter().all(|(_, span)| span.lock.is_none())
+    }
+
+    /// Whether a new load may replace this state, given that all sessions before the serial number
+    /// `first_session` have ended. Their locks are lost. Pending dead letters would be written
+    /// twice, so they prevent the load unless they are stuck.
+    pub fn may_reload(&self, first_session: u64, now: Instant) -> bool {
+        let mut locks = self.spans.iter().filter_map(|(_, span)| span.lock.as_ref());
+        let is_quiet = self.writing.is_none() && !self.has_changes;
+        locks.all(|lock| lock.holder.session < first_session)
+            && (self.is_settled() || is_quiet && self.written_at.after(LETTERS_STUCK_AFTER) <= now)
     }
 
     /// When [`SharePartition::expire`] or [`SharePartition::take_write`] has something to do.
@@ -263,6 +279,7 @@ impl SharePartition {
     /// lasts. Its other changes take effect all the same: losing them only repeats work.
     pub fn written(&mut self, is_stored: bool, now: Instant) {
         let Some(start) = self.writing.take() else { return };
+        self.written_at = now;
         if is_stored {
             self.stored_start = start;
         }

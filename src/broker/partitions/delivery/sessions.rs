@@ -47,8 +47,8 @@ pub enum ShareSessionCall {
 pub struct ShareSessionView {
     /// Later sessions have higher numbers.
     pub serial: u64,
-    /// Rises each time that the group returns to this broker after having had no session. Its
-    /// offsets may have been altered or deleted in between.
+    /// The serial number of the session with which the group returned to this broker after having
+    /// had none. Its offsets may have been altered or deleted in between.
     pub generation: u64,
     pub partitions: Arc<[TopicPartition]>,
     /// The number of partitions, at the end of `partitions`, that the request has added.

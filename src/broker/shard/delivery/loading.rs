@@ -59,8 +59,11 @@ impl DeliveryHost<'_> {
             && let Some(share) = self.delivery.shares.get_mut(&id)
         {
             // Offsets are altered or deleted while a group is empty, and nobody tells the leader.
-            let is_stale = generation > share.generation && share.is_unused();
-            share.generation = share.generation.max(generation);
+            // If the share partition is busy, a later fetch reloads it.
+            let now = self.now.instant;
+            let is_stale = generation > share.generation
+                && share.reading.is_none()
+                && share.machine().is_some_and(|machine| machine.may_reload(generation, now));
             if !is_stale {
                 return Ok(id);
             }

@@ -58,7 +58,7 @@ struct HostedShare {
     id: ShareId,
     key: ShareKey,
     leader_epoch: LeaderEpoch,
-    /// The highest generation of the group's sessions that has fetched.
+    /// The generation of the group's sessions for which the share partition was loaded.
     generation: u64,
     settings: ShareGroupSettings,
     stage: ShareStage,
