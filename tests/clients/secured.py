@@ -64,6 +64,7 @@ CASES = {
     "groups": {
         "confluent-classic": BRIEF_PLAIN, "kafka_python-classic": BRIEF_SCRAM, "kafkajs-classic": BRIEF_SCRAM,
         "kafka_go-classic": TLS_SCRAM, "franz_go-consumer": MUTUAL, "java-both": TLS_PLAIN, "mixed": BRIEF_SCRAM,
+        "share": BRIEF_SCRAM,
     },
     "transactions": {
         "java": MUTUAL, "kafka-clients-3.9.2": BRIEF_PLAIN, "kafka-clients-2.8.2": BRIEF_SCRAM,

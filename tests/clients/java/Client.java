@@ -36,6 +36,10 @@ public class Client {
     }
 
     static void join(String bootstrap, String topic, String group) throws Exception {
+        if (System.getenv("GROUP_PROTOCOL").equals("share")) {
+            Share.join(bootstrap, topic, group);
+            return;
+        }
         Map<String, Object> settings = new HashMap<>(Map.of(
             "bootstrap.servers", bootstrap,
             "group.id", group,
@@ -48,17 +52,7 @@ public class Client {
             settings.put("heartbeat.interval.ms", 1000);
         }
         var bytes = new ByteArrayDeserializer();
-        AtomicBoolean ended = new AtomicBoolean();
-        Thread untilStdinEnds = new Thread(() -> {
-            try {
-                System.in.transferTo(OutputStream.nullOutputStream());
-            } catch (IOException error) {
-                System.err.println(error);
-            }
-            ended.set(true);
-        });
-        untilStdinEnds.setDaemon(true);
-        untilStdinEnds.start();
+        AtomicBoolean ended = untilStdinEnds();
         try (var consumer = new KafkaConsumer<>(Login.addedTo(settings), bytes, bytes);
                 var out = new BufferedWriter(new OutputStreamWriter(System.out, StandardCharsets.US_ASCII))) {
             consumer.subscribe(List.of(topic));
@@ -78,6 +72,21 @@ public class Client {
                 }
             }
         }
+    }
+
+    static AtomicBoolean untilStdinEnds() {
+        AtomicBoolean ended = new AtomicBoolean();
+        Thread reader = new Thread(() -> {
+            try {
+                System.in.transferTo(OutputStream.nullOutputStream());
+            } catch (IOException error) {
+                System.err.println(error);
+            }
+            ended.set(true);
+        });
+        reader.setDaemon(true);
+        reader.start();
+        return ended;
     }
 
     static String line(ConsumerRecord<byte[], byte[]> record) {

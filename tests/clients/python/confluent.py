@@ -6,6 +6,7 @@ import time
 
 import confluent_kafka as kafka
 
+import confluent_share
 import lines
 import login
 import member
@@ -62,6 +63,8 @@ def consume(bootstrap, topic, count):
 
 def join(bootstrap, topic, group):
     protocol = os.environ["GROUP_PROTOCOL"]
+    if protocol == "share":
+        return confluent_share.join(bootstrap, topic, group)
     sessions = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
     consumer = kafka.Consumer({
         **login.librdkafka(),

@@ -13,6 +13,7 @@ SECONDS_MAX = 60
 
 CONFIG = "kafka.admin.ConfigCommand"
 GROUPS = "consumer.group.ConsumerGroupCommand"
+SHARE_GROUPS = "consumer.group.ShareGroupCommand"
 REASSIGN = "reassign.ReassignPartitionsCommand"
 CONSUME = "consumer.ConsoleConsumer --from-beginning --timeout-ms 20000"
 PRODUCE = "ConsoleProducer --reader-property parse.key=true --reader-property key.separator=:"
@@ -83,7 +84,13 @@ CHECKS = [
     ("verifiable-consumer-kip848", "records_consumed", "VerifiableConsumer --topic verified --group-id new-verifiers --max-messages 2000 --reset-policy earliest --group-protocol consumer"),
     ("share-config", "Completed updating", f"{CONFIG} --alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest"),
     ("share-consumer", "Processed a total of 100", "consumer.ConsoleShareConsumer --topic verified --group sharers --max-messages 100 --timeout-ms 20000"),
-    ("share-group-describe", "verified", "consumer.group.ShareGroupCommand --describe --group sharers"),
+    ("share-groups", r"sharers +Empty", f"{SHARE_GROUPS} --list --state"),
+    ("share-group-reset", r"verified +3 +0", f"{SHARE_GROUPS} --reset-offsets --group sharers --topic verified --to-earliest --execute"),
+    ("share-group-describe", r"verified +\d +0 +[1-9]\d* *$", f"{SHARE_GROUPS} --describe --group sharers"),
+    ("share-consumer-performance", r", 2000, ", "ShareConsumerPerformance --topic verified --group sharers --num-records 2000 --timeout 20000"),
+    ("share-state", r'"groupId":"sharers"', f"{CONSUME} --topic __share_group_state --max-messages 4 --formatter org.apache.kafka.tools.consumer.group.share.ShareGroupStateMessageFormatter"),
+    ("share-group-delete-offsets", r"verified +Successful", f"{SHARE_GROUPS} --delete-offsets --group sharers --topic verified"),
+    ("share-group-delete", "successful", f"{SHARE_GROUPS} --delete --group sharers"),
     ("acls-add", "Adding ACLs", "AclCommand --add --allow-principal User:zz --operation Read --topic closed"),
     ("acls-list", r"name=closed.*\s+\(principal=User:zz, host=\*, operation=READ", "AclCommand --list"),
     ("delegation-tokens", "not (supported|enabled|allowed)|TOKENID|disabled", "refused DelegationTokenCommand --describe --command-config /dev/null"),
