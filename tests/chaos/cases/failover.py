@@ -7,6 +7,7 @@ import threading
 import admin
 import faults
 import groups
+import share_groups
 import transactions
 import users
 import wire
@@ -20,6 +21,7 @@ from protection import MUTUAL_TLS, SCRAM_BROKERS
 
 RECORDS = 600
 GROUP_SETTINGS = dict(setting.split("=") for setting in groups.BROKER)
+SHARE_SETTINGS = dict(setting.split("=") for setting in share_groups.SETTINGS)
 # The console tools are the Java client once more.
 FAMILIES = [name for name in CLIENTS if name != "console"]
 
@@ -123,7 +125,16 @@ def all_producers(cluster):
     return f"{len(FAMILIES)} clients, {compare_replicas(cluster)}"
 
 
-def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
+def share_group(cluster, name, assignment):
+    """A topic of that name, and a Java and a librdkafka consumer that share it."""
+    data = Data(cluster.folder / name, records(0))
+    group = share_groups.ShareGroup(AsBroker(cluster, assignment=assignment), name, data, cluster.folder)
+    group.join()
+    group.join()
+    return group
+
+
+def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD, sharers=None):
     """Each team is a group. It processes and commits all records, and its commits never go back."""
     broker, data = AsBroker(cluster), Data(cluster.folder / "consumed", records(0))
     members, watchers = {}, []
@@ -136,6 +147,8 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
     def fill():
         bootstrap = for_clients(cluster, cluster.live("broker")[0])
         at_once(teams, lambda team: produce("franz_go", bootstrap, team, "none", data.path))
+        if sharers:
+            sharers.fill(bootstrap)
 
     def wait_processed(team):
         end = sum(admin.offset(cluster, team, index) for index in range(3))
@@ -151,6 +164,8 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
             return all(sum(broker.committed(team).values()) > before[team] for team in teams)
 
         cluster.wait("new commits of each group", has_committed, 1)
+        if sharers:
+            sharers.wait_finished("beside the other groups")
 
     commit_more()
     for fault, node in disturbances:
@@ -173,11 +188,12 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
 
 @case("failover", SCRAM_BROKERS)
 def all_groups(cluster):
-    """Groups of each family and of both protocols go on while each node is killed."""
-    nodes = cluster.found(PATIENT | GROUP_SETTINGS)
+    """Groups of each family and of both protocols, and a share group, go on while each node is killed."""
+    nodes = cluster.found(PATIENT | GROUP_SETTINGS | SHARE_SETTINGS)
+    sharers = share_group(cluster, "shared", admin.SPREAD)
     teams = [team for team, members in TEAMS.items() if len(members) == 1]
-    summary = consume_through(cluster, teams, [(faults.killed, node) for node in nodes])
-    return f"{summary}, {compare_replicas(cluster)}"
+    summary = consume_through(cluster, teams, [(faults.killed, node) for node in nodes], sharers=sharers)
+    return f"{summary}, {sharers.verdict()}, {compare_replicas(cluster)}"
 
 
 def transact_through_kills(cluster, names, victims, assignment=admin.SPREAD):

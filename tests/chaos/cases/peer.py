@@ -9,8 +9,9 @@ import faults
 import users
 import wire
 from cases import case
-from cases.failover import GROUP_SETTINGS, consume_through, transact_through_kills
+from cases.failover import GROUP_SETTINGS, SHARE_SETTINGS, consume_through, transact_through_kills
 from cases.principals import share_credentials
+from cases.share_moves import share_across
 from cases.replication import elect_uncleanly, expect_waiting_for
 from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, expect, say, uuid_text
@@ -59,7 +60,7 @@ def transact_across(cluster, victims):
 @case("peer", SCRAM_BROKERS)
 def kafka_controller(cluster):
     """Three Millstream brokers under Kafka's controller, with a Kafka broker as leader and as follower."""
-    first, second, third, kafka = under_kafka(cluster)
+    first, second, third, kafka = under_kafka(cluster, SHARE_SETTINGS)
     share_credentials(cluster, first, kafka)
     admin.create(cluster, "led-by-kafka", [[4, 1]])
     admin.create(cluster, "followed-by-kafka", [[1, 4]])
@@ -68,6 +69,7 @@ def kafka_controller(cluster):
         cluster.settle()
         admin.elect_preferred(cluster)
         expect_waiting_for(cluster, follower, topic)
+    shared = share_across(cluster, kafka, MIXED)
     traffic = Traffic(cluster, MIXED)
     transact_across(cluster, [first])
     for fault, node in ((faults.frozen, second), (faults.cut_off, third), (faults.stopped, first)):
@@ -78,7 +80,7 @@ def kafka_controller(cluster):
     elect_uncleanly(cluster)
     say("a new broker starts from Kafka's snapshot")
     cluster.start(cluster.add(5, "broker", [4]))
-    return f"{summary}, {compare_replicas(cluster)}"
+    return f"{summary}, {shared}, {compare_replicas(cluster)}"
 
 
 def repair_from(cluster, node, kafka):
