@@ -151,6 +151,7 @@ impl World {
                         self.generator.identify(producer, identity(self.identities), self.now);
                     }
                     Action::LearnTopology | Action::Locate { .. } => {}
+                    Action::PrepareShareGroups { .. } => panic!("these loads have no share groups"),
                     Action::Disconnect { fault, .. } => panic!("{fault}"),
                     Action::Denied { api, code } => panic!("{api}: error {code}"),
                 }
