@@ -14,6 +14,7 @@ mod model;
 mod report;
 mod security;
 mod settings;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -34,6 +35,7 @@ pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
 pub use security::{SecurityCounts, is_secured};
 pub use settings::has_transactions;
+pub use shares::{ShareCounts, has_share_groups};
 pub use transactions::TransactionCounts;
 pub use world::{FIRST_REPLICATED_SEED, RunConfig};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::report::Violation;
 use super::security::AccessHistory;
+use super::shares::ShareModel;
 use super::transactions::TransactionModel;
 use crate::metadata::Image;
 use crate::record::Record;
@@ -150,6 +151,7 @@ pub(super) struct Model {
     pub(super) deleted: BTreeSet<Uuid>,
     pub(super) groups: BTreeMap<&'static str, GroupModel>,
     pub(super) transactions: TransactionModel,
+    pub(super) shares: ShareModel,
     /// `None` in single-node runs.
     pub(super) cluster: Option<ClusterModel>,
     /// `None` unless the run is secured.

@@ -6,6 +6,7 @@ use super::cluster::ClusterCounts;
 use super::faults::Fault;
 use super::model::Model;
 use super::security::SecurityCounts;
+use super::shares::ShareCounts;
 use super::transactions::TransactionCounts;
 use crate::io::simulated::DiskCounts;
 
@@ -69,6 +70,7 @@ pub struct RunReport {
     pub transactions: TransactionCounts,
     pub cluster: ClusterCounts,
     pub security: SecurityCounts,
+    pub shares: ShareCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
     pub disk: DiskCounts,
@@ -88,6 +90,7 @@ impl RunReport {
         self.absences = model.absences;
         self.resets = model.resets;
         self.transactions = model.transactions.counts;
+        self.shares = model.shares.counts;
         self.security = model.access.as_ref().map(|it| it.counts).unwrap_or_default();
         self.cluster.voter_changes = model.cluster.as_ref().map_or(0, |it| it.voter_changes);
     }
@@ -141,6 +144,7 @@ impl RunReport {
         }
         counters.extend(self.cluster.named());
         counters.extend(self.security.named());
+        counters.extend(self.shares.named());
         counters
     }
 
@@ -175,6 +179,7 @@ impl RunReport {
         self.transactions.add(&other.transactions);
         self.cluster.add(&other.cluster);
         self.security.add(&other.security);
+        self.shares.add(&other.shares);
         self.disk.add(&other.disk);
         self.trace = self.trace.wrapping_add(other.trace);
     }

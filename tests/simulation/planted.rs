@@ -4,7 +4,9 @@
 use std::time::Instant;
 
 use millstream_base::planted::Bug;
-use millstream_sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions, is_secured};
+use millstream_sim::{
+    FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_share_groups, has_transactions, is_secured,
+};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
@@ -21,6 +23,8 @@ fn replication_catchers(bug: Bug) -> &'static [&'static str] {
         // A later truncation finds damaged bytes where the segment should end.
         Bug::ShortenUnsynced => &["serving", "truncated"],
         Bug::LoadToHighWatermark => &["commits"],
+        // A truncation removes a letter, and keeps the state that follows it.
+        Bug::ArchiveBeforeDeadLetter => share_catchers(bug),
         Bug::RefuseGaps | Bug::ShortenBeforeCommit => &["recovery"],
         // Truncated bytes are back in the log.
         Bug::ReplayTruncated => &["truncated", "recovery", "contents", "shown"],
@@ -91,11 +95,34 @@ fn security_catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
+/// Like [`catchers`], for bugs that only runs with share groups can trigger.
+fn share_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        // Confirmed acknowledgements are forgotten.
+        Bug::ShareAnswerBeforeDurable | Bug::AnswerShareStateEarly => {
+            &["never_again", "delivery_counts"]
+        }
+        // Stored state is lost.
+        Bug::ForgetShareUpdates | Bug::ForgetInitializedPartitions => {
+            &["never_again", "delivery_counts", "share_start"]
+        }
+        // "answers": a partition that has lost all its state refuses fetches.
+        Bug::PruneLiveShareState => &["never_again", "delivery_counts", "share_start", "answers"],
+        Bug::ShareCountNotRaised => &["delivery_counts"],
+        Bug::ShareAcquireHeld => &["one_holder"],
+        Bug::ShareStartPastUnacknowledged | Bug::LeaveSharePartitionsUnassigned => &["settled"],
+        Bug::ShareDeliverAborted => &["isolated", "atomic"],
+        Bug::ArchiveBeforeDeadLetter => &["dead_letters"],
+        _ => &[],
+    }
+}
+
 /// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
-    // Few seeds trigger the last three, so each simulator change would need a long search.
+    // Few seeds trigger the last four, so each simulator change would need a long search.
     let named = [
         Bug::AcceptStaleFetch,
+        Bug::AcceptOldShareLeader,
         Bug::DecideBeforeCommit,
         Bug::ShortenBeforeCommit,
         Bug::SortCarriedFirst,
@@ -169,6 +196,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         // "processed": if only the offsets topic stalls, only groups fail to finish.
         Bug::ForgetRelease => &["finish", "processed"],
         _ if !security_catchers(bug).is_empty() => security_catchers(bug),
+        _ if !share_catchers(bug).is_empty() => share_catchers(bug),
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
         _ if !cluster_catchers(bug).is_empty() => cluster_catchers(bug),
@@ -237,6 +265,9 @@ pub(crate) fn run(name: &str, seeds: u64) -> bool {
         ("security", _) => {
             Bug::ALL.iter().copied().filter(|bug| !security_catchers(*bug).is_empty()).collect()
         }
+        ("share", _) => {
+            Bug::ALL.iter().copied().filter(|bug| !share_catchers(*bug).is_empty()).collect()
+        }
         (_, Some(bug)) => vec![bug],
         _ => {
             println!("no bug is called {name}; there are {:?}", Bug::ALL);
@@ -277,8 +308,10 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     };
     let first = first_seed(bug).clamp(lowest, lowest + seeds);
     let needs_transactions = !transaction_catchers(bug).is_empty();
+    let needs_shares = !share_catchers(bug).is_empty();
     let all = (first..lowest + seeds).chain(lowest..first);
     let is_suited = |seed: &u64| match security_catchers(bug) {
+        [] if needs_shares => has_share_groups(*seed),
         [] => needs_cluster || has_transactions(*seed) == needs_transactions,
         _ => is_secured(*seed),
     };
@@ -287,7 +320,7 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
         let Err(violation) = case.run() else { continue };
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
         if !catchers(bug).contains(&violation.property) {
-            if needs_transactions || needs_replicas || needs_cluster {
+            if needs_transactions || needs_replicas || needs_cluster || needs_shares {
                 // Producers often hit a refusal first. Keep searching until the harm shows.
                 println!("  not counted: {line}");
                 continue;

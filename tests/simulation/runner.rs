@@ -4,9 +4,11 @@
 //! tests/simulate --seeds 1000 [--from 5000]     many seeds; a failing one is shrunk
 //! tests/simulate --seed 7 [--faults 3,9]        one seed, with only these of its faults
 //! tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
+//! tests/simulate --seeds 1000 --share           only those of them with share groups
 //! tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
 //! tests/simulate --planted NAME|cluster|all     runs until a property catches the bug
 //! tests/simulate --planted security             the same for the bugs of secured runs
+//! tests/simulate --planted share                the same for the bugs of share groups
 //! tests/simulate --ci                           the checks that every change must pass
 //! ```
 //!
@@ -20,7 +22,7 @@ mod shrink;
 
 use std::process::ExitCode;
 
-use millstream_sim::Narrator;
+use millstream_sim::{Narrator, has_share_groups};
 use run::{Arguments, Case};
 
 fn main() -> ExitCode {
@@ -35,7 +37,8 @@ fn main() -> ExitCode {
     } else {
         let from = arguments.number("--from").unwrap_or(1);
         let count = arguments.number("--seeds").unwrap_or(200);
-        let all: Vec<u64> = (from..from + count).collect();
+        let is_wanted = |seed: &u64| !arguments.has("--share") || has_share_groups(*seed);
+        let all: Vec<u64> = (from..from + count).filter(is_wanted).collect();
         let (passed, total) = seeds::run(&all, !arguments.has("--no-shrink"));
         seeds::print(&total);
         passed

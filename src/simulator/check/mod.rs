@@ -6,8 +6,11 @@ pub(super) mod commits;
 pub(super) mod complete;
 pub(super) mod contents;
 pub(super) mod copied_once;
+pub(super) mod dead_letters;
 pub(super) mod decided;
 pub(super) mod decisions;
+pub(super) mod delivered;
+pub(super) mod delivery_counts;
 pub(super) mod duplicates;
 pub(super) mod ends;
 pub(super) mod equal;
@@ -18,6 +21,8 @@ pub(super) mod isolated;
 pub(super) mod kept;
 pub(super) mod latest;
 pub(super) mod memory;
+pub(super) mod never_again;
+pub(super) mod one_holder;
 pub(super) mod one_leader;
 pub(super) mod one_owner;
 pub(super) mod online;
@@ -34,6 +39,8 @@ pub(super) mod replicated;
 pub(super) mod retriable;
 pub(super) mod same_image;
 pub(super) mod session;
+pub(super) mod settled;
+pub(super) mod share_start;
 pub(super) mod shown;
 pub(super) mod stable;
 pub(super) mod truncated;
@@ -61,6 +68,8 @@ pub(super) fn promises(
     order::check(model, logs).map_err(Violation::of("order"))?;
     processed::check(model, logs).map_err(Violation::of("processed"))?;
     copied_once::check(model, logs).map_err(Violation::of("copied_once"))?;
+    settled::check(model, logs).map_err(Violation::of("settled"))?;
+    dead_letters::check(model, logs).map_err(Violation::of("dead_letters"))?;
     retriable::check(model).map_err(Violation::of("retriable"))
 }
 

@@ -10,11 +10,12 @@ mod prober;
 mod producer;
 mod scripted;
 mod secured;
+mod share;
 mod transactional;
 
 use crate::prng::Prng;
 use crate::protocol::{Request, Response, ResponseHeader, Writer, write_request};
-use crate::types::Timestamp;
+use crate::types::{NodeId, Timestamp};
 
 use super::model::Model;
 use super::security::{Entrance, VAULT};
@@ -29,6 +30,7 @@ pub(super) use self::prober::Prober;
 pub(super) use self::producer::Producer;
 pub(super) use self::scripted::{Script, ScriptedClient};
 pub(super) use self::secured::{FIRST_PROBE, Visit, secured_clients};
+pub(super) use self::share::share_clients;
 pub(super) use self::transactional::{INPUT, TIMEOUT_MILLIS_MAX, transactional_clients};
 
 /// All topics that clients may create, except the probes of secured runs.
@@ -154,6 +156,12 @@ impl Client {
         client.script.credentials()
     }
 
+    /// See [`Script::addressee`].
+    pub(super) fn addressee(&self) -> Option<NodeId> {
+        let Self::Scripted(client) = self else { return None };
+        client.script.addressee()
+    }
+
     /// See [`Script::arrived`].
     pub(super) fn arrived(&mut self, visit: Visit) {
         if let Self::Scripted(client) = self {
@@ -183,7 +191,7 @@ impl Client {
             Self::Deleter(client) => client.disconnected(),
             Self::Member(client) => client.disconnected(),
             Self::Mover(client) => client.disconnected(),
-            Self::Scripted(client) => client.disconnected(),
+            Self::Scripted(client) => client.disconnected(view),
         }
     }
 

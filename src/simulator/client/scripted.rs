@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use super::{Stream, View, Visit, Wants, response};
 use crate::protocol::{Request, Response};
 use crate::security::Entrance;
+use crate::types::NodeId;
 
 /// How often a waiting client checks whether its connection is silent.
 const CHECK_NANOS: u64 = 500_000_000;
@@ -18,6 +19,15 @@ pub(crate) trait Script: Debug {
 
     /// Handles a response. Fails if no correct broker could have sent that response.
     fn answered(&mut self, view: &mut View<'_>, frame: &ResponseFrame<'_>) -> Result<(), String>;
+
+    /// Called when the connection is lost.
+    fn disconnected(&mut self, _view: &mut View<'_>) {}
+
+    /// The broker for the current round, if the script chooses it. Otherwise a cluster routes each
+    /// request by its content.
+    fn addressee(&self) -> Option<NodeId> {
+        None
+    }
 
     fn is_done(&self) -> bool;
 
@@ -109,7 +119,8 @@ impl ScriptedClient {
         self.script.may_write()
     }
 
-    pub(super) fn disconnected(&mut self) {
+    pub(super) fn disconnected(&mut self, view: &mut View<'_>) {
+        self.script.disconnected(view);
         *self.round = Round { rest_nanos: self.round.rest_nanos, ..Round::default() };
     }
 

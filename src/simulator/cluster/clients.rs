@@ -12,7 +12,7 @@ use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::client::{
     Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
-    SESSION_MILLIS, View, Visit, Wants, secured_clients, transactional_clients,
+    SESSION_MILLIS, View, Visit, Wants, secured_clients, share_clients, transactional_clients,
 };
 use crate::metadata::{Image, NO_LEADER};
 use crate::model::{CLUSTER_PACE, Cleanup};
@@ -133,6 +133,7 @@ impl ClusterWorld<'_> {
         if layout.is_secured {
             all.extend(secured_clients(true, producers > 0));
         }
+        all.extend(share_clients(view.model, view.prng));
         all.into_iter().for_each(|client| self.add_client(client));
     }
 
@@ -280,7 +281,9 @@ impl ClusterWorld<'_> {
         let mut timeout = REQUEST_TIMEOUT_NANOS >> self.prng.below(2);
         for frame in frames(&std::mem::take(&mut routed.queued)) {
             let request = FramedRequest::new(frame);
-            let route = if request.api == ApiKey::Fetch {
+            let route = if let Some(node) = self.clients[index].client.addressee() {
+                Some((node, frame.to_vec()))
+            } else if request.api == ApiKey::Fetch {
                 let follower = (reads_followers && self.prng.percent(25)).then(|| node_id(any));
                 request.narrow_fetch(&newest, follower, &mut self.prng)
             } else if let Some(zombie) = self.zombie_for(&request) {

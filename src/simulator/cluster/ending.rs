@@ -156,6 +156,7 @@ impl ClusterWorld<'_> {
         known.have_ended |=
             known.delayed.is_empty() && !clients.clone().any(|it| it.client.may_transact());
         check::processed::check_end(&self.model).map_err(Violation::of("processed"))?;
+        check::settled::check_end(&self.model).map_err(Violation::of("settled"))?;
         match clients.position(|it| !it.is_retired && !it.client.is_done()) {
             Some(index) => Err(Violation::of("finish")(format!("client {index} does not finish"))),
             None => Ok(()),

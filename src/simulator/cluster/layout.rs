@@ -11,6 +11,7 @@ use crate::prng::Prng;
 use crate::request::Identity;
 use crate::security::{self, SASL_LISTENER, SASL_PORT, is_secured};
 use crate::settings::{cleanup, compression, has_transactions, members, resolve};
+use crate::shares::SharePlan;
 use crate::types::{Address, NodeId};
 
 pub(super) const CLIENT_PORT: u16 = 9092;
@@ -43,6 +44,7 @@ pub(super) struct ClusterLayout {
     pub(super) directories: Vec<String>,
     pub(super) cleanup: Cleanup,
     pub(super) members: Vec<(&'static str, bool)>,
+    pub(super) shares: SharePlan,
     pub(super) has_transactions: bool,
     pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
@@ -127,6 +129,7 @@ impl ClusterLayout {
             directories: directories.iter().map(|path| (*path).to_owned()).collect(),
             cleanup,
             members,
+            shares: SharePlan::default(),
             has_transactions: has_transactions(seed),
             is_secured: is_secured(seed),
             balance: balancing::config(seed),
@@ -145,7 +148,16 @@ impl ClusterLayout {
         layout.has_racks = has_worn_disks(seed) && prng.percent(50);
         layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
         layout.cluster_settings.extend(from_memory.then(|| "ack.durability=memory".into()));
+        layout.plan_share_groups(seed);
         layout
+    }
+
+    /// Runs that may lose records get no share groups, whose state would outlive those records.
+    fn plan_share_groups(&mut self, seed: u64) {
+        if !self.elects_uncleanly && !self.may_lose_records() {
+            self.shares = SharePlan::new(seed, CLUSTER_PACE);
+            self.common_settings.extend_from_slice(&self.shares.settings);
+        }
     }
 
     fn choose_cluster_settings(&self, factor: usize, prng: &mut Prng) -> Vec<String> {
@@ -255,6 +267,7 @@ impl ClusterLayout {
             all.extend(between_brokers.map(|name| format!("inter.broker.listener.name={name}")));
             all.extend_from_slice(&self.cluster_settings);
         }
-        resolve(&all.iter().map(String::as_str).collect::<Vec<_>>(), self.segment_bytes)
+        let all: Vec<_> = all.iter().map(String::as_str).collect();
+        self.shares.shorten_locks(resolve(&all, self.segment_bytes))
     }
 }

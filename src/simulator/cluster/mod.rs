@@ -30,6 +30,7 @@ use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
+use crate::shares::ShareModel;
 
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::story::{ClusterCounts, Narrator};
@@ -127,6 +128,7 @@ impl<'a> ClusterWorld<'a> {
             names: SimNames::new(seed, layout.nodes()),
             model: Model {
                 cleanup: layout.cleanup,
+                shares: ShareModel::new(&layout.shares),
                 has_replicas: true,
                 cluster,
                 access: layout.is_secured.then(|| AccessHistory::new(allows_everyone(seed))),

@@ -23,14 +23,17 @@ pub(super) type SocketId = usize;
 
 /// Requests between nodes that are so rarely in flight that planned faults seldom hit them. Some
 /// runs therefore break their connections on purpose.
-const RARE_CALLS: [ApiKey; 8] = [
+const RARE_CALLS: [ApiKey; 11] = [
     ApiKey::AlterPartition,
     ApiKey::AllocateProducerIds,
     ApiKey::AssignReplicasToDirs,
     ApiKey::BrokerRegistration,
     ApiKey::ControllerRegistration,
+    ApiKey::DeleteShareGroupState,
     ApiKey::Envelope,
     ApiKey::FetchSnapshot,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
     ApiKey::WriteTxnMarkers,
 ];
 

@@ -4,17 +4,21 @@
 //! leaders. Reads are routed by the newest metadata. A deposed leader may legally answer a read
 //! with old state, which the checks would report as a violation.
 
-use crate::metadata::{Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC};
+use crate::metadata::{
+    Image, OFFSETS_TOPIC, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+};
 use crate::prng::Prng;
 use crate::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::{
     add_offsets_to_txn::AddOffsetsToTxnRequest, add_partitions_to_txn::AddPartitionsToTxnRequest,
     consumer_group_heartbeat::ConsumerGroupHeartbeatRequest, delete_records::DeleteRecordsRequest,
-    end_txn::EndTxnRequest, heartbeat::HeartbeatRequest, init_producer_id::InitProducerIdRequest,
+    describe_share_group_offsets::DescribeShareGroupOffsetsRequest, end_txn::EndTxnRequest,
+    heartbeat::HeartbeatRequest, init_producer_id::InitProducerIdRequest,
     join_group::JoinGroupRequest, leave_group::LeaveGroupRequest, list_offsets::ListOffsetsRequest,
     offset_commit::OffsetCommitRequest, offset_fetch::OffsetFetchRequest, produce::ProduceRequest,
-    sync_group::SyncGroupRequest, txn_offset_commit::TxnOffsetCommitRequest,
-    write_txn_markers::WriteTxnMarkersRequest,
+    read_share_group_state_summary::ReadShareGroupStateSummaryRequest,
+    share_group_heartbeat::ShareGroupHeartbeatRequest, sync_group::SyncGroupRequest,
+    txn_offset_commit::TxnOffsetCommitRequest, write_txn_markers::WriteTxnMarkersRequest,
 };
 use crate::protocol::{ApiKey, Array, Message, RequestHeader, Writer, write_request};
 use crate::record::coordinator_partition;
@@ -76,7 +80,9 @@ impl<'a> FramedRequest<'a> {
     }
 
     pub(super) fn is_read(&self) -> bool {
-        self.is_assigning() || matches!(self.api, ApiKey::ListOffsets | ApiKey::OffsetFetch)
+        use ApiKey::{ListOffsets, OffsetFetch, ReadShareGroupStateSummary};
+        self.is_assigning()
+            || matches!(self.api, ListOffsets | OffsetFetch | ReadShareGroupStateSummary)
     }
 
     /// The leader or coordinator to which this request must go. The node id is -1 if that partition
@@ -89,6 +95,16 @@ impl<'a> FramedRequest<'a> {
         leader()
             .or_else(|| coordinator(image, OFFSETS_TOPIC, self.group()?))
             .or_else(|| coordinator(image, TRANSACTIONS_TOPIC, self.transactional_id()?))
+            .or_else(|| coordinator(image, SHARE_STATE_TOPIC, &self.share_partition()?))
+    }
+
+    /// The key by which a share partition's coordinator is chosen.
+    fn share_partition(&self) -> Option<String> {
+        let request = (self.api == ApiKey::ReadShareGroupStateSummary)
+            .then(|| self.decode::<ReadShareGroupStateSummaryRequest<'_>>())?;
+        let topic = request.topics.iter().next()?;
+        let partition = topic.partitions.iter().next()?.partition;
+        Some(format!("{}:{}:{partition}", request.group_id, topic.topic_id))
     }
 
     fn partition(&self) -> Option<(&'a str, Uuid, i32)> {
@@ -124,6 +140,10 @@ impl<'a> FramedRequest<'a> {
             ApiKey::TxnOffsetCommit => self.decode::<TxnOffsetCommitRequest<'_>>().group_id,
             ApiKey::ConsumerGroupHeartbeat => {
                 self.decode::<ConsumerGroupHeartbeatRequest<'_>>().group_id
+            }
+            ApiKey::ShareGroupHeartbeat => self.decode::<ShareGroupHeartbeatRequest<'_>>().group_id,
+            ApiKey::DescribeShareGroupOffsets => {
+                self.decode::<DescribeShareGroupOffsetsRequest<'_>>().groups.iter().next()?.group_id
             }
             ApiKey::OffsetFetch => {
                 let request = self.decode::<OffsetFetchRequest<'_>>();

@@ -14,6 +14,7 @@ use crate::check::session::LeaderDuties;
 use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated};
 use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
+use crate::model::CLUSTER_PACE;
 use crate::types::{NodeId, TopicPartition, Uuid};
 
 #[derive(Debug, Default)]
@@ -61,6 +62,8 @@ impl ClusterWorld<'_> {
         else {
             return;
         };
+        let (node, now) = (node_id(place.node), self.now / CLUSTER_PACE);
+        self.model.shares.observe(node, place.process, shard, now);
         self.model.judge("repaired", repaired::check_alarms(&self.model, shard.store()));
         let has_session = shard.store().has_session(self.nodes[place.node].clock(self.now).instant);
         for partition in shard.store().partitions() {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::broker::{SimBroker, Wish, shard_configs};
-use super::client::{Client, Consumer, Deleter, Member, Mover, Producer};
+use super::client::{Client, Consumer, Deleter, Member, Mover, Producer, share_clients};
 use super::disks::Disks;
 use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
@@ -22,6 +22,7 @@ use super::settings::{
     acknowledges_from_memory, cleanup, compression, copies_on_write, directories, has_transactions,
     loses_memory, members, modes, sets_clock, settings,
 };
+use super::shares::{ShareModel, SharePlan};
 use super::{balancing, check};
 use crate::balance::ThreadTimes;
 use crate::config::BrokerSettings;
@@ -30,7 +31,7 @@ use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Effect, Exit, Input, LoginCheck, Message, TransferredConnection};
-use crate::types::{Instant, Now, ShardId, Timestamp};
+use crate::types::{Instant, NodeId, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
 
@@ -192,8 +193,10 @@ impl World {
         others.extend(modes(config.seed, config.producers));
         let compression = compression(config.seed);
         others.extend(compression.map(|codec| format!("compression.type={codec}")));
-        let settings = settings(&mut prng, &directories, &others);
-        let sets_clock = sets_clock(config.seed);
+        let share_plan = SharePlan::new(config.seed, 1);
+        others.extend_from_slice(&share_plan.settings);
+        let settings = share_plan.shorten_locks(settings(&mut prng, &directories, &others));
+        let (sets_clock, shares) = (sets_clock(config.seed), ShareModel::new(&share_plan));
         let mut world = Self {
             planned: config.planned(),
             config,
@@ -224,7 +227,12 @@ impl World {
             wake_at: Vec::new(),
             links: BTreeMap::new(),
             next_connection: 1,
-            model: Model { cleanup, recompresses: compression.is_some(), ..Model::default() },
+            model: Model {
+                cleanup,
+                shares,
+                recompresses: compression.is_some(),
+                ..Model::default()
+            },
             replicas: replicas::Replicas::default(),
             winding_down: false,
             settings: Arc::new(settings),
@@ -269,6 +277,7 @@ impl World {
         if is_secured(self.config.seed) {
             self.secure();
         }
+        share_clients(&self.model, &mut self.prng).into_iter().for_each(|it| self.add_client(it));
     }
 
     fn add_client(&mut self, client: Client) {
@@ -341,8 +350,15 @@ impl World {
     }
 
     /// Builds the violation for a run that does not finish. If only a consumer group is unfinished,
-    /// the violated property is `processed`, and otherwise `finish`.
+    /// the violated property is `processed`. It is `settled` if a share group is, and otherwise
+    /// `finish`.
     fn unfinished(&self, what: &str) -> Violation {
+        if let Err(lag) = check::settled::check_end(&self.model)
+            && self.winding_down
+            && self.is_serving()
+        {
+            return Violation::of("settled")(format!("{what}: {lag}"));
+        }
         let is_done = |client: &Client| matches!(client, Client::Member(_)) || client.is_done();
         match check::processed::check_end(&self.model) {
             Err(what) if self.is_serving() && self.clients.iter().all(is_done) => {
@@ -382,6 +398,7 @@ impl World {
             && !self.has_moves()
             && self.replicas_are_equal()
             && check::processed::check_end(&self.model).is_ok()
+            && check::settled::check_end(&self.model).is_ok()
             && (!acknowledges_from_memory(self.config.seed) || self.is_all_on_disk())
     }
 
@@ -538,6 +555,9 @@ impl World {
         let mut wishes = std::mem::take(&mut self.wishes);
         broker.end_turn(now, shard, &mut self.disks, &mut wishes);
         let deadline = broker.shard(shard).and_then(|shard| shard.deadline());
+        if let Some(shard) = broker.shard(shard) {
+            self.model.shares.observe(NodeId::new(1), self.life, shard, self.now);
+        }
         self.show_access(shard, AccessHistory::observe);
         let exits = self.grant(&mut wishes);
         self.wishes = wishes;

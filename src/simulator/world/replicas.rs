@@ -156,6 +156,7 @@ impl World {
         let cut = peers.replicated.plus(kept as i64);
         peers.cut = Some(peers.cut.map_or(cut, |pending| pending.min(cut)));
         peers.ends.clear();
+        self.model.shares.interrupt_term((id.topic, id.partition.get()));
         self.tell(id, ReplicationInput::Diverged(cut));
         if self.report.cuts_in_truncation < CUTS_MAX && self.prng.percent(15) {
             self.replicas.cut_after.get_or_insert(self.prng.below(TRUNCATION_REQUESTS));
