@@ -195,6 +195,13 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRoom => &["finish"],
         // "processed": if only the offsets topic stalls, only groups fail to finish.
         Bug::ForgetRelease => &["finish", "processed"],
+        _ => feature_catchers(bug),
+    }
+}
+
+/// Like [`catchers`], for bugs that need a run with a certain feature.
+fn feature_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
         _ if !security_catchers(bug).is_empty() => security_catchers(bug),
         _ if !share_catchers(bug).is_empty() => share_catchers(bug),
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
