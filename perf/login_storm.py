@@ -3,8 +3,9 @@
 
     perf/login_storm.py target/release/millstream
 
-The broker measures its turns in wall time. Its shard therefore runs at real-time priority, which
-needs root, so that no other thread's time counts as a part of a turn.
+The broker measures its turns in wall time. Its shard therefore gets a processor for itself, so that
+no other thread's time counts as a part of a turn. Real-time priority would not do: Linux interrupts
+such a thread for 50 ms at a time in favor of the others.
 """
 
 import asyncio
@@ -125,9 +126,11 @@ def main() -> None:
         make_certificates(folder)
         broker = serve(sys.argv[1], folder)
         try:
+            own, *others = os.sched_getaffinity(0)
+            os.sched_setaffinity(0, others)
             for task in Path(f"/proc/{broker.pid}/task").iterdir():
-                if (task / "comm").read_text().startswith("shard"):
-                    os.sched_setscheduler(int(task.name), os.SCHED_FIFO, os.sched_param(1))
+                is_shard = (task / "comm").read_text().startswith("shard")
+                os.sched_setaffinity(int(task.name), [own] if is_shard else others)
             asyncio.run(storm(folder))
         finally:
             broker.terminate()
