@@ -65,7 +65,7 @@ TEAMS = {
     "mixed-again": [("franz_go", "consumer"), ("confluent", "classic"), ("java", "consumer")],
 }
 # The members of a share group, in the same form.
-SHARERS = [("java", "share"), ("confluent", "share")]
+SHARERS = [("confluent", "share"), ("java", "share")]
 # A commit that it was about to do when it was frozen it does as a member of the next generation, and so
 # takes the group back. Kafka allows that too.
 NOT_FROZEN = {"kafka_go"}

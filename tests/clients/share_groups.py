@@ -31,13 +31,18 @@ def confirmed_by(member):
     return [(int(partition), int(offset)) for partition, *offsets in rows for offset in offsets]
 
 
+def origin(letter):
+    headers = {it["key"]: it["value"] for it in json.loads(letter)["headers"]}
+    return int(headers["__dlq.errors.partition"]), int(headers["__dlq.errors.offset"])
+
+
 class ShareGroup:
     """A topic, and the group of the same name. Members of the team's clients join in turn."""
 
     def __init__(self, broker, name, data, scratch, team=SHARERS):
         self.broker, self.name, self.data, self.scratch = broker, name, data, scratch
         self.team, self.clients = itertools.cycle(team), {}
-        self.produced = 0
+        self.produced, self.has_letters = 0, False
         broker.create_topic(name, PARTITIONS)
         broker.run("configs", "set", "--group", name, "share.auto.offset.reset=earliest")
 
@@ -85,6 +90,26 @@ class ShareGroup:
                 raise Failed(f"members finish no records {when}: {words}")
             self.finish_more(when)
 
+    def keep_dead_letters(self):
+        """Raises share.version to a level that Kafka 4.3 nodes lack."""
+        self.has_letters = True
+        self.broker.run("cluster", "set-feature", "share.version=2")
+        self.broker.create_topic(f"dlq.{self.name}", PARTITIONS)
+        self.broker.run("configs", "set", "--topic", f"dlq.{self.name}", "errors.deadletterqueue.group.enable=true")
+        self.broker.run("configs", "set", "--group", self.name, f"errors.deadletterqueue.topic.name=dlq.{self.name}")
+
+    def check_letters(self, confirmed):
+        """Each rejected record gets a letter, and no accepted one has a letter."""
+        rejected = {(partition, offset) for partition, offset in confirmed if offset % 10 == 7}
+        end, letters = time.monotonic() + TIMEOUT_SECONDS, set()
+        while missing := rejected - letters:
+            if time.monotonic() > end:
+                raise Failed(f"{len(missing)} rejected records have no dead letter: {sorted(missing)[:20]}")
+            letters = set(map(origin, self.broker.run("consume", f"dlq.{self.name}", "--format", "json").splitlines()))
+        if accepted := letters & (confirmed - rejected):
+            raise Failed(f"{len(accepted)} accepted records have a dead letter: {sorted(accepted)[:20]}")
+        return f", {len(letters)} dead letters"
+
     def verdict(self, expected=None):
         """The members leave. Those that are `expected`, by default all, must still be at work."""
         self.involve(expected or self.members, "at the end")
@@ -94,12 +119,14 @@ class ShareGroup:
         if twice := sorted(place for place, count in confirmed.items() if count > 1):
             raise Failed(f"{len(twice)} records came again after their confirmed acknowledgement: {twice[:20]}")
         again = sum(len(member.places()) for member in self.members) - self.produced
-        return f"{self.produced} records shared, {len(confirmed)} of them confirmed, {again} processed twice"
+        letters = self.check_letters(set(confirmed)) if self.has_letters else ""
+        return f"{self.produced} records shared, {len(confirmed)} of them confirmed, {again} processed twice{letters}"
 
 
 def lives(team, broker, topic, data, scratch):
     """A member is killed, then the broker while records are in flight, and another member is frozen."""
     group = ShareGroup(broker, topic, data, scratch, team)
+    group.keep_dead_letters()
     try:
         first, second, third = (group.join() for _ in range(3))
         group.involve(group.members, "at the start")
