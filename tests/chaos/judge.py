@@ -13,6 +13,11 @@ from clients import Failed
 from cluster import METADATA_TOPIC, say
 
 LIGHT = ("--rate", "300")
+SHARED = (*LIGHT, "--share-consumers", "2")
+SHARED_SETTINGS = {
+    "share.coordinator.state.topic.num.partitions": 3,
+    "group.share.min.heartbeat.interval.ms": 500, "group.share.heartbeat.interval.ms": 500,
+}
 HEAVY = ("--rate", "30", "--record-size", "400KiB", "--batch-bytes", "400KiB")
 
 

@@ -125,10 +125,12 @@ def all_producers(cluster):
     return f"{len(FAMILIES)} clients, {compare_replicas(cluster)}"
 
 
-def share_group(cluster, name, assignment):
+def share_group(cluster, name, assignment, has_letters=False):
     """A topic of that name, and a Java and a librdkafka consumer that share it."""
     data = Data(cluster.folder / name, records(0))
     group = share_groups.ShareGroup(AsBroker(cluster, assignment=assignment), name, data, cluster.folder)
+    if has_letters:
+        group.keep_dead_letters()
     group.join()
     group.join()
     return group
@@ -190,7 +192,7 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD, share
 def all_groups(cluster):
     """Groups of each family and of both protocols, and a share group, go on while each node is killed."""
     nodes = cluster.found(PATIENT | GROUP_SETTINGS | SHARE_SETTINGS)
-    sharers = share_group(cluster, "shared", admin.SPREAD)
+    sharers = share_group(cluster, "shared", admin.SPREAD, has_letters=True)
     teams = [team for team, members in TEAMS.items() if len(members) == 1]
     summary = consume_through(cluster, teams, [(faults.killed, node) for node in nodes], sharers=sharers)
     return f"{summary}, {sharers.verdict()}, {compare_replicas(cluster)}"

@@ -9,7 +9,7 @@ import faults
 from cases import case
 from cluster import PATIENT, expect, say
 from disks import Disk, VolatileDisk
-from judge import HEAVY, LIGHT, Traffic, compare_replicas
+from judge import HEAVY, SHARED, SHARED_SETTINGS, Traffic, compare_replicas
 from protection import ALL_PLAIN, ALL_SCRAM, BRIEF_SCRAM, MUTUAL_TLS
 from sandbox import shell
 
@@ -27,9 +27,9 @@ def survive(cluster, traffic, fault, node):
 
 
 @case("chaos", MUTUAL_TLS)
-def kills(cluster, load=LIGHT):
+def kills(cluster, load=SHARED):
     """kill -9 of each node, of the active controller with an immediate start, and of all at once."""
-    nodes, traffic = cluster.found(), Traffic(cluster, load=load)
+    nodes, traffic = cluster.found(SHARED_SETTINGS), Traffic(cluster, load=load)
     for node in nodes:
         survive(cluster, traffic, faults.killed, node)
     for _ in range(3):

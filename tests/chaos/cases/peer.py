@@ -15,7 +15,7 @@ from cases.share_moves import share_across
 from cases.replication import elect_uncleanly, expect_waiting_for
 from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, expect, say, uuid_text
-from judge import Traffic, compare_replicas
+from judge import SHARED, SHARED_SETTINGS, Traffic, compare_replicas
 from nodes import CLUSTER_ID, KafkaNode, kafka_tool
 from protection import ALL_SCRAM, CERTIFICATE, MUTUAL_TLS, PLAIN, SCRAM, SCRAM_BROKERS, Protection, password_of
 
@@ -97,7 +97,7 @@ def repair_from(cluster, node, kafka):
 def kafka_broker(cluster):
     """A Kafka broker under Millstream's controllers, which fail over; it starts from their snapshot."""
     cluster.has_internal_listener = True
-    cluster.found(SETTINGS | PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 500})
+    cluster.found(SETTINGS | SHARED_SETTINGS | PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 500})
     folder = cluster.controller().replica(METADATA_TOPIC, 0)
     cluster.wait("a snapshot", lambda: any(int(it.name[:20]) for it in folder.glob("*.checkpoint")))
     kafka = cluster.add(4, "broker", kind=KafkaNode)
@@ -108,7 +108,7 @@ def kafka_broker(cluster):
     wire.checked(kafka.call("CreateTopics", 7, seconds=60, topics=topics))
     share_credentials(cluster, cluster[1], kafka)
     repair_from(cluster, cluster[1], kafka)
-    traffic = Traffic(cluster, MIXED)
+    traffic = Traffic(cluster, MIXED, load=SHARED)
     transact_across(cluster, [cluster.controller()])
     with faults.killed(cluster, kafka):
         traffic.flows()
