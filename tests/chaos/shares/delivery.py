@@ -120,6 +120,8 @@ def sessions(script):
 @scenario
 def endings(script):
     script.begin(6)
+    # A group that returns without any session is loaded again, which may lose the count of its last delivery.
+    script.member("bystander").poll(None, topics=[])
     first, second, third, fourth = map(script.member, ("first", "second", "third", "fourth"))
     first.fetch("acquire")
     first.acknowledge("close by an acknowledgement", (0, 0, ACCEPT), epoch=CLOSE)
