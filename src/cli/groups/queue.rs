@@ -34,6 +34,7 @@ impl Queue {
     pub(super) fn all(
         cluster: &mut Cluster,
         id: &str,
+        group: &Group,
         leaders: &mut Leaders<'_>,
     ) -> Result<Vec<Self>, CliError> {
         let stored = share_groups::progress(cluster, id).map_err(|error| with_remedy(id, error))?;
@@ -48,7 +49,11 @@ impl Queue {
             let live = figures
                 .find(|it| it.partition == *index && it.group == id && it.topic_id == topic_id);
             let (extent, live) = (extents.get(&partition).copied(), live.cloned());
-            queues.push(Self { partition, stored, extent, live, age_nanos: None });
+            let mut queue = Self { partition, stored, extent, live, age_nanos: None };
+            if group.is_at_rest() && queue.has_stale_leader() {
+                queue.live = None;
+            }
+            queues.push(queue);
         }
         let oldest = queues.iter().filter_map(|it| Some((it.partition.clone(), it.oldest()?)));
         let ages = ages(cluster, oldest)?;
@@ -57,6 +62,14 @@ impl Queue {
             queue.age_nanos = ages.get(&queue.partition).copied().or(is_finished.then_some(0));
         }
         Ok(queues)
+    }
+
+    /// Returns true if the leader's start offset contradicts the stored state. A leader learns of a
+    /// reset only with the next fetch. While members acknowledge, the two differ for other reasons.
+    fn has_stale_leader(&self) -> bool {
+        let Some((live, (_, end))) = self.live_start().zip(self.extent) else { return false };
+        self.stored.start.is_some_and(|stored| live < stored)
+            || self.stored.lag.is_some_and(|lag| live > end.plus(-lag))
     }
 
     fn live_start(&self) -> Option<Offset> {

@@ -60,7 +60,7 @@ impl Standing {
     ) -> Result<Self, CliError> {
         let group = describe(cluster, id).map_err(|error| with_remedy(id, error))?;
         if group.is_share {
-            let queues = Queue::all(cluster, id, leaders)?;
+            let queues = Queue::all(cluster, id, &group, leaders)?;
             return Ok(Self { id: id.to_owned(), group, positions: Vec::new(), queues });
         }
         let committed = committed(cluster, id).map_err(|error| with_remedy(id, error))?;

@@ -46,6 +46,7 @@ fn a_queue_is_consumed_described_reset_and_deleted() {
     assert_eq!(consume(&broker, "--from 1 --max 1"), "1:1,");
     assert_eq!(consume(&broker, "--from beginning --max 1 --release"), "2:1,");
     assert_eq!(consume(&broker, "--max 1 --reject"), "2:2,");
+    assert_eq!(described(&broker, "in_flight redelivered"), json!([0, 1]));
     hold_two_records(&broker);
     broker.restart();
     let rest = run(&broker, "consume t --share-group g");
@@ -83,8 +84,8 @@ fn hold_two_records(broker: &Node) {
     while consumer.poll(wait, Some(2), |_, _| AcknowledgeType::Accept).unwrap() != SharePoll::Busy {
         assert!(begun.elapsed() < PATIENCE);
     }
-    let figures = described(broker, "start_offset lag waiting in_flight redelivered members");
-    assert_eq!(figures, json!([3, 5, 3, 2, 1, 1]));
+    let figures = described(broker, "start_offset lag waiting in_flight members");
+    assert_eq!(figures, json!([3, 5, 3, 2, 1]));
     assert!(described(broker, "lag_seconds")[0].as_f64().unwrap() > 0.0);
     refuses(broker, "groups reset-offsets g --all-topics --to end --execute", "stop its consumers");
     refuses(broker, "groups delete g", "stop its consumers");
