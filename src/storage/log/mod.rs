@@ -36,7 +36,7 @@ use std::collections::VecDeque;
 use self::active::{Active, Sealing};
 use self::retention::Removals;
 use self::tail::Tail;
-use self::token::{Step, Token};
+use self::token::{Step, Token, token};
 use self::writer::{Goal, SegmentWriter};
 use crate::io::{
     BLOCK_BYTES, DiskError, DiskOp, DiskQueue, DiskResult, FileName, round_down_to_block,
@@ -790,10 +790,6 @@ impl Log {
         }
         self.pump(queue);
     }
-}
-
-fn token(step: Step) -> u32 {
-    Token { step, serial: 0, number: 0 }.encode()
 }
 
 fn is_before(synced: Place) -> impl Fn(Offset, Position) -> bool {

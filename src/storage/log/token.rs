@@ -51,6 +51,11 @@ const STEPS: [Step; 14] = [
     Step::SetAside,
 ];
 
+/// The token of a request that only its step identifies.
+pub(super) fn token(step: Step) -> u32 {
+    Token { step, serial: 0, number: 0 }.encode()
+}
+
 /// Identifies a log's disk request by its kind, segment writer and request number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Token {
