@@ -11,6 +11,7 @@ mod many;
 mod memory;
 mod records;
 mod requests;
+mod shares;
 mod target;
 mod transactions;
 mod words;

@@ -99,6 +99,7 @@ fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
         _ => {
             return administration::good(api, version, NAME)
                 .or_else(|| groups::good(api, version, NAME))
+                .or_else(|| super::shares::good(api, version, NAME))
                 .or_else(|| super::transactions::good(api, version, NAME));
         }
     })
