@@ -45,19 +45,19 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             )
         }
         ApiKey::InitializeShareGroupState => {
-            by_default!(initialize_share_group_state::InitializeShareGroupStateRequest)
+            by_default!(initialize_share_group_state::InitializeShareGroupStateRequest<'_>)
         }
         ApiKey::ReadShareGroupState => {
-            by_default!(read_share_group_state::ReadShareGroupStateRequest)
+            by_default!(read_share_group_state::ReadShareGroupStateRequest<'_>)
         }
         ApiKey::WriteShareGroupState => {
-            by_default!(write_share_group_state::WriteShareGroupStateRequest)
+            by_default!(write_share_group_state::WriteShareGroupStateRequest<'_>)
         }
         ApiKey::DeleteShareGroupState => {
-            by_default!(delete_share_group_state::DeleteShareGroupStateRequest)
+            by_default!(delete_share_group_state::DeleteShareGroupStateRequest<'_>)
         }
         ApiKey::ReadShareGroupStateSummary => {
-            by_default!(read_share_group_state_summary::ReadShareGroupStateSummaryRequest)
+            by_default!(read_share_group_state_summary::ReadShareGroupStateSummaryRequest<'_>)
         }
         _ => return None,
     })
