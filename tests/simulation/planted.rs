@@ -119,7 +119,7 @@ fn share_catchers(bug: Bug) -> &'static [&'static str] {
 
 /// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
-    // Few seeds trigger the last four, so each simulator change would need a long search.
+    // Few seeds trigger these, so each simulator change would need a long search.
     let named = [
         Bug::AcceptStaleFetch,
         Bug::AcceptOldShareLeader,

@@ -30,11 +30,14 @@ pub(crate) fn read(
 ) -> Result<(Contents, Starts), Violation> {
     disks.abandon();
     let mut broker = SimBroker::new(shard_configs(1, prng, &settings));
-    let now = Now::new(Instant::new(1 << 60), Timestamp::new(1 << 41));
+    let at = |nanos: u64| Now::new(Instant::new((1 << 60) + nanos), Timestamp::new(1 << 41));
     let mut wishes = Vec::new();
-    broker.handle(now, 0, Input::Start, disks, &mut wishes);
+    broker.handle(at(0), 0, Input::Start, disks, &mut wishes);
     let mut serving = false;
-    for _ in 0..200_000 {
+    for turn in 0..200_000_u64 {
+        // The clock stands still, so that no timer changes the logs. A start that takes this long
+        // waits for paced work, such as the zeroing of a file, which needs the time to pass.
+        let now = at(turn.saturating_sub(10_000) * 1_000);
         broker.end_turn(now, 0, disks, &mut wishes);
         if wishes.is_empty() && serving {
             return contents(&mut broker, disks, now, compacts).map_err(Violation::of("contents"));
