@@ -466,3 +466,30 @@ fn bad_requests_get_the_codes_of_kafka_and_change_nothing() {
     assert_eq!(uninitialized.partitions, [(ErrorCode::UnknownServerError, OK)]);
     queue.broker.stop().unwrap();
 }
+
+#[test]
+fn thousands_of_groups_and_sessions_take_little_memory_and_end_at_the_limit() {
+    const SESSIONS_MAX: usize = 2000;
+    let folder = Folder::on_disk();
+    let queue = Queue::start(&folder, &[], &[]);
+    queue.produce(1, 2, 10);
+    let resident = || samples(&queue.broker.metrics().unwrap())["process_resident_memory_bytes"];
+    let (mut member, before) = (queue.member("", "a"), resident());
+    for number in 0..=SESSIONS_MAX {
+        let group: &str = format!("group-{number}").leak();
+        queue.initialize(group, 1, 0);
+        (member.terms.group_id, member.epoch) = (Some(group), 0);
+        if number < SESSIONS_MAX {
+            assert_eq!(member.fetch(&[]).acquired, [(0, 1, 1)], "{group}");
+        }
+    }
+    assert_eq!(code(member.poll().code), ErrorCode::ShareSessionLimitReached);
+    assert_eq!(queue.metric("partitions"), SESSIONS_MAX as f64);
+    let grown = resident() - before;
+    assert!(grown < f64::from(64 << 20), "{grown} bytes");
+
+    drop(member);
+    wait_for("the end of the sessions", || (queue.metric("sessions") == 0.0).then_some(()));
+    assert_eq!(queue.member("group-7", "b").fetch(&[]).acquired, [(0, 1, 2)]);
+    queue.broker.stop().unwrap();
+}
