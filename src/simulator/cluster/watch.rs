@@ -51,6 +51,8 @@ impl ClusterWorld<'_> {
         self.model.judge("memory", memory::check(broker));
         if place.shard == 0 {
             self.watch_metadata(place.node);
+        } else {
+            self.watch_standalone_image(place);
         }
         if self.layout.acknowledges_from_memory {
             self.note_serving_replicas(place);
@@ -114,7 +116,8 @@ impl ClusterWorld<'_> {
             self.model.judge("one_leader", self.seen.leaders.check(node_id(index), quorum));
         }
         if node.process.as_ref().is_some_and(|process| process.is_standalone) && node.is_serving() {
-            return self.publish(Arc::clone(shard.image()));
+            let image = Arc::clone(shard.image());
+            return self.publish_unless_older(image);
         }
         let Some(image) = shard.cluster_image().filter(|image| image.at.index > 0).cloned() else {
             return;
@@ -125,6 +128,23 @@ impl ClusterWorld<'_> {
             let before = before.unwrap_or_else(|| Arc::new(Image::new(image.cluster_id)));
             self.publish(Arc::clone(&image));
             self.image_committed(&before, &image);
+        }
+    }
+
+    /// Any shard of a standalone broker may be the first to apply the deletion of a topic.
+    fn watch_standalone_image(&mut self, place: ShardPlace) {
+        let node = &self.nodes[place.node];
+        if node.process.as_ref().is_some_and(|process| process.is_standalone)
+            && node.is_serving()
+            && let Some(shard) = node.shard(place.shard)
+        {
+            self.publish_unless_older(Arc::clone(shard.image()));
+        }
+    }
+
+    fn publish_unless_older(&mut self, image: Arc<Image>) {
+        if self.model.image().is_none_or(|known| known.at.index <= image.at.index) {
+            self.publish(image);
         }
     }
 
