@@ -19,7 +19,7 @@ impl Feature {
     }
 }
 
-/// The warning for an operator who raises a feature to `level`, if that level has a price.
+/// The warning shown on raising a feature to `level`, if the level shuts out nodes.
 pub fn consequence_of_level(name: &str, level: i16) -> Option<&'static str> {
     (name == SHARE_VERSION && level == DEAD_LETTERS_LEVEL).then_some(
         "share.version=2 enables dead letters, and shuts out Kafka 4.3 nodes: they support only \

@@ -157,7 +157,7 @@ impl ShareExchange {
     }
 
     /// Releases the session's records and removes it. The response waits for both, so that the
-    /// records are available to whoever fetches after it.
+    /// next fetch of any member can acquire the records.
     fn close(&mut self, ctx: &mut Context<'_>, session: &ShareSessionView, holder: &ShareHolder) {
         for &id in &*session.partitions {
             if ctx.image.partition(id).is_some() {

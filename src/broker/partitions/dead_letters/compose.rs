@@ -13,7 +13,7 @@ use crate::types::{Offset, Timestamp};
 
 /// Upper bound on the bytes of a letter's lengths, deltas and attributes.
 const FRAMING_BYTES_MAX: usize = 36;
-/// Limit on a record that is copied out of a compressed batch, whatever the topic would take.
+/// Limit on a record that is copied out of a compressed batch, even if the topic allows more.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
 /// The source of the keys and values of letters.

@@ -205,7 +205,7 @@ impl CoordinatorHost<'_> {
             (Wait::ShareCall(key, numbers), Answer::ShareState(response)) => {
                 self.share_call_answered(now, &key, numbers, *response);
             }
-            // The coordinator prunes again at its next interval, whatever the result.
+            // A failure needs no retry: the coordinator prunes again at its next interval.
             (Wait::Pruning(_), Answer::Deleted(_)) => {}
             (wait, answer) => unreachable!("{wait:?} was answered by {answer:?}"),
         }

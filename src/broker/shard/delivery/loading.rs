@@ -58,7 +58,7 @@ impl DeliveryHost<'_> {
         if let Some(id) = self.delivery.id_of(key)
             && let Some(share) = self.delivery.shares.get_mut(&id)
         {
-            // Offsets are altered or deleted while a group is empty, and nobody tells the leader.
+            // The leader is not notified when the offsets of an empty group are altered or deleted.
             // If the share partition is busy, a later fetch reloads it.
             let now = self.now.instant;
             let is_stale = generation > share.generation

@@ -40,7 +40,7 @@ const IDLE_MAX: Duration = Duration::from_secs(300);
 /// A shard loads no further share partition once its others take this much memory. Their offsets in
 /// flight do not count, since the limit of locks bounds those.
 const SHARES_BYTES_MAX: usize = 64 << 20;
-/// The key of a [`Reply`] whose answer nobody needs.
+/// The key of a [`Reply`] whose answer is ignored.
 const NO_SHARE: ShareId = 0;
 
 /// Identifies one load of a share partition, so that late answers miss its successor.
