@@ -24,11 +24,29 @@ SETTINGS = (
 BROKER = (*SETTINGS, "group.share.min.session.timeout.ms=6000", "group.share.session.timeout.ms=6000")
 
 
+# The times are those of the machine's monotonic clock.
+Delivery = collections.namedtuple("Delivery", "place count received confirmed")
+
+
 def confirmed_by(member):
-    """The partition and offset of each record whose acceptance or rejection the broker has confirmed."""
+    """Each delivery whose acceptance or rejection the broker has confirmed."""
     *lines, _torn = member.output.read_text().split("\n")
     rows = [line.split()[1:] for line in lines if line.startswith("confirmed ")]
-    return [(int(partition), int(offset)) for partition, *offsets in rows for offset in offsets]
+    return [
+        Delivery((int(partition), int(offset)), int(count), int(received), int(confirmed))
+        for partition, received, confirmed, *records in rows
+        for offset, count in (record.split(":") for record in records)
+    ]
+
+
+def came_again(deliveries):
+    """Whether one of a record's deliveries began after another one was confirmed.
+
+    Two confirmations alone do not show that. Like Kafka, the broker confirms an acknowledgement below the start offset
+    without effect, so a member whose lock has expired gets one too. That member has the lower delivery count.
+    """
+    pairs = itertools.permutations(deliveries, 2)
+    return any(later.received > first.confirmed and later.count >= first.count for first, later in pairs)
 
 
 def origin(letter):
@@ -115,8 +133,10 @@ class ShareGroup:
         self.involve(expected or self.members, "at the end")
         for member in self.running():
             member.leave()
-        confirmed = collections.Counter(place for member in self.members for place in confirmed_by(member))
-        if twice := sorted(place for place, count in confirmed.items() if count > 1):
+        confirmed = collections.defaultdict(list)
+        for delivery in itertools.chain.from_iterable(map(confirmed_by, self.members)):
+            confirmed[delivery.place].append(delivery)
+        if twice := sorted(place for place, deliveries in confirmed.items() if came_again(deliveries)):
             raise Failed(f"{len(twice)} records came again after their confirmed acknowledgement: {twice[:20]}")
         again = sum(len(member.places()) for member in self.members) - self.produced
         letters = self.check_letters(set(confirmed)) if self.has_letters else ""

@@ -25,7 +25,9 @@ class Share {
             while (!ended.get()) {
                 List<ConsumerRecord<byte[], byte[]>> finished = new ArrayList<>();
                 StringBuilder lines = new StringBuilder();
-                for (var record : consumer.poll(Duration.ofMillis(200))) {
+                var records = consumer.poll(Duration.ofMillis(200));
+                long received = System.nanoTime();
+                for (var record : records) {
                     AcknowledgeType verdict = verdict(record);
                     consumer.acknowledge(record, verdict);
                     if (verdict != AcknowledgeType.RELEASE) {
@@ -35,7 +37,7 @@ class Share {
                 }
                 System.out.print(lines);
                 consumer.commitSync().forEach((partition, error) -> error.ifPresentOrElse(
-                    System.err::println, () -> confirm(partition.partition(), finished)));
+                    System.err::println, () -> confirm(partition.partition(), received, finished)));
             }
         }
     }
@@ -47,9 +49,10 @@ class Share {
         return record.offset() % 10 == 7 ? AcknowledgeType.REJECT : AcknowledgeType.ACCEPT;
     }
 
-    static void confirm(int partition, List<ConsumerRecord<byte[], byte[]>> finished) {
-        StringBuilder line = new StringBuilder("confirmed " + partition);
-        finished.stream().filter(it -> it.partition() == partition).forEach(it -> line.append(" " + it.offset()));
+    static void confirm(int partition, long received, List<ConsumerRecord<byte[], byte[]>> finished) {
+        StringBuilder line = new StringBuilder("confirmed " + partition + " " + received + " " + System.nanoTime());
+        finished.stream().filter(it -> it.partition() == partition)
+            .forEach(it -> line.append(" " + it.offset() + ":" + it.deliveryCount().orElseThrow()));
         System.out.println(line);
     }
 }

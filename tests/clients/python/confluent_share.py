@@ -1,6 +1,7 @@
 """The verb `join` of ../README.md in a share group, with librdkafka's share consumer."""
 
 import sys
+import time
 
 import confluent_kafka as kafka
 from confluent_kafka import AcknowledgeType
@@ -17,7 +18,7 @@ def verdict(message):
 
 
 def process(consumer, messages):
-    finished = []
+    received, finished = time.monotonic_ns(), []
     for message in messages:
         if message.error():
             print(message.error(), file=sys.stderr)
@@ -30,8 +31,9 @@ def process(consumer, messages):
         if error:
             print(error, file=sys.stderr)
         else:
-            offsets = [it.offset() for it in finished if it.partition() == place.partition]
-            print(" ".join(map(str, ["confirmed", place.partition, *offsets])), flush=True)
+            records = [f"{it.offset()}:{it.delivery_count()}" for it in finished if it.partition() == place.partition]
+            words = ["confirmed", place.partition, received, time.monotonic_ns(), *records]
+            print(" ".join(map(str, words)), flush=True)
 
 
 def join(bootstrap, topic, group):
