@@ -32,6 +32,7 @@ const KEEPALIVE_OPENED: (Duration, Duration) = (Duration::from_secs(10), Duratio
 const KEEPALIVE_PROBES: u32 = 4;
 /// The most bytes that are encrypted or decrypted in one step.
 const TLS_STEP_BYTES: usize = 256 << 10;
+const TLS_PAGE_BYTES: usize = 4096;
 /// While a core has more encrypted bytes that sockets have refused, it encrypts one record at a time.
 const TLS_UNSENT_BYTES_MAX: usize = 16 << 20;
 
@@ -249,9 +250,13 @@ pub(super) struct TlsScratch {
 }
 
 impl TlsScratch {
+    /// The buffer begins in the middle of a page. rustls copies its bytes to 5 bytes after the start
+    /// of a page, and AMD's Zen 3 copies 16 times slower to a place just after its source's place
+    /// in the page.
     fn buffer(&mut self) -> &mut [u8] {
-        self.buffer.resize(TLS_STEP_BYTES, 0);
-        &mut self.buffer
+        self.buffer.resize(TLS_STEP_BYTES + TLS_PAGE_BYTES * 2, 0);
+        let start = self.buffer.as_ptr().align_offset(TLS_PAGE_BYTES) + TLS_PAGE_BYTES / 2;
+        &mut self.buffer[start..][..TLS_STEP_BYTES]
     }
 }
 
