@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -25,7 +25,7 @@ impl Suites {
     ) -> Result<Self, SecurityError> {
         let mut versions = versions(options)?;
         let mut provider = aws_lc_rs::default_provider();
-        let mut known = provider.cipher_suites;
+        let mut known: Vec<_> = provider.cipher_suites.into_iter().map(fastest).collect();
         // AES-128 takes the least CPU for each byte, and a server chooses by its own order.
         known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
         let (mut chosen, mut unknown) = (Vec::new(), Vec::new());
@@ -57,6 +57,19 @@ impl Suites {
         provider.cipher_suites = chosen;
         Ok(Self { provider: Arc::new(provider), versions })
     }
+}
+
+/// AWS-LC uses the vector AES instructions only together with AVX-512, and ring also without. On
+/// such a CPU (AMD's Zen 3), ring takes 0.16 s for a GiB instead of 0.28.
+fn fastest(suite: SupportedCipherSuite) -> SupportedCipherSuite {
+    #[cfg(target_arch = "x86_64")]
+    let prefers_ring = is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f");
+    #[cfg(not(target_arch = "x86_64"))]
+    let prefers_ring = false;
+    [ring::cipher_suite::TLS13_AES_128_GCM_SHA256, ring::cipher_suite::TLS13_AES_256_GCM_SHA384]
+        .into_iter()
+        .find(|other| prefers_ring && other.suite() == suite.suite())
+        .unwrap_or(suite)
 }
 
 fn java_name(suite: &SupportedCipherSuite) -> String {
