@@ -11,16 +11,27 @@ from broker import BINARY
 from clients import JAVA, Failed
 from logins import Endpoint, Login
 from protection import AUTHORIZER, protocol_of
-from sandbox import Machine, shell
+from sandbox import HERE, Machine, shell
 
 CLIENT_PORT, CONTROLLER_PORT, INTERNAL_PORT = 9092, 9093, 9094
 # Common in Compose files, and not the exact base64url form of 16 bytes.
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
 STOP_SECONDS = 90
+# Cases have no network, so their stage installs these with `earlier-kafka`.
+EARLIER_KAFKA = HERE.parents[1] / ".cache" / "kafka"
 
 
-def kafka_tool(name, *arguments):
-    return shell(*JAVA, name if name.startswith("kafka.") else f"org.apache.kafka.tools.{name}", *arguments)
+def java_of(release):
+    """The command that runs classes of an earlier Kafka release, or of the current one."""
+    if release is None:
+        return JAVA
+    if not (EARLIER_KAFKA / release).is_dir():
+        raise Failed(f"Kafka {release} is not installed: run tests/chaos/earlier-kafka {release}")
+    return [*JAVA[:4], "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{EARLIER_KAFKA / release}/*"]
+
+
+def kafka_tool(name, *arguments, release=None):
+    return shell(*java_of(release), name if name.startswith("kafka.") else f"org.apache.kafka.tools.{name}", *arguments)
 
 
 class Node(Machine):
@@ -29,6 +40,8 @@ class Node(Machine):
         "socket.request.max.bytes": 4 << 20, "admin.listen": "0.0.0.0:9644",
     }
     STOPPED = 0
+    # The Kafka release that formats the node, and that a Kafka node runs.
+    release = None
 
     def __init__(self, number, folder, roles):
         super().__init__(number)
@@ -101,7 +114,8 @@ class Node(Machine):
         return path
 
     def format(self, *options, cluster_id=CLUSTER_ID):
-        kafka_tool("kafka.tools.StorageTool", "format", f"--cluster-id={cluster_id}", "-c", self.properties(), *options)
+        arguments = ("format", f"--cluster-id={cluster_id}", "-c", self.properties(), *options)
+        kafka_tool("kafka.tools.StorageTool", *arguments, release=self.release)
 
     def command(self):
         return [self.binary, "serve", "--config", self.properties(), *self.options]
@@ -171,7 +185,8 @@ class KafkaNode(Node):
     java = JAVA
 
     def command(self):
-        return [*self.java, "-Dlog4j2.level=warn", "-Djava.net.preferIPv4Stack=true", "kafka.Kafka", self.properties()]
+        java = java_of(self.release) if self.release else self.java
+        return [*java, "-Dlog4j2.level=warn", "-Djava.net.preferIPv4Stack=true", "kafka.Kafka", self.properties()]
 
 
 def stop(nodes):
