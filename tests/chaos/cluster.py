@@ -18,6 +18,8 @@ from sandbox import host, shell
 
 WAIT_SECONDS = int(os.environ.get("CHAOS_WAIT_SECONDS", "120"))
 METADATA_TOPIC = "__cluster_metadata"
+# The directory id of each voter of a static quorum.
+NO_DIRECTORY = bytes(16)
 SETTINGS = {
     "broker.session.timeout.ms": 1500,
     "broker.heartbeat.interval.ms": 300,
@@ -180,9 +182,13 @@ class Cluster(contextlib.ExitStack):
         """What the leader of the quorum says."""
         topics = [{"topic_name": METADATA_TOPIC, "partitions": [{}]}]
         for node in self.live("controller"):
-            response = node.call("DescribeQuorum", 2, CONTROLLER_PORT, topics=topics)
+            has_directories = not node.release or node.release >= "3.9"
+            response = node.call("DescribeQuorum", 2 if has_directories else 1, CONTROLLER_PORT, topics=topics)
             if not wire.errors(response):
-                return response.topics[0].partitions[0]
+                quorum = response.topics[0].partitions[0]
+                for voter in quorum.current_voters:
+                    vars(voter).setdefault("replica_directory_id", NO_DIRECTORY)
+                return quorum
         raise wire.Refused(codes.NOT_LEADER_OR_FOLLOWER, "no controller leads")
 
     def controller(self):
@@ -200,7 +206,10 @@ class Cluster(contextlib.ExitStack):
                 (voter.replica_id, uuid_text(voter.replica_directory_id))
                 for voter in quorum.current_voters if voter.log_end_offset >= quorum.high_watermark
             }
-            return voters >= {(node.id, node.identity("directory.id")) for node in self.live("controller")}
+            return all(
+                voters & {(node.id, node.identity("directory.id")), (node.id, uuid_text(NO_DIRECTORY))}
+                for node in self.live("controller")
+            )
 
         self.wait("all controllers to vote", all_vote)
         self.settle_brokers()
