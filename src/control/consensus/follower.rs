@@ -151,13 +151,14 @@ impl Quorum {
         let (cluster_id, replica_id) = (self.cluster_text(), self.own.key.node.get());
         let request = FetchRequest {
             cluster_id: Some(&cluster_id),
+            replica_id,
             replica_state: fetch::ReplicaState { replica_id, replica_epoch: -1 },
             max_wait_ms: millis(wait),
             max_bytes,
             topics: Array::new(&topics),
             ..FetchRequest::default()
         };
-        Call::new(17..=18, &request)
+        Call::new(13..=18, &request)
     }
 
     /// Records a failed fetch. `is_final` means that the peer is certainly not the leader, because
