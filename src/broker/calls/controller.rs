@@ -136,6 +136,19 @@ pub(crate) fn envelope_refusal(response: CallResponse<'_>) -> Option<ErrorCode> 
     }
 }
 
+/// The warning about a forwarded request that the controller cannot read. Its client is
+/// disconnected, as by Kafka, so that it learns the versions of the present controller.
+pub(crate) fn unreadable_request_warning(api: ApiKey, response: CallResponse<'_>) -> Option<Event> {
+    let code = ErrorCode::from_code(response.decode::<EnvelopeResponse<'_>>().ok()?.error_code)?;
+    matches!(code, ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest).then(|| {
+        Event::ClusterProblem(format!(
+            "the controller refused a client's {api} request ({}), perhaps because it runs an \
+             older release: the client is disconnected, and can retry in the controller's version",
+            code.name()
+        ))
+    })
+}
+
 /// Extracts the response frame for the client.
 ///
 /// # Errors

@@ -28,6 +28,7 @@ use crate::handlers::{
     share_groups, share_state, streams_group_describe, streams_group_heartbeat, sync_group,
     telemetry, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
+use crate::peers::ServedVersions;
 use crate::protocol::ApiKey;
 use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
 use crate::request::access::Subject::{Groups, Records};
@@ -584,8 +585,20 @@ fn broker_handler(api: ApiKey) -> BoxedHandler {
     }
 }
 
+/// The APIs that a broker offers its clients. The controller decodes forwarded requests, so these
+/// are offered only in the versions that `controller` serves too.
+fn offered(
+    controller: Option<&ServedVersions>,
+) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
+    served(ListenerKind::Broker).filter_map(move |(api, own)| match controller {
+        Some(controller) if is_forwarded(api) => Some((api, controller.shared(api, &own)?)),
+        _ => Some((api, own)),
+    })
+}
+
 fn broker_apis(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    api_versions::list(ctx, frame, served(ListenerKind::Broker))
+    let cluster = ctx.cluster;
+    api_versions::list(ctx, frame, offered(cluster.controller_versions.as_ref()))
 }
 
 fn controller_apis(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffice<'_>) -> Handled {
@@ -608,5 +621,32 @@ pub fn without_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         // The quorum's APIs have no controller handler. Their broker handlers respond that the
         // cluster has no active controller.
         _ => broker_handler(frame.api)(ctx, frame),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forwarded_apis_are_offered_in_the_versions_of_the_controller() {
+        let older = ServedVersions::from_iter([
+            (ApiKey::AlterPartitionReassignments.key(), 0..=0),
+            (ApiKey::CreateTopics.key(), 0..=9),
+            (ApiKey::UpdateFeatures.key(), 3..=4),
+            (ApiKey::Fetch.key(), 0..=16),
+        ]);
+        let of = |api| offered(Some(&older)).find(|it| it.0 == api).map(|it| it.1);
+        assert_eq!(of(ApiKey::AlterPartitionReassignments), Some(0..=0));
+        assert_eq!(of(ApiKey::CreateTopics), Some(2..=7));
+        assert_eq!([of(ApiKey::UpdateFeatures), of(ApiKey::AddRaftVoter)], [None, None]);
+        assert_eq!(of(ApiKey::Fetch), Some(4..=18));
+    }
+
+    #[test]
+    fn a_millstream_controller_takes_nothing_from_the_offer() {
+        let own = served(ListenerKind::Controller).map(|(api, it)| (api.key(), it)).collect();
+        assert!(offered(Some(&own)).eq(served(ListenerKind::Broker)));
+        assert!(offered(None).eq(served(ListenerKind::Broker)));
     }
 }

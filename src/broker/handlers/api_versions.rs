@@ -85,6 +85,12 @@ fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
     is_for_clients.then(|| format!("{LISTENER_HINT}{}", cluster.inter_broker_listener))
 }
 
+/// Clients keep the features with the highest epoch that any broker has given them. In a cluster
+/// the epoch is therefore the offset of the last applied metadata record, as on Kafka's nodes.
+fn features_epoch(ctx: &Context<'_>) -> i64 {
+    if ctx.cluster.is_member { ctx.cluster.applied.get() - 1 } else { ctx.image.at.index as i64 }
+}
+
 fn respond(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
@@ -129,7 +135,7 @@ fn respond(
         error_code,
         api_keys: Array::new(&keys),
         supported_features: Array::new(&supported),
-        finalized_features_epoch: image.at.index as i64,
+        finalized_features_epoch: features_epoch(ctx),
         finalized_features: Array::new(&finalized),
         ..Default::default()
     };

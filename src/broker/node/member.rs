@@ -18,6 +18,7 @@ use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, Loader, MetadataRecord, RESTORED_EPOCH,
 };
 use crate::partitions::Topics;
+use crate::peers::ServedVersions;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallResult};
 use crate::request::{ClusterView, Identity};
@@ -78,6 +79,7 @@ pub struct Membership {
     lifecycle: Lifecycle,
     stage: MemberStage,
     has_controller: bool,
+    pub controller_versions: Option<ServedVersions>,
     /// Set once the cluster's metadata is known to be at least as new as the metadata that this
     /// node has stored. The node does not call the controller before then.
     may_register: bool,
@@ -140,6 +142,7 @@ impl Membership {
             lifecycle: Lifecycle::new(broker, controller, interval, timeout),
             stage: MemberStage::Starting,
             has_controller: false,
+            controller_versions: None,
             may_register: false,
             was_registered: false,
             acl_gap: None,
@@ -245,7 +248,9 @@ impl Membership {
         self.retry_at.take_if(|at| *at <= now.instant);
         // Copy the cluster's metadata only once it contains this run's registration. Before that,
         // it may be older than the local metadata.
-        if self.lifecycle.is_registered_in(cluster) {
+        if self.lifecycle.is_registered_in(cluster)
+            || self.may_register && self.lifecycle.cannot_register_in(cluster)
+        {
             self.was_registered = true;
             node.quorum.hold_joining(false);
         } else if self.was_registered && !node.is_broker() {
@@ -301,6 +306,7 @@ impl Membership {
         let view = ClusterView {
             is_member: true,
             controller,
+            controller_versions: self.controller_versions.clone(),
             session_until: Some(session_until),
             applied: self.applied,
         };

@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::dialing::Dialing;
-use super::handshake::{Handshake, HandshakeStep, PeerCheck, ServedVersions};
-use super::{Completion, Lane, Peer, ReceivedFrame};
+use super::handshake::{Handshake, HandshakeStep, PeerCheck};
+use super::{Completion, Lane, Peer, ReceivedFrame, ServedVersions};
 use crate::connection::{LENGTH_BYTES, Outbox};
 use crate::protocol::{
     ApiKey, Call, CallFailure, Link, LinkRequest, Message as _, RequestHeader, ResponseHeader,
@@ -120,6 +120,13 @@ impl Channel {
         }
     }
 
+    pub(super) fn served(&self) -> Option<&ServedVersions> {
+        match &self.stage {
+            ChannelStage::Ready(served, _) => Some(served),
+            _ => None,
+        }
+    }
+
     pub(super) fn connected(&mut self, now: Instant) {
         self.link.opened();
         let (handshake, call) = Handshake::begin(self.lane, self.peer.identity);
@@ -144,8 +151,8 @@ impl Channel {
         while let ChannelStage::Ready(served, _) = &self.stage
             && let Some((pending, call)) = self.unsent.pop_front()
         {
-            let versions = served.iter().find(|(key, _)| *key == pending.api.key());
-            if let Some(body) = versions.and_then(|(_, versions)| call.newest_of(versions)) {
+            if let Some(body) = served.of(pending.api).and_then(|versions| call.newest_of(versions))
+            {
                 self.write(now, pending.api, body);
                 self.sent.push_back(PendingCall { version: body.0, ..pending });
             } else {

@@ -5,9 +5,7 @@
 //! so a Kafka peer is checked with two other requests: DescribeConfigs, which succeeds only for the
 //! peer's own node id, and DescribeCluster.
 
-use core::ops::RangeInclusive;
-
-use super::{Lane, PeerIdentity};
+use super::{Lane, PeerIdentity, ServedVersions};
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -28,9 +26,6 @@ const PLAIN_VERSION: i16 = 3;
 const IDENTITY_VERSION: i16 = 5;
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const BROKER_RESOURCE: i8 = 4;
-
-/// A peer's versions by API key.
-pub(super) type ServedVersions = Vec<(i16, RangeInclusive<i16>)>;
 
 /// The result of checking the peer's identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,7 +84,16 @@ impl Handshake {
     pub(super) fn begin(lane: Lane, expected: Option<PeerIdentity>) -> (Self, Call) {
         let call = versions_call(expected);
         let asked = (call.api(), call.newest().0);
-        (Self { lane, expected, asked, served: Vec::new(), check: PeerCheck::Unchecked }, call)
+        (
+            Self {
+                lane,
+                expected,
+                asked,
+                served: ServedVersions::default(),
+                check: PeerCheck::Unchecked,
+            },
+            call,
+        )
     }
 
     /// Handles the response to the request in flight. Returns `None` if the peer does not speak the
@@ -164,7 +168,7 @@ impl Handshake {
         }
         // Only brokers serve Metadata, and only brokers need DescribeCluster to check their cluster
         // id. A controller's cluster id is checked by the quorum's Fetch requests.
-        let is_broker = self.served.iter().any(|(key, _)| *key == ApiKey::Metadata.key());
+        let is_broker = self.served.of(ApiKey::Metadata).is_some();
         match is_broker && self.serves(ApiKey::DescribeCluster, 0) {
             true => HandshakeStep::Ask(Call::new(0..=0, &DescribeClusterRequest::default())),
             false => self.done(),
@@ -172,7 +176,7 @@ impl Handshake {
     }
 
     fn serves(&self, api: ApiKey, version: i16) -> bool {
-        self.served.iter().any(|(key, versions)| *key == api.key() && versions.contains(&version))
+        self.served.of(api).is_some_and(|versions| versions.contains(&version))
     }
 
     fn done(&mut self) -> HandshakeStep {

@@ -7,6 +7,7 @@ mod handshake;
 mod names;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,6 +17,7 @@ use self::channel::Channel;
 pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;
 pub use self::names::NameLookup;
+pub use self::versions::ServedVersions;
 use crate::config::{ClusterSettings, SecurityProtocol};
 use crate::connection::Outbox;
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
@@ -283,6 +285,11 @@ impl Peers {
             channel.is_retired = true;
             self.close_if_retired(frame.connection);
         }
+    }
+
+    /// The versions of the node that sent `completion`, if its connection is still open.
+    pub fn served_by(&self, completion: &Completion) -> Option<&ServedVersions> {
+        self.channels.get(&completion.outcome.as_ref().ok()?.connection)?.served()
     }
 
     pub fn outbox(&self, connection: ConnectionId) -> Option<&Outbox> {

@@ -18,6 +18,7 @@ use crate::metadata::Image;
 use crate::partitions::{
     Answer, AppendOrder, Ask, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
 };
+use crate::peers::ServedVersions;
 use crate::prng::Prng;
 use crate::protocol::{ApiKey, Response};
 use crate::secrets::SecretSource;
@@ -54,6 +55,8 @@ pub struct ClusterView {
     pub is_member: bool,
     /// The active controller.
     pub controller: Option<(NodeId, Address)>,
+    /// The versions of the controller that last answered this node; `None` before that.
+    pub controller_versions: Option<ServedVersions>,
     /// After this time the controller may have fenced this broker. `None` for a standalone broker.
     pub session_until: Option<Instant>,
     /// All shards have applied the metadata log up to this offset.
@@ -63,7 +66,13 @@ pub struct ClusterView {
 impl ClusterView {
     pub fn new(is_member: bool) -> Self {
         let session_until = is_member.then_some(Instant::new(0));
-        Self { is_member, controller: None, session_until, applied: Offset::new(0) }
+        Self {
+            is_member,
+            controller: None,
+            controller_versions: None,
+            session_until,
+            applied: Offset::new(0),
+        }
     }
 }
 

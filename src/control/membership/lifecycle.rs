@@ -132,6 +132,13 @@ impl Lifecycle {
         }
     }
 
+    /// Whether the node is only a controller, and `metadata.version` is too low for the
+    /// registration of controllers.
+    pub fn cannot_register_in(&self, image: &Image) -> bool {
+        self.broker.is_none()
+            && (1..CONTROLLERS_FROM).contains(&image.feature_level(METADATA_VERSION))
+    }
+
     /// The time until which the controller will not fence the broker for missed heartbeats. Zero
     /// while the broker is catching up after an expired session.
     pub fn session_until(&self, applied: Offset) -> Instant {

@@ -196,7 +196,8 @@ impl Errands {
         None
     }
 
-    /// Handles the result of a call. Returns a warning if the controller has refused this broker.
+    /// Handles the result of a call. Returns a warning if the controller has refused this broker
+    /// or a forwarded request.
     pub(super) fn answered(&mut self, now: Now, key: u64, result: CallResult<'_>) -> Option<Event> {
         let errand = self.all.get_mut(&key)?;
         let is_unawaited = matches!(errand.kind, ErrandKind::ProducerIds(None));
@@ -212,6 +213,10 @@ impl Errands {
         if let Some((api, code)) = errand.refusal(response) {
             self.refused(now, key);
             return Some(calls::controller::refusal_warning(api, code));
+        }
+        let mut warning = None;
+        if let ErrandKind::Forward(deferred, _) = &errand.kind {
+            warning = calls::controller::unreadable_request_warning(deferred.api, response);
         }
         if let ErrandKind::Answered(_, end) = &mut errand.kind {
             *end = membership::high_watermark(response);
@@ -232,7 +237,7 @@ impl Errands {
             };
             self.push(now, ErrandKind::Answered(result, end), patience);
         }
-        None
+        warning
     }
 
     /// Ends or delays an errand whose call the controller has refused to this broker.

@@ -208,7 +208,11 @@ impl Shard {
                     }
                 }
                 Lane::Heartbeat => {
-                    self.with_membership(now, |it, parts| it.answered(now, parts, result))
+                    let served = self.peers.served_by(&completion).cloned();
+                    self.with_membership(now, |it, parts| {
+                        it.controller_versions = served.or_else(|| it.controller_versions.take());
+                        it.answered(now, parts, result)
+                    })
                 }
                 Lane::Probe(_) => {
                     self.caller().hang_up(|lane, _| lane == Lane::Probe(token));
