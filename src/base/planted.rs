@@ -278,6 +278,8 @@ bugs! {
     QuorumFoundsWithoutAll,
     /// A late pre-vote counts as a vote.
     QuorumCountsPreVotes,
+    /// A fetch response stands in for a vote, as it does for the pre-vote of an old voter.
+    QuorumInfersVotes,
     /// A snapshot holds the latest voter set instead of the one at its offset.
     QuorumSnapshotsLatestVoters,
     /// Startup keeps a log that a fetched snapshot has replaced.

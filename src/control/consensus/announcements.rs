@@ -45,7 +45,7 @@ impl Quorum {
                 topics: Array::new(&topics),
                 leader_endpoints: Array::new(&endpoints),
             };
-            self.call(CallPurpose::BeginEpoch, address, Call::new(1..=1, &request));
+            self.call(CallPurpose::BeginEpoch, address, Call::new(0..=1, &request));
         }
     }
 
@@ -83,10 +83,12 @@ impl Quorum {
             candidate_directory_id: key.directory,
         };
         let candidates: Vec<_> = successors.iter().map(candidate).collect();
+        let successor_ids: Vec<_> = successors.iter().map(|key| key.node.get()).collect();
         let (node, epoch) = (self.own.key.node, self.election.epoch);
         let partitions = [PartitionData {
             leader_id: node.get(),
             leader_epoch: epoch,
+            preferred_successors: Array::new(&successor_ids),
             preferred_candidates: Array::new(&candidates),
             ..PartitionData::default()
         }];
@@ -99,7 +101,7 @@ impl Quorum {
             topics: Array::new(&topics),
             leader_endpoints: Array::new(&endpoints),
         };
-        let call = Call::new(1..=1, &request);
+        let call = Call::new(0..=1, &request);
         self.inform(format!(
             "node {node} resigns as leader of the metadata quorum in epoch {epoch}: {reason}"
         ));

@@ -1,5 +1,9 @@
 //! Changes of role and epoch, pre-votes (KIP-996) and votes.
+//!
+//! Kafka before 4.0 has no pre-vote, and would read one as a vote. Such a voter's fetch response
+//! stands in for its pre-vote: it counts as granted if the voter follows no leader.
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -11,17 +15,22 @@ use super::voters::{ReplicaKey, address};
 use super::{Quorum, QuorumRole};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
-use crate::protocol::{Array, Call, CallResult, ErrorCode};
-use crate::types::{Address, CollectTree as _, Instant, NodeId};
+use crate::protocol::{Array, Call, CallFailure, CallResult, ErrorCode};
+use crate::types::{Address, CollectTree as _, Instant, NodeId, Uuid};
 
 /// How long a voter delays its own candidacy after granting a pre-vote, in multiples of the retry
 /// back-off.
 const DEFERENCE_TURNS: u32 = 5;
 
+/// The first version of `Vote` that can carry a pre-vote.
+pub(super) const PRE_VOTE_VERSION: i16 = 2;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum VoteAnswer {
     Absent,
     Rejected,
+    /// The voter runs, but serves no version with pre-votes.
+    Unsupported,
     Granted,
 }
 
@@ -56,7 +65,12 @@ impl Quorum {
         assert!(state.epoch >= self.election.epoch, "the quorum's epoch never falls");
         if state != self.election {
             self.election = state;
-            self.storage.store_election(state);
+            let is_static = self.kraft_version() == 0 && !self.static_voters.is_empty();
+            self.storage.store_election(if is_static {
+                state.encode_static()
+            } else {
+                state.encode()
+            });
         }
     }
 
@@ -186,7 +200,9 @@ impl Quorum {
                     pre_vote: is_pre_vote,
                     ..Default::default()
                 };
-                self.call(CallPurpose::Vote(voter.node), address, self.vote_call(voter, candidacy));
+                let oldest = if is_pre_vote { PRE_VOTE_VERSION } else { 0 };
+                let call = self.vote_call(voter, candidacy, oldest..=PRE_VOTE_VERSION);
+                self.call(CallPurpose::Vote(voter.node), address, call);
             }
         }
     }
@@ -198,7 +214,12 @@ impl Quorum {
         self.enter(QuorumRole::Candidate(ballot));
     }
 
-    pub(super) fn vote_call(&self, voter: ReplicaKey, candidacy: vote::PartitionData) -> Call {
+    pub(super) fn vote_call(
+        &self,
+        voter: ReplicaKey,
+        candidacy: vote::PartitionData,
+        versions: RangeInclusive<i16>,
+    ) -> Call {
         let partitions = [vote::PartitionData {
             replica_id: self.own.key.node.get(),
             voter_directory_id: voter.directory,
@@ -212,11 +233,13 @@ impl Quorum {
             voter_id: voter.node.get(),
             topics: Array::new(&topics),
         };
-        Call::new(2..=2, &request)
+        Call::new(versions, &request)
     }
 
     pub(super) fn vote_answered(&mut self, call: &SentCall, voter: NodeId, result: CallResult<'_>) {
-        let mut answer = VoteAnswer::Absent;
+        let lacks_pre_vote = matches!(result, Err(CallFailure::Unsupported))
+            && matches!(self.role, QuorumRole::Prospective(_));
+        let mut answer = if lacks_pre_vote { VoteAnswer::Unsupported } else { VoteAnswer::Absent };
         if let Ok(response) = decoded::<VoteResponse<'_>>(result)
             && let Some(partition) = metadata_partition!(response)
             && !self.ends_as_superseded(&call.address, partition.leader_epoch)
@@ -236,6 +259,26 @@ impl Quorum {
             *known = answer.max(*known);
             self.end_split_vote();
         }
+    }
+
+    /// Handles a refused fetch, whose response names `leader`, as the pre-vote of a voter that
+    /// knows none. A voter that names itself has resigned.
+    pub(super) fn infer_pre_vote(&mut self, call: &SentCall, leader: i32) {
+        let mut voters = self.other_voters(|_| true).into_iter();
+        let Some((voter, _)) = voters.find(|(_, at)| *at == call.address) else { return };
+        if !call.is_current || (leader >= 0 && leader != voter.node.get()) {
+            return;
+        }
+        let ballot = match &mut self.role {
+            QuorumRole::Prospective(ballot)
+                if ballot.answer(voter) == Some(VoteAnswer::Unsupported) =>
+            {
+                ballot
+            }
+            QuorumRole::Candidate(ballot) if planted(Bug::QuorumInfersVotes) => ballot,
+            _ => return,
+        };
+        ballot.answers.insert(voter.node, VoteAnswer::Granted);
     }
 
     /// If the vote is split, schedules a new election soon instead of waiting for the election
@@ -283,7 +326,12 @@ impl Quorum {
         }
         self.check_epoch(epoch)?;
         self.observe(epoch, -1, None);
-        if !self.may_vote() || (last < self.log.last() && !planted(Bug::QuorumVotesForStaleLog)) {
+        // The voters of a new static quorum are all empty, and have no leader to catch up with.
+        let is_first_election = self.settings.is_controller
+            && asked.voter_directory_id == Uuid::ZERO
+            && (last.end, self.log.end()) == (0, 0);
+        let may_vote = self.may_vote() || is_first_election;
+        if !may_vote || (last < self.log.last() && !planted(Bug::QuorumVotesForStaleLog)) {
             return Ok(false);
         }
         Ok(if asked.pre_vote {

@@ -89,7 +89,9 @@ impl Quorum {
     /// history of the cluster.
     fn catch_up_with_epoch(&mut self, fetch: &ReplicaFetch, high_watermark: i64) {
         let is_ahead = (1..=EPOCH_LEAD_MAX).contains(&(fetch.epoch - self.election.epoch));
-        let is_of_history = fetch.from <= self.log.last() && high_watermark <= self.log.end();
+        // Versions before 18 carry no high watermark.
+        let is_of_history = fetch.from <= self.log.last()
+            && (high_watermark <= self.log.end() || fetch.request.version < 18);
         if is_ahead && is_of_history && self.is_leader() {
             self.observe(fetch.epoch, -1, None);
         }

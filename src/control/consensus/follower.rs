@@ -217,6 +217,7 @@ impl Quorum {
         if partition.error_code != 0 {
             self.fetch_refused(call, error_of(partition.error_code));
             let hint = only(response.node_endpoints).and_then(|at| address(at.host, at.port));
+            self.infer_pre_vote(call, leader_id);
             return self.observe(leader_epoch, leader_id, hint);
         }
         let leader = NodeId::new(leader_id);

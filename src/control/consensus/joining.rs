@@ -4,6 +4,7 @@
 use core::time::Duration;
 
 use super::calls::{CallPurpose, SentCall, decoded, error_of, millis};
+use super::election::PRE_VOTE_VERSION;
 use super::layout::{REPAIR_FILE, VOTER_FILE};
 use super::requests::metadata_partition;
 use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, wire_endpoints};
@@ -58,7 +59,9 @@ impl VoterStanding {
 pub(super) fn probe_outcome(result: CallResult<'_>) -> Result<(), String> {
     let response: VoteResponse<'_> = decoded(result).map_err(|failure| failure.to_string())?;
     let code = metadata_partition!(response).map_or(response.error_code, |at| at.error_code);
+    let lacks_pre_vote = result.is_ok_and(|it| it.version < PRE_VOTE_VERSION);
     match error_of(code) {
+        ErrorCode::InvalidRequest if lacks_pre_vote && response.error_code == 0 => Ok(()),
         ErrorCode::None | ErrorCode::FencedLeaderEpoch => Ok(()),
         ErrorCode::InvalidVoterKey => Err("another node answers there".to_owned()),
         other => Err(other.name().to_owned()),
@@ -113,12 +116,13 @@ impl Quorum {
     }
 
     /// Builds a request that checks whether `voter` runs at an address. It is a pre-vote in epoch
-    /// 0, which changes no state and which any other node rejects.
+    /// 0, which changes no state and which any other node rejects. Kafka 3.9 reads it as a vote in
+    /// epoch 0, which it finds invalid after it has checked the cluster id.
     pub(super) fn probe_call(&self, voter: ReplicaKey) -> Call {
         let replica_directory_id = self.standing.probe_id;
         let probe =
             vote::PartitionData { replica_directory_id, pre_vote: true, ..Default::default() };
-        self.vote_call(voter, probe)
+        self.vote_call(voter, probe, 1..=PRE_VOTE_VERSION)
     }
 
     pub(super) fn begin_repair(&mut self) {

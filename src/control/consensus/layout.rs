@@ -96,6 +96,18 @@ impl ElectionState {
         text.into_bytes()
     }
 
+    /// Encodes format version 0, the only one that Kafka 3.7 reads. The list of voters stays empty:
+    /// Kafka then takes them from its settings.
+    pub(super) fn encode_static(self) -> Vec<u8> {
+        let (leader, epoch) = (self.leader.map_or(-1, NodeId::get), self.epoch);
+        let voted = self.voted.map_or(-1, |key| key.node.get());
+        let text = format!(
+            "{{\"clusterId\":\"\",\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":{voted},\
+             \"appliedOffset\":0,\"currentVoters\":[],\"data_version\":0}}"
+        );
+        text.into_bytes()
+    }
+
     /// Parses `quorum-state` in format version 1, or in version 0, which static quorums use.
     /// Splitting at commas is enough: the JSON values read here are numbers and ids, which contain
     /// no comma or escape.

@@ -4,7 +4,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::layout::{self, ElectionState, segment_name, snapshot_name};
+use super::layout::{self, segment_name, snapshot_name};
 use super::log::LogPoint;
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName};
 use crate::io::{MemoryRange, OpenMode};
@@ -168,8 +168,8 @@ impl QuorumStorage {
         self.push(JobPurpose::Optional, vec![OpenReserve, FillReserve]);
     }
 
-    pub(super) fn store_election(&mut self, state: ElectionState) {
-        let steps = replace_file(layout::ELECTION_FILE.to_owned(), state.encode());
+    pub(super) fn store_election(&mut self, state: Vec<u8>) {
+        let steps = replace_file(layout::ELECTION_FILE.to_owned(), state);
         match self.queue.iter_mut().find(|job| job.purpose == JobPurpose::Election) {
             Some(job) => job.steps = steps,
             None => self.push(JobPurpose::Election, steps),

@@ -179,6 +179,9 @@ impl Quorum {
             let response = RemoveRaftVoterResponse { throttle_time_ms, error_code, error_message };
             self.respond(to, &response);
         } else {
+            // A Kafka voter ends its process if it receives INVALID_REQUEST.
+            let is_fatal = error_code == ErrorCode::InvalidRequest.code();
+            let error_code = if is_fatal { ErrorCode::RequestTimedOut.code() } else { error_code };
             let leader = self.leader_for(to);
             let (host, port) =
                 leader.as_ref().map_or(("", 0), |(_, at)| (&at.host, at.port.into()));

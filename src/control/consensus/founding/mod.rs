@@ -149,6 +149,15 @@ impl Quorum {
                         .into(),
                 );
             }
+            // Kafka's controllers describe their cluster only from metadata.version 3.7-IV0 on.
+            // They still check the cluster id of each fetch.
+            ErrorCode::UnsupportedVersion => {
+                let id = self.cluster_id.or(self.settings.cluster_id);
+                return id.map(Introduction::Member).ok_or_else(|| {
+                    "it does not tell its cluster id below metadata.version 3.7: set CLUSTER_ID"
+                        .into()
+                });
+            }
             other => return Err(other.name().to_owned()),
         }
         if !response.cluster_id.is_empty() {
@@ -345,6 +354,14 @@ impl Quorum {
         if let QuorumPhase::StoringClusterId { found, is_founder } = &mut self.phase {
             let (found, is_founder) = (core::mem::take(found), *is_founder);
             self.begin_log(*found, is_founder);
+            // A static voter has no directory id, so this node may count as a voter whose records
+            // it lacks.
+            if !is_founder
+                && self.settings.is_controller
+                && self.static_voters.contains(self.own.key)
+            {
+                self.begin_repair();
+            }
         }
     }
 

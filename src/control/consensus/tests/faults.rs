@@ -2,6 +2,7 @@
 //! nodes. Some histories end with the loss of the majority and a recovery.
 
 use super::node::{DISK_BYTES, ms};
+use super::old_voters::PeerRelease;
 use super::world::QuorumWorld;
 use crate::consensus::InheritedImage;
 use crate::consensus::layout::{COMMITTED_FILE, decode_committed};
@@ -17,6 +18,12 @@ pub(super) fn run_history(seed: u64) {
     world.vary();
     // A history either changes voters or loses disks: both together could destroy the majority.
     let changes_voters = world.prng.percent(55);
+    if seed % 10 == 4 {
+        world.make_static();
+        world.mix_in(PeerRelease::Kafka37);
+    } else if seed % 10 == 8 {
+        world.mix_in(PeerRelease::Kafka39);
+    }
     for _ in 0..120 {
         for index in 0..world.nodes.len() {
             let failure = world.nodes[index].failure.as_deref();

@@ -5,6 +5,7 @@ mod checks;
 mod faults;
 mod files;
 mod node;
+mod old_voters;
 mod scenarios;
 mod survivors;
 mod world;

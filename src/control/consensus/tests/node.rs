@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use super::old_voters::PeerRelease;
 use crate::config::ClusterSettings;
 use crate::consensus::layout::COMMITTED_FILE;
 use crate::consensus::log::LogPoint;
@@ -96,6 +97,7 @@ pub(super) struct QuorumNode {
     pub(super) address: Address,
     pub(super) advertised: Option<Address>,
     pub(super) settings: ClusterSettings,
+    pub(super) release: PeerRelease,
     pub(super) cluster_id: Option<ClusterId>,
     pub(super) inherited: Option<InheritedImage>,
     pub(super) disk: SimDisk,
@@ -119,6 +121,7 @@ impl QuorumNode {
             address: address_of(index),
             advertised: None,
             settings,
+            release: PeerRelease::Current,
             cluster_id: None,
             inherited: None,
             disk: SimDisk::new(index, ROOT, DISK_BYTES, prng.fork()),

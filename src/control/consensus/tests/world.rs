@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::checks::QuorumLedger;
 use super::node::{NodeRun, QuorumNode, ROOT, address_of, ms, settings};
+use super::old_voters::{PeerRelease, granted_pre_vote};
 use crate::config::ClusterSettings;
 use crate::consensus::voters::endpoint;
 use crate::consensus::{Quorum, QuorumConfig, QuorumEvent};
@@ -19,7 +20,7 @@ use crate::types::{Address, ClusterId, Instant, NodeId, Now, Offset, Timestamp};
 enum Delivery {
     Disk { number: u64, is_sync: bool },
     ClusterId(ClusterId),
-    Request(u64, Call),
+    Request(u64, Call, Option<i16>),
     Response(u64, Result<Vec<u8>, CallFailure>),
 }
 
@@ -29,6 +30,7 @@ struct OpenCall {
     from: Option<(usize, u64, u64)>,
     to: Option<usize>,
     call: Call,
+    version: i16,
     is_being_served: bool,
 }
 
@@ -153,8 +155,9 @@ impl QuorumWorld {
 
     pub(super) fn replace_disk(&mut self, index: usize) {
         self.kill(index);
-        let QuorumNode { life, ref settings, .. } = self.nodes[index];
-        self.nodes[index] = QuorumNode::new(index, settings.clone(), &mut self.prng);
+        let QuorumNode { life, release, ref settings, .. } = self.nodes[index];
+        self.nodes[index] =
+            QuorumNode { release, ..QuorumNode::new(index, settings.clone(), &mut self.prng) };
         (self.nodes[index].life, self.nodes[index].promises.is_incomplete) = (life, true);
     }
 
@@ -195,11 +198,22 @@ impl QuorumWorld {
         self.next_number += 1;
         let id = self.next_number;
         self.samples.entry(call.api()).or_insert_with(|| call.clone());
-        if let Some(to) = to {
-            let sender = from.map_or(usize::MAX, |(index, ..)| index);
-            self.transmit(sender, to, Delivery::Request(id, call.clone()));
+        let sender = from.map(|(index, ..)| index);
+        let [own, other] =
+            [sender, to].map(|at| at.map_or(PeerRelease::Current, |at| self.nodes[at].release));
+        let version = own.min(other).version_of(&call);
+        if let Some(sender) = sender.filter(|_| own.version_of(&call).is_none()) {
+            // An old voter stands without asking, so its pre-votes succeed without a message.
+            self.schedule(ms(0), sender, Delivery::Response(id, Ok(granted_pre_vote())));
+        } else if let Some(to) = to {
+            self.transmit(
+                sender.unwrap_or(usize::MAX),
+                to,
+                Delivery::Request(id, call.clone(), version),
+            );
         }
-        self.calls.insert(id, OpenCall { from, to, call, is_being_served: false });
+        let version = version.unwrap_or(call.newest().0);
+        self.calls.insert(id, OpenCall { from, to, call, version, is_being_served: false });
         id
     }
 
@@ -220,14 +234,17 @@ impl QuorumWorld {
     fn deliver(&mut self, index: usize, life: u64, delivery: Delivery) {
         let (now, node) = (self.clock(index), &mut self.nodes[index]);
         let Some(quorum) = &mut node.quorum else {
-            if let (Delivery::Request(id, _), false) = (delivery, node.is_off) {
+            if let (Delivery::Request(id, ..), false) = (delivery, node.is_off) {
                 self.respond(index, id, Err(CallFailure::Refused));
             }
             return;
         };
         match delivery {
-            Delivery::Request(id, call) => {
-                let (version, body) = call.newest();
+            Delivery::Request(id, _, None) => {
+                return self.respond(index, id, Err(CallFailure::Unsupported));
+            }
+            Delivery::Request(id, call, Some(version)) => {
+                let (_, body) = call.newest_of(&(version..=version)).unwrap();
                 quorum.request(now, id, call.api(), version, 7, body);
                 node.run.needed_at = self.now;
                 self.calls.entry(id).and_modify(|call| call.is_being_served = true);
@@ -243,12 +260,11 @@ impl QuorumWorld {
                 quorum.cluster_id_stored(now);
             }
             Delivery::Response(id, result) => {
-                let Some(OpenCall { from: Some((.., token)), to, call, .. }) =
+                let Some(OpenCall { from: Some((.., token)), to, version, .. }) =
                     self.calls.remove(&id)
                 else {
                     return;
                 };
-                let version = call.newest().0;
                 let response = result.as_ref().map(|body| CallResponse { version, body });
                 quorum.answered(now, token, response.map_err(|failure| *failure));
                 let server = to.filter(|_| result.is_err());
@@ -291,8 +307,8 @@ impl QuorumWorld {
                 self.schedule(after, index, Delivery::Response(id, Err(failure)));
             }
             QuorumEvent::Respond { request, frame } => {
-                let Some(OpenCall { call, .. }) = self.calls.get(&request) else { return };
-                let version = call.api().response_header_version(call.newest().0);
+                let Some(OpenCall { call, version, .. }) = self.calls.get(&request) else { return };
+                let version = call.api().response_header_version(*version);
                 let (_, body) = ResponseHeader::decode_prefix(&frame[4..], version).unwrap();
                 if self.ledger.note_granted_vote(node, call, body) {
                     self.ambush(index);
