@@ -202,6 +202,13 @@ impl Membership {
         }
         let authorizer = node.settings.security.authorizer.as_ref();
         let gap = EnforcementGap::of(node.loader.image(), authorizer);
+        let is_joining = !self.may_register && node.is_broker() && !node.image.is_member;
+        if let Some(gap) = gap.filter(|_| is_joining)
+            && let Some(reason) = gap.refusal_to_join(node.loader.image())
+        {
+            self.stage = MemberStage::Leaving;
+            return self.outputs.push_back(MemberOutput::Halted(reason.to_owned()));
+        }
         if std::mem::replace(&mut self.acl_gap, gap) == gap {
             return;
         }

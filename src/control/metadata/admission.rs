@@ -2,7 +2,7 @@
 //! error message, so the controller and the rejected broker each work out the reason from their own
 //! metadata.
 
-use super::{Broker, Image, METADATA_VERSION};
+use super::{Broker, Image, KRAFT_VERSION, METADATA_VERSION};
 use crate::config::Endpoint;
 
 impl Image {
@@ -17,7 +17,7 @@ impl Image {
                 format!("raise it with `{tool} upgrade --feature {name:.100}={min}`")
             } else if level <= max {
                 return None;
-            } else if name == METADATA_VERSION {
+            } else if name == METADATA_VERSION || name == KRAFT_VERSION {
                 "run a newer release on the broker".to_owned()
             } else {
                 format!(
