@@ -315,8 +315,7 @@ impl Quorum {
         let candidate = ReplicaKey::new(asked.replica_id, asked.replica_directory_id);
         let last = LogPoint { epoch: asked.last_offset_epoch, end: asked.last_offset };
         let epoch = asked.replica_epoch;
-        let is_possible = last.epoch < epoch || (asked.pre_vote && last.epoch == epoch);
-        if asked.replica_id < 0 || last.end < 0 || last.epoch < 0 || !is_possible {
+        if asked.replica_id < 0 || last.end < 0 || !(0..=epoch).contains(&last.epoch) {
             return Err(ErrorCode::InvalidRequest);
         }
         let is_probe_of_self = candidate.directory == self.standing.probe_id;
@@ -325,7 +324,18 @@ impl Quorum {
             return Err(ErrorCode::InvalidVoterKey);
         }
         self.check_epoch(epoch)?;
+        // A restarted Kafka voter stands again in an epoch that it has lost, even if it has records
+        // of that epoch. INVALID_REQUEST would end its process.
+        if last.epoch == epoch && !asked.pre_vote {
+            return Ok(false);
+        }
+        let planned = if let QuorumRole::Unattached(at) = self.role { Some(at) } else { None };
         self.observe(epoch, -1, None);
+        // Without pre-votes, a candidate with a short log may stand again and again. It must not
+        // postpone this node's candidacy.
+        if let Some(at) = planned.filter(|_| last < self.log.last()) {
+            self.role = QuorumRole::Unattached(at);
+        }
         // The voters of a new static quorum are all empty, and have no leader to catch up with.
         let is_first_election = self.settings.is_controller
             && asked.voter_directory_id == Uuid::ZERO
