@@ -21,7 +21,10 @@ impl EnforcementGap {
     /// nodes, a missing authorizer is most likely a setting that was not carried over, and each
     /// partition that moves to the broker would be open to all clients.
     pub fn refusal_to_join(self, cluster: &Image) -> Option<&'static str> {
-        let is_kafka = |features: &FeatureRanges| !features.contains_key(MILLSTREAM_REPLICATION);
+        // A standalone broker that founds a cluster is registered without any feature at first.
+        let is_kafka = |features: &FeatureRanges| {
+            !features.is_empty() && !features.contains_key(MILLSTREAM_REPLICATION)
+        };
         let has_kafka = cluster.brokers.values().any(|it| is_kafka(&it.features));
         (self == Self::NoAuthorizer && has_kafka).then_some(
             "this broker does not join: the cluster has ACLs and Kafka brokers, and without an \
