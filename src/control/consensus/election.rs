@@ -338,6 +338,7 @@ impl Quorum {
         }
         // The voters of a new static quorum are all empty, and have no leader to catch up with.
         let is_first_election = self.settings.is_controller
+            && self.standing.last_leader.is_none()
             && asked.voter_directory_id == Uuid::ZERO
             && (last.end, self.log.end()) == (0, 0);
         let may_vote = self.may_vote() || is_first_election;

@@ -355,10 +355,11 @@ impl Quorum {
             let (found, is_founder) = (core::mem::take(found), *is_founder);
             self.begin_log(*found, is_founder);
             // A static voter has no directory id, so this node may count as a voter whose records
-            // it lacks.
+            // it lacks. In a quorum of two it must vote, and the other voter has every commit.
             if !is_founder
                 && self.settings.is_controller
                 && self.static_voters.contains(self.own.key)
+                && self.static_voters.others(self.own.key).count() > 1
             {
                 self.begin_repair();
             }

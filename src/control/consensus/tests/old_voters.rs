@@ -128,3 +128,19 @@ fn an_emptied_static_voter_does_not_elect_a_voter_that_lacks_commits() {
     world.kill(leader);
     world.settle(ms(5000));
 }
+
+#[test]
+fn an_emptied_static_voter_of_two_elects_the_other() {
+    let mut world = QuorumWorld::new(1, 2, 0);
+    world.make_static();
+    world.start_all();
+    world.settle(ms(5000));
+    let survivor = world.leader().unwrap();
+    world.kill(1 - survivor);
+    world.replace_disk(1 - survivor);
+    world.run(ms(20_000));
+    assert_eq!(world.leader(), None);
+    world.start(1 - survivor);
+    world.settle(ms(10_000));
+    assert_eq!(world.leader(), Some(survivor));
+}
