@@ -13,6 +13,8 @@ use super::batches::Plain;
 
 /// A quarter of this memory is for incomplete requests.
 const MEMORY: &str = "memory.bytes=2147483648";
+/// The tests' records have a timestamp of 2023, and retention first runs 30 s after the start.
+const KEEP_RECORDS: &str = "log.retention.ms=-1";
 /// Timeout for any single wait. It is shorter than the 30 s after which a broker closes any
 /// half-closed connection.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -42,7 +44,7 @@ impl Target {
             return Self { node: None, address: address.parse().unwrap() };
         }
         let options: Vec<&str> =
-            [MEMORY].iter().chain(settings).flat_map(|it| ["--set", it]).collect();
+            [MEMORY, KEEP_RECORDS].iter().chain(settings).flat_map(|it| ["--set", it]).collect();
         let node = Node::start_after(shell, Folder::temporary(), &options);
         Self { address: node.address, node: Some(node) }
     }
