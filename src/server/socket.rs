@@ -250,9 +250,8 @@ pub(super) struct TlsScratch {
 }
 
 impl TlsScratch {
-    /// The buffer begins in the middle of a page. rustls copies its bytes to 5 bytes after the start
-    /// of a page, and AMD's Zen 3 copies 16 times slower to a place just after its source's place
-    /// in the page.
+    /// The buffer begins in the middle of a page. AMD's Zen 3 copies 16 times slower if the target's
+    /// page offset is a few bytes above the source's, and rustls's target has page offset 5.
     fn buffer(&mut self) -> &mut [u8] {
         self.buffer.resize(TLS_STEP_BYTES + TLS_PAGE_BYTES * 2, 0);
         let start = self.buffer.as_ptr().align_offset(TLS_PAGE_BYTES) + TLS_PAGE_BYTES / 2;

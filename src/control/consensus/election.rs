@@ -261,8 +261,8 @@ impl Quorum {
         }
     }
 
-    /// Handles a refused fetch, whose response names `leader`, as the pre-vote of a voter that
-    /// knows none. A voter that names itself has resigned.
+    /// Handles a refused fetch, whose response names `leader`, as the pre-vote of a voter without
+    /// pre-votes. A voter that names itself has resigned.
     pub(super) fn infer_pre_vote(&mut self, call: &SentCall, leader: i32) {
         let mut voters = self.other_voters(|_| true).into_iter();
         let Some((voter, _)) = voters.find(|(_, at)| *at == call.address) else { return };

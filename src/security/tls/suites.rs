@@ -59,8 +59,8 @@ impl Suites {
     }
 }
 
-/// AWS-LC uses the vector AES instructions only together with AVX-512, and ring also without. On
-/// such a CPU (AMD's Zen 3), ring takes 0.16 s for a GiB instead of 0.28.
+/// AWS-LC needs AVX-512 for the vector AES instructions; ring does not. On a CPU with VAES but no
+/// AVX-512 (AMD's Zen 3), ring encrypts a GiB in 0.16 s instead of 0.28.
 fn fastest(suite: SupportedCipherSuite) -> SupportedCipherSuite {
     #[cfg(target_arch = "x86_64")]
     let prefers_ring = is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f");

@@ -37,8 +37,8 @@ const SHARE_TIMEOUT: Duration = Duration::from_secs(10);
 const SHARE_ROWS_MAX: usize = 50_000;
 /// Connections to one broker for share state. Kafka serves one request of each at a time.
 const SHARE_LANES: u8 = 8;
-/// Requests for share state that may be in flight on one connection. A request names only one
-/// group, so many groups need many requests.
+/// Requests for share state that may be in flight on one connection. Each group needs a request
+/// of its own.
 const SHARE_CALLS_MAX: usize = 16;
 
 const UNREACHABLE: ShareFailure = ShareFailure::constant(
