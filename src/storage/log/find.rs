@@ -1,6 +1,6 @@
 //! Finding a batch by timestamp.
 
-use super::read::{Cursor, Load, ReadError, Step, done};
+use super::read::{Cursor, Landing, Load, ReadError, Step, done};
 use super::segment::SealedSegment;
 use super::tail::Ranges;
 use super::{Log, Place};
@@ -44,9 +44,7 @@ pub struct TimestampSearch {
 struct Walk {
     cursor: Cursor,
     timestamp: Timestamp,
-    /// The last offset that the first batch scanned must have according to the index. Cleared once
-    /// that batch has been checked.
-    landing: Option<Offset>,
+    landing: Landing,
 }
 
 impl TimestampSearch {
@@ -74,6 +72,10 @@ impl TimestampSearch {
             let base = cursor.place.segment_base_offset;
             let size = log.segment_size(base).unwrap_or(Position::ZERO);
             if cursor.place.position >= size {
+                if landing.give_up() {
+                    cursor.place.position = Position::ZERO;
+                    continue;
+                }
                 // The scan reached the segment's end, so any match in it lies below the log start
                 // offset. Try the next segment.
                 let next = log.segment_after(base);
@@ -85,18 +87,24 @@ impl TimestampSearch {
             let timestamp = *timestamp;
             let header = match cursor.header(log) {
                 Ok(step) => done!(step),
-                Err(ReadError::Corrupt(_)) if landing.take().is_some() => {
+                Err(ReadError::Corrupt(_)) if landing.give_up() => {
                     // The index does not match this segment: scan from the start.
                     cursor.place.position = Position::ZERO;
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            if landing.take().is_some_and(|last| header.last_offset() != last) {
+            if landing.is_missed_by(&header) {
                 cursor.place.position = Position::ZERO;
                 continue;
             }
-            if header.max_timestamp >= timestamp && header.next_offset() > log.start_offset() {
+            let is_match =
+                header.max_timestamp >= timestamp && header.next_offset() > log.start_offset();
+            if is_match && landing.give_up() {
+                cursor.place.position = Position::ZERO;
+                continue;
+            }
+            if is_match {
                 let bytes = done!(cursor.bytes(log, header.total_bytes() as u64)?);
                 let log_start = log.start_offset();
                 let found = FoundBatch { header, bytes, timestamp, log_start };
@@ -120,7 +128,8 @@ impl TimestampSearch {
             };
             let (position, landing) = index.floor(base, offset);
             let place = Place { segment_base_offset: base, position };
-            self.walk = Some(Walk { cursor: Cursor::at(place), timestamp, landing });
+            self.walk =
+                Some(Walk { cursor: Cursor::at(place), timestamp, landing: Landing(landing) });
         }
         Step::Done(())
     }

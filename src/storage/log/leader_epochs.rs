@@ -91,6 +91,20 @@ impl LeaderEpochs {
         }
         text.into_bytes()
     }
+
+    /// The inverse of [`Self::encode`]; `None` if the file is damaged.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let mut lines = str::from_utf8(bytes).ok()?.strip_prefix("0\n")?.lines();
+        let (count, mut epochs) = (lines.next()?.parse::<usize>().ok()?, Self::default());
+        (lines.clone().count() == count).then_some(())?;
+        for line in lines {
+            let (epoch, start) = line.split_once(' ')?;
+            let (epoch, start) = (epoch.parse().ok()?, start.parse().ok()?);
+            (epoch >= 0 && start >= 0).then_some(())?;
+            epochs.assign(LeaderEpoch::new(epoch), Offset::new(start));
+        }
+        Some(epochs)
+    }
 }
 
 impl FromIterator<(LeaderEpoch, Offset)> for LeaderEpochs {

@@ -356,14 +356,31 @@ impl Read {
     }
 }
 
+/// The last offset that an index entry names, until a walk from the entry's position has met the
+/// batch that ends there. A stale entry may point at other batches. That batch is usually the first
+/// one, but Kafka's followers and its cleaner have indexed several batches by one entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Landing(pub(super) Option<Offset>);
+
+impl Landing {
+    /// Checks the walk's next batch. Returns true if the batch shows that the entry is wrong.
+    pub(super) fn is_missed_by(&mut self, header: &BatchHeader) -> bool {
+        let last = header.last_offset();
+        self.0.take_if(|named| last >= *named).is_some_and(|named| last != named)
+    }
+
+    /// Ends the check. Returns true if the walk has not confirmed the entry.
+    pub(super) fn give_up(&mut self) -> bool {
+        self.0.take().is_some()
+    }
+}
+
 /// Finds the batch that holds an offset, or the next one.
 #[derive(Debug, Default)]
 pub(super) struct BatchSearch {
     /// `None` if the batch is in the in-memory tail.
     pub(super) cursor: Option<Cursor>,
-    /// The last offset that the first batch scanned must have according to the index. Cleared once
-    /// that batch has been checked.
-    landing: Option<Offset>,
+    landing: Landing,
     /// Set if the index was wrong, so the segment is scanned from its start.
     index_distrusted: bool,
     is_loading: bool,
@@ -393,13 +410,17 @@ impl BatchSearch {
         if self.cursor.is_none() {
             let (place, landing) = done!(log.floor(offset));
             self.cursor = Some(Cursor::at(place));
-            self.landing = landing;
+            self.landing = Landing(landing);
         }
         loop {
             let cursor = self.cursor.as_mut().expect("just made");
             let first = cursor.place.segment_base_offset;
             let size = log.segment_size(first).unwrap_or(Position::ZERO);
             if cursor.place.position >= size {
+                if self.landing.give_up() {
+                    self.distrust_index();
+                    continue;
+                }
                 // The offset is in a gap that compaction left at the segment's end.
                 let next = log.segment_after(first).ok_or(ReadError::Corrupt(cursor.place))?;
                 cursor.place = Place { segment_base_offset: next, position: Position::ZERO };
@@ -414,10 +435,7 @@ impl BatchSearch {
                     continue;
                 }
             };
-            // A stale index entry may point at the wrong batch, so check that the batch has the
-            // last offset that the entry names.
-            let is_other = self.landing.take().is_some_and(|last| header.last_offset() != last);
-            if is_other && !self.index_distrusted {
+            if self.landing.is_missed_by(&header) {
                 self.distrust_index();
                 continue;
             }
@@ -431,7 +449,7 @@ impl BatchSearch {
     }
 
     fn distrust_index(&mut self) {
-        self.index_distrusted = true;
+        (self.index_distrusted, self.landing) = (true, Landing(None));
         let cursor = self.cursor.as_mut().expect("an index was used");
         cursor.place.position = Position::ZERO;
     }
@@ -483,7 +501,7 @@ impl Log {
     }
 
     /// Looks up `offset` in the offset index. Returns a place at or before the batch that holds
-    /// `offset`, and the last offset that the batch at that place should have.
+    /// `offset`, and the entry's offset for a [`Landing`].
     pub(super) fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
         let segment = self.segment_of(offset);
         let base = segment.or_else(|| self.segment_bases().next()).unwrap_or_default();

@@ -296,11 +296,16 @@ impl LogScrub {
     fn accept(&mut self, rest: &SegmentRest<'_>, batch: &Batch<'_>) -> bool {
         let header = batch.header();
         let follows = || match self.is_from_index {
-            true => header.last_offset() == self.offset,
+            true => header.last_offset() <= self.offset,
             false => header.base_offset >= self.offset,
         };
         if !rest.may_hold(batch) || !follows() {
             return false;
+        }
+        // One of Kafka's index entries may cover several batches, and names the last one.
+        if self.is_from_index && header.last_offset() < self.offset {
+            self.place.position = self.place.position.plus(batch.bytes().len() as u64);
+            return true;
         }
         self.before_gap =
             (header.base_offset > self.offset).then_some((self.place.position, self.offset));

@@ -36,7 +36,12 @@ impl AbortedTransaction {
     /// without an entry, consumers would treat aborted records as committed.
     pub fn parse_index(bytes: &[u8]) -> Option<Vec<Self>> {
         let (entries, []) = bytes.as_chunks::<ENTRY_BYTES>() else { return None };
-        let entries: Vec<Self> = entries.iter().map(Self::parse).collect::<Option<_>>()?;
+        let mut entries: Vec<Self> = entries.iter().map(Self::parse).collect::<Option<_>>()?;
+        // Early releases of Kafka also listed aborted transactions that had no records. Zeros are
+        // damage, though: a marker never has the last stable offset 0.
+        entries.retain(|it| {
+            it.first_offset != it.marker_offset || it.last_stable_offset == Offset::ZERO
+        });
         Self::are_possible(&entries).then_some(entries)
     }
 

@@ -20,7 +20,7 @@ pub struct SegmentMark {
     indexes: IndexMark,
 }
 
-/// Summary of the batches that remain in the segment that contains the truncation point.
+/// Summary of a segment's batches, from its start up to a truncation point.
 #[derive(Debug)]
 pub struct KeptBatches {
     base: Offset,
@@ -59,6 +59,12 @@ impl KeptBatches {
         self.size = self.size.plus(header.total_bytes() as u64);
         self.end_offset = header.next_offset();
         self.aborted.extend(aborted);
+    }
+
+    /// Returns the contents of the segment's offset index and time index, and its aborted
+    /// transactions.
+    pub fn into_indexes(self) -> ([Vec<u8>; 2], Vec<AbortedTransaction>) {
+        (self.indexer.finish(self.base, self.end_offset, self.size).1, self.aborted)
     }
 }
 

@@ -14,12 +14,12 @@ pub struct ClusterId {
 impl ClusterId {
     /// Describes the ids that [`ClusterId::parse`] accepts. These characters need no escaping in
     /// `meta.properties`.
-    pub const EXPECTED: &str = "up to 63 ASCII letters, digits, '.', '_', '+', '/' and '-'";
+    pub const EXPECTED: &str = "up to 63 ASCII letters, digits, '.', '_', '+', '/', '=' and '-'";
 
     pub fn parse(text: &str) -> Option<Self> {
         let mut bytes = [0; BYTES_MAX];
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
-        let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"._+/-".contains(&it));
+        let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"._+/=-".contains(&it));
         (is_plain && !text.is_empty()).then_some(Self { len: text.len() as u8, bytes })
     }
 
