@@ -14,6 +14,7 @@ pub use millstream_broker::{
     balance, calls, connection, gate, node, partitions, peers, replication, request, shard,
 };
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
+pub use millstream_migration as migration;
 pub use millstream_security as security;
 pub use millstream_server as runtime;
 pub use millstream_storage::{log, partition, store, wal};

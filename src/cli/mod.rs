@@ -12,6 +12,7 @@ pub mod configs;
 pub mod consume;
 mod escapes;
 mod failure;
+mod files;
 mod from;
 pub mod groups;
 pub mod inspect;
@@ -20,8 +21,11 @@ mod json;
 mod keys;
 pub mod log_dirs;
 pub mod man;
+mod metadata_home;
+pub mod migrate;
 mod moves;
 mod names;
+mod node_layout;
 pub mod offsets;
 mod output;
 mod password;
@@ -34,6 +38,7 @@ pub mod secure;
 pub mod serve;
 mod signals;
 pub mod slowlog;
+mod stalls;
 mod table;
 mod text;
 mod timestamp;
@@ -83,6 +88,7 @@ enum Command {
     Offsets(offsets::OffsetsArgs),
     Transactions(transactions::TransactionsArgs),
     Cluster(cluster::ClusterArgs),
+    Migrate(migrate::MigrateArgs),
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
     LogDirs(log_dirs::LogDirsArgs),
@@ -111,6 +117,7 @@ pub fn run() -> ExitCode {
         Command::Offsets(args) => offsets::run(&args),
         Command::Transactions(args) => transactions::run(&args),
         Command::Cluster(args) => cluster::run(&args),
+        Command::Migrate(args) => migrate::run(&args),
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),
         Command::LogDirs(args) => log_dirs::run(&args),

@@ -10,7 +10,7 @@ use clap::Args;
 use super::output::print;
 use super::question::Consent;
 use super::table::Table;
-use super::{CliError, units};
+use super::{CliError, stalls, units};
 use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::placement::{PlacementGoal, TooFewBrokers};
@@ -247,7 +247,7 @@ pub(super) fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, Partit
 pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
     let (begun, mut meter) = (Instant::now(), CopyMeter::default());
     let ours: BTreeSet<&NamedPartition> = moves.iter().map(|it| &it.partition).collect();
-    let mut report_at = begun + REPORT_EVERY / 5;
+    let (mut report_at, mut was_hopeless) = (begun + REPORT_EVERY / 5, false);
     loop {
         let mut left = reassignments::list(cluster)?;
         left.retain(|it| ours.contains(&it.partition));
@@ -262,13 +262,21 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
                 );
             }
             report_at = Instant::now() + REPORT_EVERY;
-            meter.measure(&reassignments::copied_bytes(cluster, &left)?);
-            eprintln!("{} of {} partitions moving, {meter}", left.len(), moves.len());
-            let running = cluster.through_failover(|it| it.brokers().cloned())?;
-            let mut targets = left.iter().flat_map(|it| &it.to);
-            if let Some(node) = targets.find(|node| !running.contains_key(node)) {
-                eprintln!("the moves may wait for broker {node}, which is down");
+            meter.measure(&left, &reassignments::copied_bytes(cluster, &left)?);
+            let reasons = nodes::status(&mut nodes::impatient(cluster))
+                .and_then(|status| stalls::reasons(cluster, &status, &left, &meter))
+                .unwrap_or_default();
+            let count = format!("{} of {} partitions", left.len(), moves.len());
+            let progress = stalls::progress(&count, &meter, &reasons);
+            let is_hopeless = !meter.advances() && reasons.iter().any(stalls::is_lasting);
+            if is_hopeless && was_hopeless {
+                return Err(CliError::Message(format!(
+                    "{progress}the moves stay pending: `millstream topics reassign --all --cancel` \
+                     reverts them"
+                )));
             }
+            was_hopeless = is_hopeless;
+            eprint!("{progress}");
         }
         thread::sleep(PAUSE);
     }
@@ -315,21 +323,38 @@ pub(super) fn table(moves: &[ReplicaMove], sizes: &[(u64, u64)]) -> String {
 }
 
 /// Estimates the remaining time of moves from the rate at which the bytes left to copy decrease.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct CopyMeter {
     /// The baseline for the estimate: the time and value of the sample with the most bytes left.
     first: Option<(Instant, u64)>,
     left_bytes: u64,
+    /// The bytes of each partition that were copied at the last sample, and whether that is more
+    /// than at the sample before.
+    copied: BTreeMap<NamedPartition, (u64, bool)>,
     pub(super) time_left: Option<Duration>,
 }
 
 impl CopyMeter {
-    pub(super) fn measure(&mut self, sizes: &[(u64, u64)]) {
+    pub(super) fn measure(&mut self, moves: &[ReplicaMove], sizes: &[(u64, u64)]) {
         let left: u64 = sizes.iter().map(|(has, needs)| needs - has).sum();
+        let before = std::mem::take(&mut self.copied);
+        for (ReplicaMove { partition, .. }, &(has, _)) in moves.iter().zip(sizes) {
+            let has_grown = has > before.get(partition).map_or(0, |(had, _)| *had);
+            self.copied.insert(partition.clone(), (has, has_grown));
+        }
         self.first = self.first.filter(|(_, bytes)| *bytes >= left && left > 0);
         let (since, bytes) = *self.first.get_or_insert((Instant::now(), left));
         let seconds = since.elapsed().as_secs_f64() * left as f64 / (bytes - left) as f64;
         (self.left_bytes, self.time_left) = (left, Duration::try_from_secs_f64(seconds).ok());
+    }
+
+    pub(super) fn is_stalled(&self, of: &ReplicaMove) -> bool {
+        self.copied.get(&of.partition).is_none_or(|(_, has_grown)| !has_grown)
+    }
+
+    /// Whether any partition was copied further.
+    pub(super) fn advances(&self) -> bool {
+        self.copied.values().any(|(_, has_grown)| *has_grown)
     }
 }
 

@@ -9,9 +9,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Once;
 
-use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+use rustix::fs::{Mode, OFlags};
 
-use super::claim::private_files;
+use super::claim::{lock_exclusively, private_files};
 use super::file::{Closer, RuntimeFile};
 use super::freeing;
 use super::ring::{RingOp, error_from};
@@ -126,7 +126,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
 fn lock(path: &FileName, closer: &Closer) -> DiskResult {
     let opened = open(path, OpenMode::Buffered, true, closer)?;
     let DiskDone::Opened { file, .. } = &opened else { unreachable!("it was opened") };
-    match flock(RuntimeFile::of(file), FlockOperation::NonBlockingLockExclusive) {
+    match lock_exclusively(RuntimeFile::of(file)) {
         Ok(()) => Ok(opened),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(DiskError::InUse),
         Err(errno) => Err(error_from(errno.raw_os_error())),

@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["gate"],
     &["node"],
     &["shard"],
-    &["security"],
+    &["security", "migration"],
     &["runtime", "sim", "client"],
     &["cli", "main", "lib"],
 ];

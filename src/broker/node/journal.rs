@@ -14,17 +14,12 @@ use crate::metadata::{
     DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, resource_type,
 };
 use crate::planted::{Bug, planted};
-use crate::store::{Owner, Reply, Store};
+use crate::store::{JOURNAL_DIRECTORY, Owner, Reply, Store, journal_snapshot_name};
 use crate::trace::Event;
 use crate::types::{Lsn, NodeId, TopicPartition, Uuid};
 
 /// The [`Owner::Outside`] value that tags the disk requests for the journal's snapshots.
 pub const JOURNAL_DISK: u32 = 4;
-/// The directory of the snapshots, in the first log directory.
-pub(super) const METADATA: &str = "metadata";
-const SNAPSHOT_SUFFIX: &str = ".snapshot";
-/// Width of the entry index in a snapshot's file name.
-const INDEX_DIGITS: usize = 20;
 /// A snapshot is written when more than this number of entries are not covered by one.
 const ENTRIES_PER_SNAPSHOT: usize = 1000;
 
@@ -133,13 +128,6 @@ pub struct Journal {
     outputs: VecDeque<JournalOutput>,
 }
 
-/// Parses the index of the last entry from a snapshot's file name.
-pub(super) fn snapshot_index(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
-    let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
-    plain.then(|| digits.parse().ok())?
-}
-
 impl Journal {
     pub fn new(root: FileName, shards: u16) -> Self {
         let empty = Arc::new(Image::new(Uuid::ZERO));
@@ -190,7 +178,7 @@ impl Journal {
         let JournalStart { term, image, snapshots, is_amended } = start;
         (self.term, self.applied_index) = (term, image.at.index);
         (self.head, self.decided) = (Arc::clone(&image), image);
-        let parent = self.root.join(METADATA);
+        let parent = self.root.join(JOURNAL_DIRECTORY);
         self.snapshot.names.extend(snapshots.iter().map(|name| parent.join(name)));
         self.snapshot.is_required = is_amended;
         self.write_snapshot();
@@ -377,7 +365,7 @@ impl Journal {
                 self.ask_disk(DiskStep::RenameSnapshot, DiskOp::Rename { from, to });
             }
             (DiskStep::RenameSnapshot, Ok(_)) if !planted(Bug::ForgetSnapshotDirectory) => {
-                let path = self.root.join(METADATA);
+                let path = self.root.join(JOURNAL_DIRECTORY);
                 self.ask_disk(DiskStep::SyncSnapshot, DiskOp::SyncDirectory { path });
             }
             (DiskStep::RenameSnapshot | DiskStep::SyncSnapshot, Ok(_)) => {
@@ -420,8 +408,8 @@ impl Journal {
 
     /// The temporary and the final path of a snapshot.
     fn snapshot_paths(&self, index: u64) -> (FileName, FileName) {
-        let parent = self.root.join(METADATA);
-        let name = format!("{index:0INDEX_DIGITS$}{SNAPSHOT_SUFFIX}");
+        let parent = self.root.join(JOURNAL_DIRECTORY);
+        let name = journal_snapshot_name(index);
         (parent.join(&temporary(&name)), parent.join(&name))
     }
 

@@ -4,7 +4,7 @@ mod brokers;
 mod dev;
 mod features;
 mod health;
-mod overview;
+pub(super) mod overview;
 mod recover;
 mod status;
 mod voters;

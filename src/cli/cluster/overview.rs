@@ -1,8 +1,11 @@
 //! Collects the cluster state that `cluster status` shows and `cluster health` checks.
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
 
 use crate::cli::moves::{CopyMeter, by_name};
+use crate::cli::stalls;
 use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::log_directories::LogDirectory;
@@ -10,17 +13,20 @@ use crate::client::nodes::{self, ClusterStatus, NodeStatus};
 use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
 use crate::client::{ClientError, Cluster, PartitionInfo, shared_addresses};
+use crate::migration::Obstacle;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A partition's health problem, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Ailment {
+pub(in crate::cli) enum Ailment {
     Offline,
     BelowMinInSync,
     UnderReplicated,
 }
 
 impl Ailment {
-    pub(super) fn name(self) -> &'static str {
+    pub(in crate::cli) fn name(self) -> &'static str {
         match self {
             Self::Offline => "offline",
             Self::BelowMinInSync => "below min.insync.replicas",
@@ -30,22 +36,27 @@ impl Ailment {
 }
 
 /// Snapshot of a cluster's state.
-pub(super) struct Overview {
-    pub(super) status: ClusterStatus,
-    pub(super) partitions: BTreeMap<NamedPartition, PartitionInfo>,
+pub(in crate::cli) struct Overview {
+    pub(in crate::cli) status: ClusterStatus,
+    pub(in crate::cli) partitions: BTreeMap<NamedPartition, PartitionInfo>,
     internal_topics: BTreeSet<String>,
     /// `min.insync.replicas` by topic.
     minimums: BTreeMap<String, usize>,
     /// Unhealthy partitions, the most severe first.
-    pub(super) ailing: Vec<(Ailment, NamedPartition)>,
-    pub(super) moves: Vec<ReplicaMove>,
+    pub(in crate::cli) ailing: Vec<(Ailment, NamedPartition)>,
+    pub(in crate::cli) moves: Vec<ReplicaMove>,
     /// Copied and total bytes of each entry in `moves`. Empty if a broker did not report sizes.
-    pub(super) sizes: Vec<(u64, u64)>,
-    pub(super) meter: CopyMeter,
+    pub(in crate::cli) sizes: Vec<(u64, u64)>,
+    pub(in crate::cli) meter: CopyMeter,
+    /// The reasons why some of the moves cannot end.
+    pub(in crate::cli) stalls: Vec<Obstacle>,
 }
 
 impl Overview {
-    pub(super) fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
+    pub(in crate::cli) fn gather(
+        cluster: &mut Cluster,
+        meter: CopyMeter,
+    ) -> Result<Self, ClientError> {
         // `node_problems` reports shared addresses, so suppress the client's own warning.
         cluster.set_warns_of_shared_address(false);
         let status = nodes::status(cluster)?;
@@ -63,6 +74,7 @@ impl Overview {
             moves: moves.unwrap_or_default(),
             sizes: Vec::new(),
             meter,
+            stalls: Vec::new(),
         };
         let internal = &overview.internal_topics;
         overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
@@ -74,7 +86,7 @@ impl Overview {
     /// Returns the unhealthy partitions among `partitions`, the most severe first. A replica on a
     /// node that is down counts as neither leader nor in sync, even if the controller has not
     /// updated the metadata yet.
-    pub(super) fn ailing_among(
+    pub(in crate::cli) fn ailing_among(
         &self,
         partitions: &BTreeMap<NamedPartition, PartitionInfo>,
     ) -> Vec<(Ailment, NamedPartition)> {
@@ -99,16 +111,16 @@ impl Overview {
         ailing
     }
 
-    pub(super) fn down_nodes(&self) -> BTreeSet<i32> {
+    pub(in crate::cli) fn down_nodes(&self) -> BTreeSet<i32> {
         self.status.nodes.iter().filter(|node| node.details.is_err()).map(|node| node.id).collect()
     }
 
-    pub(super) fn is_internal(&self, topic: &str) -> bool {
+    pub(in crate::cli) fn is_internal(&self, topic: &str) -> bool {
         self.internal_topics.contains(topic)
     }
 
     /// Describes each node problem, with its cause or remedy.
-    pub(super) fn node_problems(&self) -> Vec<String> {
+    pub(in crate::cli) fn node_problems(&self) -> Vec<String> {
         let nodes = &self.status.nodes;
         let running = nodes.iter().filter(|node| node.is_broker && !node.is_fenced);
         let mut problems =
@@ -143,14 +155,14 @@ impl Overview {
     }
 
     /// Returns true if the node is listed as a voter and is able to vote while it runs.
-    pub(super) fn votes(&self, node: &NodeStatus) -> bool {
+    pub(in crate::cli) fn votes(&self, node: &NodeStatus) -> bool {
         self.voter(node.id).is_some()
             && !self.is_former_controller(node)
             && self.lost_voters().all(|lost| lost != node.id)
     }
 
     /// Returns the running brokers whose online log directories are all cordoned.
-    pub(super) fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
+    pub(in crate::cli) fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
         let is_cordoned = |node: &&NodeStatus| {
             let all = node.details.iter().flat_map(|details| &details.directories);
             let mut online = all.filter(|it| it.is_online).peekable();
@@ -160,27 +172,39 @@ impl Overview {
     }
 
     /// Updates the progress of the reassignments.
-    pub(super) fn measure(&mut self, cluster: &Cluster) {
+    pub(in crate::cli) fn measure(&mut self, cluster: &Cluster) {
         if !self.moves.is_empty() {
             let sizes = reassignments::copied_bytes(&mut nodes::impatient(cluster), &self.moves);
             self.sizes = sizes.unwrap_or_default();
         }
-        self.meter.measure(&self.sizes);
+        self.meter.measure(&self.moves, &self.sizes);
+        if !self.moves.is_empty() {
+            let reasons = stalls::reasons(cluster, &self.status, &self.moves, &self.meter);
+            self.stalls = reasons.unwrap_or_default();
+        }
+    }
+
+    /// Takes a second sample of the reassignments, which their rate needs.
+    pub(in crate::cli) fn measure_again(&mut self, cluster: &Cluster) {
+        if !self.moves.is_empty() {
+            thread::sleep(SAMPLE_INTERVAL);
+            self.measure(cluster);
+        }
     }
 
     /// Counts the partitions with this ailment or a more severe one.
-    pub(super) fn count(&self, ailment: Ailment) -> usize {
+    pub(in crate::cli) fn count(&self, ailment: Ailment) -> usize {
         self.ailing.partition_point(|(worst, _)| *worst <= ailment)
     }
 
     /// Formats the partition count of each ailment as one line.
-    pub(super) fn counts(&self) -> String {
+    pub(in crate::cli) fn counts(&self) -> String {
         [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
             .map(|ailment| format!("{} {}", self.count(ailment), ailment.name()))
             .join(", ")
     }
 
-    pub(super) fn is_available(&self) -> bool {
+    pub(in crate::cli) fn is_available(&self) -> bool {
         self.status.controller.is_some()
             && self.status.nodes.iter().all(|node| node.details.is_ok())
             && self.count(Ailment::Offline) == 0
@@ -189,7 +213,7 @@ impl Overview {
 
     /// Returns the voters that can no longer vote because their disk was replaced. Such a node has
     /// a new directory id, so the quorum lists it as an observer.
-    pub(super) fn lost_voters(&self) -> impl Iterator<Item = i32> {
+    pub(in crate::cli) fn lost_voters(&self) -> impl Iterator<Item = i32> {
         self.status.quorum.iter().flat_map(|quorum| {
             let silent = quorum.voters.iter().filter(|voter| !voter.is_running());
             silent.map(|voter| voter.node).filter(|node| quorum.observer(*node).is_some())
@@ -197,30 +221,30 @@ impl Overview {
     }
 
     /// Returns the nodes that follow the metadata log but are neither brokers nor voters.
-    pub(super) fn bare_observers(&self) -> impl Iterator<Item = i32> {
+    pub(in crate::cli) fn bare_observers(&self) -> impl Iterator<Item = i32> {
         let observers = self.status.quorum.iter().flat_map(|quorum| &quorum.observers);
         let running = observers.filter(|it| it.is_running()).map(|it| it.node);
         running.filter(|id| self.status.nodes.iter().all(|node| node.id != *id))
     }
 
-    pub(super) fn single_replica_topics(&self) -> BTreeSet<&str> {
+    pub(in crate::cli) fn single_replica_topics(&self) -> BTreeSet<&str> {
         let single = self.partitions.iter().filter(|(_, info)| info.replicas.len() == 1);
         single.map(|((topic, _), _)| topic.as_str()).collect()
     }
 
-    pub(super) fn leaders(&self, node: i32) -> usize {
+    pub(in crate::cli) fn leaders(&self, node: i32) -> usize {
         self.partitions.values().filter(|info| info.leader == node).count()
     }
 
-    pub(super) fn replicas(&self, node: i32) -> usize {
+    pub(in crate::cli) fn replicas(&self, node: i32) -> usize {
         self.partitions.values().filter(|info| info.replicas.contains(&node)).count()
     }
 
-    pub(super) fn voter(&self, node: i32) -> Option<&QuorumReplica> {
+    pub(in crate::cli) fn voter(&self, node: i32) -> Option<&QuorumReplica> {
         self.status.quorum.as_ref()?.voter(node)
     }
 
-    pub(super) fn roles(&self, node: &NodeStatus) -> Vec<&'static str> {
+    pub(in crate::cli) fn roles(&self, node: &NodeStatus) -> Vec<&'static str> {
         let told = node.details.as_ref().ok().and_then(|details| details.has_controller_role);
         let is_controller =
             told == Some(true) || self.voter(node.id).is_some() && !self.is_former_controller(node);

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::thread;
 
 use clap::Args;
 
@@ -11,7 +10,7 @@ use crate::cli::json::Json;
 use crate::cli::moves::{self, CopyMeter};
 use crate::cli::output::{print, print_json};
 use crate::cli::refresh::Refresher;
-use crate::cli::{Bootstrap, CliError, units};
+use crate::cli::{Bootstrap, CliError, stalls, units};
 use crate::client::groups::NamedPartition;
 use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{NodeDetails, NodeStatus};
@@ -48,11 +47,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), CliError> {
     let cluster = &mut args.bootstrap.cluster()?;
     let mut overview = Overview::gather(cluster, CopyMeter::default())?;
     if !args.watch {
-        if !overview.moves.is_empty() {
-            // Estimating the remaining time needs two samples.
-            thread::sleep(INTERVAL);
-            overview.measure(cluster);
-        }
+        overview.measure_again(cluster);
         if args.json { print_json(&as_json(&overview)) } else { print(text(&overview)) }?;
         return if overview.is_available() { Ok(()) } else { Err(CliError::Refuted) };
     }
@@ -103,6 +98,7 @@ fn as_json(overview: &Overview) -> Json {
         ("single_replica_topics", Json::list(single.iter().map(Json::text))),
         ("reassignments", Json::list(moves)),
         ("reassignments_left_seconds", seconds(overview.meter.time_left)),
+        ("stalled_reassignments", stalls::json(&overview.stalls)),
     ])
 }
 
@@ -262,7 +258,8 @@ fn text(overview: &Overview) -> String {
     if !moves.is_empty() {
         let table = moves::table(&moves[..moves.len().min(SHOWN_MAX)], &overview.sizes);
         let count = units::count(moves.len() as u64, "partition");
-        text += &format!("\n{count} moving, {}\n{table}{}", overview.meter, more(moves.len()));
+        let progress = stalls::progress(&count, &overview.meter, &overview.stalls);
+        text += &format!("\n{progress}{table}{}", more(moves.len()));
     }
     let mut single = Vec::from_iter(overview.single_replica_topics());
     single.sort_by_key(|topic| overview.is_internal(topic));

@@ -6,19 +6,21 @@ use std::fs::File;
 use rustix::fs::{FlockOperation, flock};
 
 use super::directories::Directories;
-use super::disk;
 use crate::cli::CliError;
+use crate::cli::files::{self, Files};
 use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
-use crate::log::Finding;
-use crate::metadata::{Image, JournalEntry, SnapshotFault};
-use crate::store::{LastUse, PartitionSource, Sources, clean_marker, refuse_partitions_of_kafka};
+use crate::log::{Finding, LogSurvey};
+use crate::metadata::{Image, SnapshotFault};
+use crate::migration::{BlockingFiles as _, Disk, replay_log, with_journal_entries};
+use crate::store::{
+    CLEAN_MARKER, LOCK_FILE, LastUse, PartitionSource, Sources, clean_marker,
+    refuse_partitions_of_kafka,
+};
 use crate::types::{ClusterId, Instant, NodeId, Now, Timestamp, TopicPartition, Uuid};
-use crate::wal::{EntryKind as LogEntryKind, Replayed, ReplayedEntry};
+use crate::wal::{EntryKind as LogEntryKind, Replayed};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
-const CLEAN_MARKER: &str = "clean-shutdown";
-const LOCK: &str = ".lock";
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 31;
 
 /// Summary of one write-ahead log, or the error from reading it.
@@ -52,7 +54,7 @@ pub(super) struct Contents {
 impl Contents {
     pub(super) fn read(root: &FileName) -> Result<Self, CliError> {
         let unreadable = |error: DiskError| CliError::Message(format!("{root}: {error}"));
-        let entries = disk::list(root).map_err(unreadable)?;
+        let entries = files::list(root).map_err(unreadable)?;
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
         if !has(META_PROPERTIES) {
             return Err(CliError::Message(format!(
@@ -60,13 +62,13 @@ impl Contents {
             )));
         }
         for path in ["wal", "metadata"].map(|name| root.join(name)) {
-            if matches!(disk::list(&path), Err(DiskError::Permission)) {
+            if matches!(files::list(&path), Err(DiskError::Permission)) {
                 return Err(CliError::Message(format!(
                     "{path} is readable only by the broker's user: run this command as that user"
                 )));
             }
         }
-        let properties = disk::read_file(&root.join(META_PROPERTIES), SMALL_FILE_BYTES_MAX);
+        let properties = files::read_file(&root.join(META_PROPERTIES), SMALL_FILE_BYTES_MAX);
         let properties = properties_of(&properties.map_err(unreadable)?);
         let mut contents = Self {
             properties,
@@ -79,7 +81,7 @@ impl Contents {
             findings: BTreeMap::new(),
             warnings: Vec::new(),
         };
-        let is_running = has(LOCK) && is_locked(&root.join(LOCK));
+        let is_running = has(LOCK_FILE) && is_locked(&root.join(LOCK_FILE));
         if is_running {
             contents.warnings.push(format!(
                 "a broker is running on {root}: its files change while they are read"
@@ -103,7 +105,7 @@ impl Contents {
 
     fn survey(&mut self, root: &FileName) {
         let node = self.property("node.id").and_then(|id| id.parse().ok()).map(NodeId::new);
-        let marker = disk::read_file(&root.join(CLEAN_MARKER), SMALL_FILE_BYTES_MAX).ok();
+        let marker = files::read_file(&root.join(CLEAN_MARKER), SMALL_FILE_BYTES_MAX).ok();
         let is_closed = node.is_some_and(|node| marker == Some(clean_marker(node, false)));
         let Some(image) = &self.image else { return };
         let lacks_logs = self.logs.is_empty() && !image.is_member;
@@ -122,7 +124,7 @@ impl Contents {
                 empty.keep_generation(id, state.replica_generation);
                 let source = self.sources.partitions.get(&id).unwrap_or(&empty);
                 let path = home.path.join(&format!("{}-{}", topic.name, id.partition));
-                let finding = disk::survey(source.survey(path.clone(), topic.id, last_use));
+                let finding = survey(source.survey(path.clone(), topic.id, last_use));
                 let refusal = last_use.refusal(&path, &finding);
                 self.warnings.push(match (&refusal, &finding) {
                     (Some(reason), _) => format!("a start would fail: {reason}"),
@@ -147,12 +149,12 @@ impl Contents {
 
     fn read_logs(&mut self, parent: &FileName) {
         let mut replayed = Vec::new();
-        for entry in disk::list(parent).unwrap_or_default() {
+        for entry in files::list(parent).unwrap_or_default() {
             let Ok(wal_id) = u64::from_str_radix(&entry.name, 16) else { continue };
             let directory = parent.join(&entry.name);
-            let files = disk::list(&directory).unwrap_or_default();
-            let files = files.iter().filter(|file| file.name.ends_with(".wal"));
-            let summary = disk::replay(&directory).map(|log| {
+            let entries = files::list(&directory).unwrap_or_default();
+            let files = entries.iter().filter(|file| file.name.ends_with(".wal"));
+            let summary = replay_log(Disk(&Files::ReadOnly), &directory).map(|log| {
                 let summary = summary(&log);
                 replayed.push((wal_id, log));
                 summary
@@ -172,13 +174,13 @@ impl Contents {
 
     /// Loads the newest intact snapshot of the journal and applies the entries after it.
     fn read_journal(&mut self, parent: &FileName) {
-        let names = disk::list(parent).unwrap_or_default().into_iter().map(|entry| entry.name);
+        let names = files::list(parent).unwrap_or_default().into_iter().map(|entry| entry.name);
         let snapshots: Vec<String> = names.filter(|name| name.ends_with(".snapshot")).collect();
         self.snapshots = snapshots.len();
         let cluster_id = self.property("cluster.id").and_then(ClusterId::parse);
         let mut whole = snapshots.iter().rev().filter_map(|name| {
             let path = parent.join(name);
-            match Image::decode_snapshot(&disk::read_file(&path, SMALL_FILE_BYTES_MAX).ok()?) {
+            match Image::decode_snapshot(&files::read_file(&path, SMALL_FILE_BYTES_MAX).ok()?) {
                 Err(SnapshotFault::Damaged) => None,
                 other => Some(other.map_err(|fault| format!("{path} {fault}"))),
             }
@@ -187,7 +189,7 @@ impl Contents {
         if cluster_id.is_none() {
             self.warnings.push(format!("a start would fail: {META_PROPERTIES} has no cluster.id"));
         }
-        match image.and_then(|image| with_entries(image, &self.sources.metadata)) {
+        match image.and_then(|image| with_journal_entries(image, &self.sources.metadata)) {
             Ok(image) => self.image = Some(image),
             Err(error) => self.warnings.push(format!("a start would fail: {error}")),
         }
@@ -262,7 +264,7 @@ pub(super) fn properties_of(bytes: &[u8]) -> Vec<(String, String)> {
     let text = String::from_utf8_lossy(bytes);
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect()
+    pairs.map(|(name, value)| (name.trim().to_owned(), value.trim().replace("\\=", "="))).collect()
 }
 
 /// Returns true if a broker holds the lock. The only way to test this is to take the lock briefly.
@@ -294,17 +296,10 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
     .into()
 }
 
-fn with_entries(mut image: Image, entries: &[ReplayedEntry]) -> Result<Image, String> {
-    let decoded: Option<Vec<JournalEntry>> =
-        entries.iter().map(|entry| JournalEntry::decode(&entry.payload)).collect();
-    let mut decoded = decoded.ok_or("the journal has an entry that this release does not know")?;
-    decoded.sort_by_key(|entry| entry.at.index);
-    for entry in decoded {
-        if entry.at.index > image.at.index {
-            image = image.apply(&entry).map_err(|error| {
-                format!("entry {} of the journal: {}", error.at.index, error.reason)
-            })?;
-        }
+/// Checks one partition's files as startup would.
+fn survey(mut machine: LogSurvey) -> Finding {
+    while let Some(op) = machine.ask() {
+        machine.completed(Files::ReadOnly.perform(op));
     }
-    Ok(image)
+    machine.finding()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::contents::{META_PROPERTIES, properties_of};
-use super::disk;
+use crate::cli::files;
 use crate::cli::json::Json;
 use crate::io::{EntryKind, FileName};
 use crate::metadata::Image;
@@ -70,13 +70,13 @@ impl Directories {
 }
 
 fn id_of(path: &FileName) -> Option<Uuid> {
-    let bytes = disk::read_file(&path.join(META_PROPERTIES), PROPERTIES_BYTES_MAX).ok()?;
+    let bytes = files::read_file(&path.join(META_PROPERTIES), PROPERTIES_BYTES_MAX).ok()?;
     let properties = properties_of(&bytes);
     properties.iter().find(|(name, _)| name == "directory.id")?.1.parse().ok()
 }
 
 fn read(path: &FileName) -> Option<Directory> {
-    let entries = disk::list(path).ok()?;
+    let entries = files::list(path).ok()?;
     let has_kafka_run = has_kafka_run(&entries);
     let directories = entries.into_iter().filter(|entry| entry.kind == EntryKind::Directory);
     let names = directories.map(|entry| entry.name).collect();

@@ -3,7 +3,6 @@
 mod compaction;
 mod contents;
 mod directories;
-mod disk;
 mod plan;
 mod segments;
 mod share_states;

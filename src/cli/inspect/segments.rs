@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use super::disk::read_at;
 use super::transactions::commits;
 use crate::cli::CliError;
+use crate::cli::files::read_at;
 use crate::cli::json::Json;
 use crate::cli::timestamp;
 use crate::log::{FileKind, file_name};

@@ -2,16 +2,17 @@
 //! owns them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{Access, access};
 
+use crate::cli::node_layout::is_same;
 use crate::config::Properties;
-use crate::consensus::METADATA_DIRECTORY;
+use crate::consensus::{COMMITTED_FILE, METADATA_DIRECTORY};
+use crate::store::{META_PROPERTIES, METADATA_LOG_POINTER};
 
-const META_PROPERTIES: &str = "meta.properties";
 /// Files that exist only in the data directory of a cluster node.
-const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
+const NODE_FILES: [&str; 3] = [METADATA_DIRECTORY, COMMITTED_FILE, METADATA_LOG_POINTER];
 
 pub(super) fn is_of_node(root: &Path) -> bool {
     NODE_FILES.iter().any(|name| root.join(name).exists())
@@ -43,11 +44,7 @@ pub(super) fn node_id(directories: &[String]) -> Option<i32> {
 
 /// Returns true if `directory` is in `all`, after resolving relative paths and symlinks.
 pub(super) fn is_among(directory: &str, all: &[String]) -> bool {
-    let real = |path: &str| -> PathBuf {
-        let real = fs::canonicalize(path).or_else(|_| std::path::absolute(path));
-        real.unwrap_or_else(|_| path.into())
-    };
-    all.iter().any(|other| real(other) == real(directory))
+    all.iter().any(|other| is_same(other, directory))
 }
 
 /// Returns true if this process may write to the directory, or create it.

@@ -14,6 +14,7 @@ mod shards;
 mod signals;
 mod start;
 pub(super) mod surroundings;
+mod takeover;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -134,6 +135,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
     let (claim, open) = claim(&mut start, voice)?;
     open.warnings.iter().for_each(|warning| voice.notice(warning));
+    let metadata_home = takeover::prepare(&mut start, voice)?;
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
@@ -147,6 +149,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
         }
         Err(error) => return Err(error.into()),
     }
+    metadata_home.iter().for_each(|home| home.complete(voice));
     voice.greet(start, &open, admin, is_slow, begun.elapsed());
     service::ready(broker.observer());
     broker.wait()?;

@@ -1,11 +1,11 @@
 //! Builds each shard's configuration from its share of the broker-wide limits.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::start::Start;
 use crate::balance::BalanceConfig;
+use crate::cli::node_layout::absolute;
 use crate::config::StorageSettings;
 use crate::io::FileName;
 use crate::prng::Prng;
@@ -79,14 +79,6 @@ fn system_seed() -> [u8; 32] {
     let random = crate::security::rustls::crypto::aws_lc_rs::default_provider().secure_random;
     random.fill(&mut seed).expect("the system has randomness");
     seed
-}
-
-/// Makes a path absolute, because clients see it and do not know the broker's working directory.
-fn absolute(path: &str) -> FileName {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
-    // Remove a trailing slash, so that a directory has only one spelling.
-    let path: PathBuf = path.components().collect();
-    FileName::new(&path.to_string_lossy())
 }
 
 /// Returns the write-ahead log limits of one core. The log exceeds the file size limit if a single

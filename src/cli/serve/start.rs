@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use super::data::{has_data, is_of_node, is_standalone};
+use super::data::{has_data, is_of_node, is_standalone, node_id};
 use super::lower_settings::LowerSettings;
 use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
+use crate::cli::node_layout::{self, KAFKA_DEFAULT_DIRECTORY};
 use crate::config::{
     BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved,
     SecurityProtocol, SettingError, SettingErrors, Sources,
 };
-use crate::consensus::METADATA_DIRECTORY;
 use crate::types::{ClusterId, Timestamp};
 
 const NOT_ALONE: &str = "not started: with these settings a new node would serve as a cluster of its \
@@ -60,8 +60,11 @@ impl Start {
         };
         let mut notices: Vec<String> =
             notices.iter().map(Notice::to_string).chain(notice).chain(reason).collect();
-        let (root, others) = split(&settings.log_directories);
+        let (root, others) = split(&settings);
         let is_new = !settings.log_directories.iter().any(|path| has_data(Path::new(path)));
+        if is_new {
+            refuse_kafkas_default(&settings)?;
+        }
         if is_new && !args.cluster {
             // With `--controller-listen` the user asks for a one-node cluster, so ignore settings
             // that hint at other nodes.
@@ -81,7 +84,6 @@ impl Start {
                  it the first node with --cluster, or choose an empty directory with --data DIR"
             )));
         }
-        crate::runtime::Claim::check_metadata_log(&settings, &root).map_err(ServeError::Request)?;
         notices.extend(take_cluster_id(&mut settings, Path::new(&root)));
         let cores = match settings.cores {
             0 => machine::cores(),
@@ -147,7 +149,7 @@ fn keep_standalone(
     let overrides = &[sources.overrides, &alone].concat();
     let mut kept = BrokerSettings::resolve_in(&Sources { overrides, ..*sources }, &Process).ok()?;
     kept.notices.retain(|notice| !alone.iter().any(|set| notice.to_string().contains(set)));
-    let (root, _) = split(&kept.settings.log_directories);
+    let (root, _) = split(&kept.settings);
     is_standalone(Path::new(&root))
         .then(|| (kept, format!("this broker stays standalone: {reason}")))
 }
@@ -156,10 +158,24 @@ fn keep_standalone(
 fn keep_without_controller(resolved: &Resolved) -> Option<(Resolved, String)> {
     let mut kept = resolved.clone();
     kept.settings.cluster = None;
-    let (root, _) = split(&kept.settings.log_directories);
+    let (root, _) = split(&kept.settings);
     let reason = "this broker stays standalone: start it once with --cluster to open its controller listener";
     (!kept.settings.needs_other_nodes && is_standalone(Path::new(&root)))
         .then(|| (kept, reason.to_owned()))
+}
+
+/// Fails if Kafka has run with these settings in its own default directory. The node would otherwise
+/// take its place without its data.
+fn refuse_kafkas_default(settings: &BrokerSettings) -> Result<(), ServeError> {
+    let is_default = !settings.is_set("log.dirs") && !settings.is_set("log.dir");
+    let owner = || node_id(&[KAFKA_DEFAULT_DIRECTORY.to_owned()]);
+    if !is_default || !settings.is_set("process.roles") || owner() != Some(settings.node_id.get()) {
+        return Ok(());
+    }
+    Err(ServeError::Request(format!(
+        "log.dirs is not set, and Kafka's default {KAFKA_DEFAULT_DIRECTORY} has the data of this \
+         node: set log.dirs to that directory to take it over, or to another one to start empty"
+    )))
 }
 
 fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
@@ -183,16 +199,9 @@ fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String>
         .then(|| format!("CLUSTER_ID={text:?} is ignored: expected {expected}"))
 }
 
-/// Splits the log directories into the one with the write-ahead logs and the rest. If none has
-/// write-ahead logs yet, picks the directory with the metadata log, or else the first directory.
-fn split(directories: &[String]) -> (String, Vec<String>) {
-    let has_logs = |path: &&String| Path::new(path).join("wal").is_dir();
-    let has_metadata_log = |path: &&String| Path::new(path).join(METADATA_DIRECTORY).is_dir();
-    let root = directories.iter().find(has_logs);
-    let root = root.or_else(|| directories.iter().find(has_metadata_log)).or(directories.first());
-    let root = root.expect("a broker has a directory").clone();
-    let others = directories.iter().filter(|path| **path != root).cloned().collect();
-    (root, others)
+fn split(settings: &BrokerSettings) -> (String, Vec<String>) {
+    let for_metadata = settings.metadata_log_directory().filter(|_| settings.cluster.is_some());
+    node_layout::split(&settings.log_directories, for_metadata)
 }
 
 /// Estimates when a broker last ran: the latest modification time of the files in `root` and in its

@@ -17,7 +17,7 @@ pub(super) const ELECTION_FILE: &str = "quorum-state";
 /// File with an offset that was committed and synced on this node. If the log ends before that
 /// offset, it is damaged, rather than torn by a power cut. The file is outside the metadata
 /// directory, so it also reveals if that directory was restored from an old copy.
-pub(super) const COMMITTED_FILE: &str = "metadata-committed-offset";
+pub const COMMITTED_FILE: &str = "metadata-committed-offset";
 /// File that reserves disk space, to be released for the metadata log when the disk is full.
 pub(super) const RESERVE_FILE: &str = "reserve";
 /// Marker file that exists while this node may lack records that it has acknowledged.

@@ -35,8 +35,8 @@ use std::collections::VecDeque;
 pub use fitness::VoterFitness;
 pub use generations::has_recovery_between;
 pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
-pub use layout::{METADATA_DIRECTORY, METADATA_TOPIC};
-pub use survivor::{BlockingDisk, SurvivingLog};
+pub use layout::{COMMITTED_FILE, METADATA_DIRECTORY, METADATA_TOPIC};
+pub use survivor::{BlockingDisk, SurvivingLog, founding_snapshot};
 
 use crate::config::{ClusterSettings, Endpoint};
 use crate::io::FileName;

@@ -7,15 +7,32 @@
 
 use super::batches::{SnapshotContent, collect_values};
 use super::generations::{EPOCH_LEAP, is_recovery_point, next_recovery_point};
+use super::interface::InheritedImage;
 use super::layout::{self, COMMITTED_FILE, METADATA_DIRECTORY};
 use super::log::LogPoint;
 use super::recovery::QuorumRecovery;
 use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet};
+use crate::config::Endpoint;
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileName};
 use crate::types::{Address, NodeId, Offset, Timestamp, Uuid};
 
 /// Performs one disk request synchronously.
 pub type BlockingDisk<'a> = &'a mut dyn FnMut(DiskOp) -> DiskResult;
+
+/// The name and content of the first snapshot of a quorum whose only voter is `node`, for a
+/// standalone broker that founds its cluster while it is stopped.
+pub fn founding_snapshot(
+    (node, directory): (NodeId, Uuid),
+    endpoints: Vec<Endpoint>,
+    InheritedImage { end, epoch, records }: InheritedImage,
+    now: Timestamp,
+) -> (String, Vec<u8>) {
+    let key = ReplicaKey { node, directory };
+    let voters =
+        Some(VoterSet::new([QuorumVoter { key, endpoints, kraft_versions: KRAFT_VERSIONS }]));
+    let name = layout::snapshot_name(LogPoint { epoch, end: end.get() });
+    (name, SnapshotContent { voters, records }.encode(epoch, now))
+}
 
 /// The metadata log of a stopped node.
 pub struct SurvivingLog {

@@ -31,7 +31,8 @@ impl RegistrationRefusal<'_> {
         if self.may_be_restart() {
             return LifecycleNotice::Progress(format!(
                 "broker {id} waits up to {:?} (broker.session.timeout.ms) for the session of its \
-                 previous run, which did not close its connections, as after a power cut",
+                 previous run to expire: that is usual after a power cut, and under Kafka's \
+                 controller",
                 self.session_timeout
             ));
         }

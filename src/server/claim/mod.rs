@@ -5,20 +5,19 @@ pub(super) mod private_files;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::StartError;
-use crate::config::{BrokerSettings, NetworkSettings};
-use crate::consensus::METADATA_DIRECTORY;
+use crate::config::NetworkSettings;
+use crate::store::LOCK_FILE;
 
-/// Lock file that marks the directory as in use. It contains the process id.
-const LOCK: &str = ".lock";
+/// The lock file contains the process id.
 const PID_DIGITS_MAX: u64 = 10;
 
 /// Minimum listen backlog. A long backlog costs nothing, whereas Kafka's default of 50 causes
@@ -99,38 +98,6 @@ impl Claim {
         Ok(Self { lock, sockets: all, bound })
     }
 
-    /// Checks that the metadata log is in `root`, the data directory. Millstream ignores
-    /// `metadata.log.dir`, where Apache Kafka may have left that log. Without this check the node
-    /// would start without its metadata, and a controller would create an empty cluster.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message with the metadata log's location and the remedy.
-    pub fn check_metadata_log(settings: &BrokerSettings, root: &str) -> Result<(), String> {
-        let Some(elsewhere) = settings.metadata_log_directory() else { return Ok(()) };
-        let has = |directory: &str, name: &str| Path::new(directory).join(name).exists();
-        let is_standalone = settings.cluster.is_none() && has(root, "wal");
-        if has(root, METADATA_DIRECTORY) || is_standalone {
-            return Ok(());
-        }
-        let problem = if has(elsewhere, METADATA_DIRECTORY) {
-            "has this node's metadata log"
-        } else if has(root, "meta.properties")
-            && !has(root, "wal")
-            && !has(elsewhere, "meta.properties")
-        {
-            "is not formatted, although log.dirs is: its disk may not be mounted"
-        } else {
-            return Ok(());
-        };
-        Err(format!(
-            "metadata.log.dir={elsewhere} {problem}. This release reads the metadata log only from \
-             log.dirs, and would start without it. Nothing was changed. Add the directory with \
-             {METADATA_DIRECTORY} to log.dirs, or remove the setting and start with empty log \
-             directories"
-        ))
-    }
-
     /// The bound addresses of each listener, in listener order. Each has at least one address, all
     /// with the same port, which the kernel may have chosen.
     pub fn bound(&self) -> &[Vec<SocketAddr>] {
@@ -138,14 +105,30 @@ impl Claim {
     }
 }
 
+/// Locks a log directory's lock file with both `flock`, which Millstream's releases use, and `fcntl`,
+/// which Kafka uses. Closing any descriptor of the file in this process ends the second lock.
+///
+/// # Errors
+///
+/// Fails with `WOULDBLOCK` if another process holds either lock.
+pub fn lock_exclusively(file: impl AsFd) -> rustix::io::Result<()> {
+    use rustix::io::Errno;
+    flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::WOULDBLOCK | Errno::ACCESS) => Err(Errno::WOULDBLOCK),
+        // Kafka cannot run on a file system without such locks.
+        _ => Ok(()),
+    }
+}
+
 fn lock(root: &str) -> Result<File, StartError> {
     let failed = |error| StartError::Directory(root.to_owned(), error);
     fs::create_dir_all(root).map_err(failed)?;
-    let path = Path::new(root).join(LOCK);
+    let path = Path::new(root).join(LOCK_FILE);
     let mut options = File::options();
     let mut file =
         options.read(true).write(true).create(true).truncate(false).open(path).map_err(failed)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match lock_exclusively(&file) {
         Ok(()) => {}
         Err(rustix::io::Errno::WOULDBLOCK) => {
             return Err(StartError::InUse(root.to_owned(), holder(&mut file)));

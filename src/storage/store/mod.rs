@@ -11,7 +11,9 @@ mod figures;
 mod following;
 mod full;
 mod high_watermark;
+mod layout;
 mod memory;
+mod meta_properties;
 mod moves;
 mod offline;
 mod owner;
@@ -73,6 +75,12 @@ pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
 pub use self::compaction::{CompactionLimits, Skip};
 pub use self::directories::DirectorySpace;
 pub use self::figures::StoreFigures;
+pub use self::layout::{
+    CLEAN_MARKER, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, REPLACED_MARKER,
+    RESTORED_MARKER, WAL_DIRECTORY, journal_snapshot_index, journal_snapshot_name,
+    partition_metadata, partition_named, wal_id_named,
+};
+pub use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 pub use self::moves::FUTURE_SUFFIX;
 pub use self::owner::Owner;
 pub use self::reading::{ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
@@ -86,7 +94,8 @@ pub use self::start::{
 };
 pub use self::strays::STRAY_SUFFIX;
 pub use self::survey::{
-    LastUse, clean_marker, has_kafka_run, kafka_checkpoints, refuse_partitions_of_kafka,
+    KAFKA_REMEDY, LastUse, clean_marker, has_kafka_run, kafka_checkpoints,
+    refuse_partitions_of_kafka,
 };
 pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;

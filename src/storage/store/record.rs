@@ -46,61 +46,103 @@ pub(super) fn encode(
     log: &LogCheckpoint,
     sequence: PartitionSequence,
 ) -> Vec<u8> {
-    builder.reset();
-    let producers: Vec<_> = partition
-        .producers
-        .sorted()
-        .into_iter()
-        .map(|(id, entry)| encode_producer(builder, id, entry))
-        .collect();
-    let producers = builder.create_vector(&producers);
-    let epochs: Vec<_> = partition
-        .epochs
-        .entries()
-        .iter()
-        .map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get()))
-        .collect();
-    let epochs = builder.create_vector(&epochs);
-    let aborted = partition.log.recently_aborted(log.synced.segment_base_offset);
-    let aborted = (!aborted.is_empty())
-        .then(|| builder.create_vector_from_iter(aborted.iter().map(encode_aborted)));
-    let ended = partition.producers.ended_transactions();
-    let ended: Vec<_> = ended
-        .map(|it| format::EndedTransaction::new(it.first_offset.get(), it.marker_offset.get()))
-        .collect();
-    let ended = (!ended.is_empty()).then(|| builder.create_vector(&ended));
-    let (timestamp, offset) = log.largest.unwrap_or((Timestamp::NONE, Offset::new(-1)));
-    let record = format::Partition::create(
-        builder,
-        &format::PartitionArgs {
-            topic: Some(&id_of(partition.id.topic)),
-            partition: partition.id.partition.get(),
-            log_directory: Some(&id_of(partition.log.log_directory().id)),
-            sequence: sequence.get(),
-            segment_base_offset: log.synced.segment_base_offset.get(),
-            synced_position: log.synced.position.get(),
-            largest_timestamp: timestamp.get(),
-            largest_timestamp_offset: offset.get(),
-            end_offset: log.end_offset.get(),
-            log_start_offset: log.start_offset.get(),
-            logged_segment_base_offset: log.logged.segment_base_offset.get(),
-            logged_position: log.logged.position.get(),
-            epochs: Some(epochs),
-            producers: Some(producers),
-            first_dirty_offset: partition.first_dirty_offset.get(),
-            first_timestamp: log.first_timestamp.unwrap_or(Timestamp::NONE).get(),
-            aborted,
-            ended,
-            high_watermark: if partition.replica.has_peers() {
-                partition.high_watermark().offset.get()
-            } else {
-                -1
+    let state = RecordedState {
+        id: partition.id,
+        log_directory: partition.log.log_directory().id,
+        sequence,
+        truncation_sequence: partition.truncation_sequence,
+        high_watermark: partition.replica.has_peers().then(|| partition.high_watermark().offset),
+        log,
+        epochs: &partition.epochs,
+        producers: &partition.producers,
+        aborted: partition.log.recently_aborted(log.synced.segment_base_offset),
+        first_dirty_offset: partition.first_dirty_offset,
+    };
+    state.encode(builder)
+}
+
+impl PartitionRecord {
+    /// Encodes the record for a checkpoint that is written while no broker runs.
+    pub fn encode(&self) -> Vec<u8> {
+        let state = RecordedState {
+            id: self.id,
+            log_directory: self.log_directory,
+            sequence: self.sequence,
+            truncation_sequence: self.truncation_sequence,
+            high_watermark: Some(self.high_watermark),
+            log: &self.log,
+            epochs: &self.epochs,
+            producers: &self.producers,
+            aborted: &self.aborted,
+            first_dirty_offset: self.first_dirty_offset,
+        };
+        state.encode(&mut FlatBufferBuilder::new())
+    }
+}
+
+/// The fields of a [`PartitionRecord`], borrowed.
+struct RecordedState<'a> {
+    id: TopicPartition,
+    log_directory: Uuid,
+    sequence: PartitionSequence,
+    truncation_sequence: PartitionSequence,
+    /// `None` if the partition has no other replicas.
+    high_watermark: Option<Offset>,
+    log: &'a LogCheckpoint,
+    epochs: &'a LeaderEpochs,
+    producers: &'a Producers,
+    aborted: &'a [AbortedTransaction],
+    first_dirty_offset: Offset,
+}
+
+impl RecordedState<'_> {
+    fn encode(&self, builder: &mut FlatBufferBuilder<'_>) -> Vec<u8> {
+        let Self { log, aborted, .. } = *self;
+        builder.reset();
+        let producers = self.producers.sorted().into_iter();
+        let producers: Vec<_> =
+            producers.map(|(id, entry)| encode_producer(builder, id, entry)).collect();
+        let producers = builder.create_vector(&producers);
+        let epochs = self.epochs.entries().iter();
+        let epochs: Vec<_> =
+            epochs.map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get())).collect();
+        let epochs = builder.create_vector(&epochs);
+        let aborted = (!aborted.is_empty())
+            .then(|| builder.create_vector_from_iter(aborted.iter().map(encode_aborted)));
+        let ended = self.producers.ended_transactions();
+        let ended: Vec<_> = ended
+            .map(|it| format::EndedTransaction::new(it.first_offset.get(), it.marker_offset.get()))
+            .collect();
+        let ended = (!ended.is_empty()).then(|| builder.create_vector(&ended));
+        let (timestamp, offset) = log.largest.unwrap_or((Timestamp::NONE, Offset::new(-1)));
+        let record = format::Partition::create(
+            builder,
+            &format::PartitionArgs {
+                topic: Some(&id_of(self.id.topic)),
+                partition: self.id.partition.get(),
+                log_directory: Some(&id_of(self.log_directory)),
+                sequence: self.sequence.get(),
+                segment_base_offset: log.synced.segment_base_offset.get(),
+                synced_position: log.synced.position.get(),
+                largest_timestamp: timestamp.get(),
+                largest_timestamp_offset: offset.get(),
+                end_offset: log.end_offset.get(),
+                log_start_offset: log.start_offset.get(),
+                logged_segment_base_offset: log.logged.segment_base_offset.get(),
+                logged_position: log.logged.position.get(),
+                epochs: Some(epochs),
+                producers: Some(producers),
+                first_dirty_offset: self.first_dirty_offset.get(),
+                first_timestamp: log.first_timestamp.unwrap_or(Timestamp::NONE).get(),
+                aborted,
+                ended,
+                high_watermark: self.high_watermark.map_or(-1, Offset::get),
+                truncation_sequence: self.truncation_sequence.get(),
             },
-            truncation_sequence: partition.truncation_sequence.get(),
-        },
-    );
-    builder.finish(record, None);
-    builder.finished_data().to_vec()
+        );
+        builder.finish(record, None);
+        builder.finished_data().to_vec()
+    }
 }
 
 /// An upper bound for the encoded size of a partition's state, if it had `producers` more producers

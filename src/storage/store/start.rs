@@ -3,7 +3,7 @@
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Owner, PartitionRecord, Store, retention};
+use super::{Owner, PartitionRecord, Store, partition_metadata, retention};
 use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, first_sequence};
@@ -348,11 +348,6 @@ impl Store {
             self.wal.append(&meta, &payload, &[], Urgency::MakesRoom);
         }
     }
-}
-
-/// Kafka's `partition.metadata`.
-fn partition_metadata(topic: Uuid) -> Vec<u8> {
-    format!("version: 0\ntopic_id: {topic}").into_bytes()
 }
 
 /// Sorts entries by the partition's sequence number. A copy of a partial last block comes after the

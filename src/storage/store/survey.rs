@@ -8,11 +8,16 @@ use crate::log::{Finding, Leftovers, LogSurvey, SET_ASIDE_MARKER};
 use crate::partition::first_sequence;
 use crate::types::{NodeId, Offset, Uuid};
 
-/// Files that Apache Kafka keeps in each log directory, and that this broker never writes.
+/// Files that Apache Kafka keeps in each log directory, and that a running broker never writes.
 const KAFKA_CHECKPOINTS: [&str; 2] =
     ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
 /// Size of such a file without partitions: a version line and a count line.
 const EMPTY_CHECKPOINT_BYTES: u64 = 4;
+
+/// The cure for a directory on which Kafka has run without an export.
+pub const KAFKA_REMEDY: &str = "Apache Kafka has run on this log directory since Millstream's last \
+    stop. To go on with Kafka's data, move the directories \"wal\" and \"metadata\" out of the log \
+    directory and start again";
 
 /// Whether Apache Kafka has had partitions in the log directory with these entries.
 pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
@@ -73,9 +78,7 @@ impl LastUse {
             _ => return None,
         };
         let remedy = if self.has_kafka_run {
-            "Apache Kafka has run on this log directory, and this release cannot take over Kafka's \
-             partitions: go on with Kafka, or start with empty log directories"
-                .to_owned()
+            KAFKA_REMEDY.to_owned()
         } else {
             let lost = if self.lacks_logs { "content of the directory \"wal\"" } else { "files" };
             format!(

@@ -81,11 +81,14 @@ pub struct Setting {
     pub no_effect: Option<String>,
 }
 
+/// The `config_source` of a value that is set on a topic.
+const TOPIC_SOURCE: i8 = 1;
+
 impl Setting {
     /// Returns true if the value was set on this resource rather than inherited or defaulted.
     pub fn is_own(&self, resource: &Resource) -> bool {
         match resource {
-            Resource::Topic(_) => self.source == 1,
+            Resource::Topic(_) => self.source == TOPIC_SOURCE,
             // For one broker, cluster-wide values and values from its configuration file count too.
             Resource::Broker(_) => matches!(self.source, 2..=4),
             Resource::Brokers => self.source == 3,
@@ -164,6 +167,20 @@ pub fn topic_values(
     topics: &[TopicInfo],
     name: &str,
 ) -> Result<BTreeMap<String, String>, ClientError> {
+    let settings = topic_settings(cluster, topics, name)?;
+    Ok(settings.into_iter().map(|(topic, (value, _))| (topic, value)).collect_tree())
+}
+
+/// Like [`topic_values`], and also says whether each value is set on the topic itself.
+///
+/// # Errors
+///
+/// Fails if no broker responds.
+pub fn topic_settings(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+    name: &str,
+) -> Result<BTreeMap<String, (String, bool)>, ClientError> {
     let (names, resource_type) = ([name], Resource::Topic(String::new()).kind());
     let resources = topics.iter().map(|topic| DescribeConfigsResource {
         resource_type,
@@ -176,8 +193,9 @@ pub fn topic_values(
     let answer = cluster.ask_any(&request)?;
     let response: DescribeConfigsResponse<'_> = answer.decode()?;
     let values = response.results.iter().filter_map(|result| {
-        let value = result.configs.iter().find(|config| config.name == name)?.value?;
-        Some((result.resource_name.to_owned(), value.to_owned()))
+        let config = result.configs.iter().find(|config| config.name == name)?;
+        let value = (config.value?.to_owned(), config.config_source == TOPIC_SOURCE);
+        Some((result.resource_name.to_owned(), value))
     });
     Ok(values.collect_tree())
 }

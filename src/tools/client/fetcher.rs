@@ -10,7 +10,7 @@ use crate::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode};
-use crate::record::{Batch, Batches, BatchesEnd, Record};
+use crate::record::{Batch, BatchHeader, Batches, BatchesEnd, HeaderError, Record};
 use crate::types::{Offset, Timestamp, Uuid};
 
 const RESPONSE_BYTES_MAX: i32 = 52 << 20;
@@ -298,6 +298,32 @@ pub fn timestamps(
         found.extend(timestamp?.map(|timestamp| (partition, timestamp)));
     }
     Ok(found)
+}
+
+/// Returns the format of the messages at `position` if it is 0 or 1, from before Kafka 0.11.
+///
+/// # Errors
+///
+/// Fails if the leader does not respond, or refuses the fetch.
+pub fn old_format(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    partition: i32,
+    position: Offset,
+) -> Result<Option<u8>, ClientError> {
+    let (leader, span) =
+        (topic.leader(partition), Span { topic: 0, partition, position, end: None });
+    let pending = send(cluster, core::slice::from_ref(topic), leader, &[span], Duration::ZERO, 1)?;
+    let answer = cluster.node(leader)?.receive(pending)?;
+    let response: FetchResponse<'_> = answer.decode()?;
+    let Some(data) = response.responses.iter().flat_map(|topic| topic.partitions).next() else {
+        return Ok(None);
+    };
+    answer.check(data.error_code, || format!("could not read {}-{partition}", topic.name))?;
+    match BatchHeader::decode(data.records.map_or(&[][..], |records| records.bytes())) {
+        Err(HeaderError::OldFormat(format)) => Ok(Some(format)),
+        _ => Ok(None),
+    }
 }
 
 /// Returns the timestamp of the first data batch in `span`, skipping transaction markers and

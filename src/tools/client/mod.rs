@@ -43,7 +43,7 @@ mod waiting;
 pub use self::cluster::{Cluster, PartitionInfo, TopicInfo, shared_addresses};
 pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
-pub use self::fetcher::{Fetcher, Flow, Progress, Span, timestamps};
+pub use self::fetcher::{Fetcher, Flow, Progress, Span, old_format, timestamps};
 pub use self::member::Member;
 pub use self::mismatch::speaks_tls;
 pub use self::offsets::{OffsetAt, offsets};

@@ -8,7 +8,7 @@ use super::cluster::join;
 use super::configs::{self, Resource};
 use super::log_directories::{self, LogDirectory};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
-use super::{ClientError, Cluster};
+use super::{Answer, ClientError, Cluster};
 use crate::config::{ID_SHORTAGE, VERSION};
 use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
@@ -26,6 +26,8 @@ use crate::types::CollectTree as _;
 /// Timeout for querying one node. It is short because a status is needed most when nodes are
 /// unresponsive.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The `config_source` of a setting that has its default.
+const DEFAULT_SOURCE: i8 = 5;
 
 /// Snapshot of a cluster's controller, quorum and nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,6 +67,15 @@ pub struct NodeDetails {
     /// Set while the node is short of memory for transactional ids. Holds the number of ids that
     /// were expired early, and the number of requests for new ids that were rejected.
     pub id_shortage: Option<[u64; 2]>,
+}
+
+/// The program that a node runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeSoftware {
+    /// `None` for Kafka.
+    pub millstream_version: Option<String>,
+    /// `None` for Kafka in ZooKeeper mode.
+    pub metadata_version_max: Option<i16>,
 }
 
 /// A broker that is registered with the controller.
@@ -165,13 +176,68 @@ fn controller_alone(quorum: &QuorumInfo, voter: &QuorumReplica) -> NodeStatus {
     NodeStatus { id, address, rack: None, is_broker: false, is_fenced: false, details }
 }
 
-fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetails, ClientError> {
+fn api_versions(cluster: &mut Cluster, address: &str) -> Result<Answer, ClientError> {
     let request = ApiVersionsRequest {
         client_software_name: "millstream",
         client_software_version: env!("CARGO_PKG_VERSION"),
         ..Default::default()
     };
+    cluster.ask_at_most(address, i16::MAX, &request)
+}
+
+/// Asks a broker listener or a controller listener for the node's settings of these `names`. Without
+/// names, returns all that do not have their default.
+///
+/// # Errors
+///
+/// Fails if the node does not respond, or refuses to describe its settings.
+pub fn own_settings(
+    cluster: &mut Cluster,
+    (node, address): (i32, &str),
+    names: Option<&[&str]>,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    let name = node.to_string();
+    let resources = [DescribeConfigsResource {
+        resource_type: Resource::Broker(node).kind(),
+        resource_name: &name,
+        configuration_keys: names.map(Array::new),
+    }];
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
     let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
+    let mut values = BTreeMap::new();
+    for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
+        answer.check(result.error_code, || format!("could not describe node {node}"))?;
+        let set = result
+            .configs
+            .iter()
+            .filter(|it| names.is_some() || it.config_source != DEFAULT_SOURCE);
+        let set = set.filter_map(|it| Some((it.name, it.value?)));
+        values.extend(set.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+    Ok(values)
+}
+
+/// Asks a broker listener or a controller listener which program the node runs.
+///
+/// # Errors
+///
+/// Fails if the node does not respond, or refuses to describe its settings.
+pub fn software(
+    cluster: &mut Cluster,
+    node: i32,
+    address: &str,
+) -> Result<NodeSoftware, ClientError> {
+    let answer = api_versions(cluster, address)?;
+    let supported = answer.decode::<ApiVersionsResponse<'_>>()?.supported_features;
+    let metadata = supported.iter().find(|feature| feature.name == "metadata.version");
+    let millstream_version =
+        own_settings(cluster, (node, address), Some(&[VERSION]))?.remove(VERSION);
+    Ok(NodeSoftware { millstream_version, metadata_version_max: metadata.map(|it| it.max_version) })
+}
+
+fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetails, ClientError> {
+    let answer = api_versions(cluster, address)?;
     let response: ApiVersionsResponse<'_> = answer.decode()?;
     let features = response.finalized_features.iter();
     let features = features.map(|it| (it.name.to_owned(), it.max_version_level)).collect_tree();
@@ -202,17 +268,7 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
 /// Reads the two counters of `NodeDetails::id_shortage` from a broker. Returns `None` if both are
 /// zero or the broker does not report them (Kafka, and earlier Millstream releases).
 fn id_shortage(cluster: &mut Cluster, node: i32, address: &str) -> Option<[u64; 2]> {
-    let name = node.to_string();
-    let resources = [DescribeConfigsResource {
-        resource_type: Resource::Broker(node).kind(),
-        resource_name: &name,
-        configuration_keys: Some(Array::new(&ID_SHORTAGE)),
-    }];
-    let request =
-        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
-    let answer = cluster.ask_at_most(address, i16::MAX, &request).ok()?;
-    let response: DescribeConfigsResponse<'_> = answer.decode().ok()?;
-    let configs = response.results.iter().next()?.configs;
-    let count = |name| configs.iter().find(|it| it.name == name)?.value?.parse().ok();
+    let values = own_settings(cluster, (node, address), Some(&ID_SHORTAGE)).ok()?;
+    let count = |name| values.get(name)?.parse().ok();
     Some([count(ID_SHORTAGE[0])?, count(ID_SHORTAGE[1])?]).filter(|counts| *counts != [0, 0])
 }

@@ -218,32 +218,27 @@ fn a_new_disk_takes_the_place_of_a_lost_one_with_one_start() {
 }
 
 #[test]
-fn kafkas_partitions_and_metadata_log_in_other_directories_end_the_start() {
+fn partitions_of_an_unknown_writer_in_another_directory_end_the_start() {
     let folder = Folder::on_disk();
-    for (name, id) in [("a", 'A'), ("b", 'Q'), ("meta", 'g')] {
+    for (name, id) in [("a", 'A'), ("b", 'Q')] {
         let id = format!("directory.id=MkU3OEVBNTcwNTJENDM2Q{id}");
         let text = format!("version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n{id}\n");
         folder.write(&format!("{name}/meta.properties"), &text);
     }
     let segment = "00000000000000000000.log";
-    let refusal = |setting: &str| {
-        let roles = "node.id=1\nprocess.roles=broker\ncontroller.listener.names=CONTROLLER";
-        let text = format!("{roles}\ncontroller.quorum.voters=2@127.0.0.1:1\n{setting}\n");
-        folder.write("node.properties", &text);
-        let errors = refused(&folder, &["--config", "node.properties"]);
-        assert!(errors.contains("Nothing was changed"), "{errors}");
-        assert!(!folder.has("a/wal") && !folder.has("b/wal"));
-        errors
-    };
-    folder.write(&format!("meta/__cluster_metadata-0/{segment}"), "");
-    assert!(refusal("log.dirs=a\nmetadata.log.dir=meta").contains("has this node's metadata log"));
-    assert!(refusal("log.dirs=a\nmetadata.log.dir=unmounted").contains("is not formatted"));
-
     folder.write(&format!("a/__cluster_metadata-0/{segment}"), "");
     folder.write(&format!("b/orders-0/{segment}"), "bytes");
     // A metadata log in log.dirs is used regardless of the order and of metadata.log.dir.
     for setting in ["log.dirs=a,b", "log.dirs=b,a\nmetadata.log.dir=meta"] {
-        assert!(refusal(setting).contains("b/orders-0"));
+        let roles = "node.id=1\nprocess.roles=broker\ncontroller.listener.names=CONTROLLER";
+        let text = format!("{roles}\ncontroller.quorum.voters=2@127.0.0.1:1\n{setting}\n");
+        folder.write("node.properties", &text);
+        let errors = refused(&folder, &["--config", "node.properties"]);
+        assert!(
+            errors.contains("Nothing was changed") && errors.contains("b/orders-0"),
+            "{errors}"
+        );
+        assert!(!folder.has("a/wal") && !folder.has("b/wal"));
         assert_eq!(folder.read(&format!("b/orders-0/{segment}")), "bytes");
     }
 }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::config::error::{Notice, SettingError};
 use crate::config::listener::{Endpoint, Listener, Listeners, SecurityProtocol, parse_address};
 use crate::config::reader::Reader;
-use crate::types::{Address, ClusterId, NodeId};
+use crate::types::{Address, ClusterId, NodeId, Uuid};
 
 pub(super) const ROLES: &str = "process.roles";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
@@ -48,6 +48,8 @@ pub struct ClusterSettings {
     pub bootstrap_servers: Vec<Address>,
     /// Taken from the `CLUSTER_ID` environment variable.
     pub cluster_id: Option<ClusterId>,
+    /// The path and id of `metadata.log.dir`, if startup has chosen it for the metadata log.
+    pub metadata_log_home: Option<(String, Uuid)>,
     /// Whether a new controller makes itself a voter.
     pub auto_join: bool,
     pub election_timeout: Duration,
@@ -167,6 +169,7 @@ fn member(
         voters,
         bootstrap_servers: bootstrap_servers(reader)?,
         cluster_id: None,
+        metadata_log_home: None,
         auto_join: reader.boolean("controller.quorum.auto.join.enable")?,
         election_timeout: positive(reader, "controller.quorum.election.timeout.ms")?,
         election_backoff_max: reader.millis("controller.quorum.election.backoff.max.ms")?,

@@ -41,8 +41,7 @@ fn is_same(one: &str, other: &str) -> bool {
 }
 
 impl BrokerSettings {
-    /// Returns `metadata.log.dir`, if set: the directory in which Apache Kafka would keep its
-    /// metadata log.
+    /// Returns `metadata.log.dir`, if set.
     pub fn metadata_log_directory(&self) -> Option<&str> {
         let given = self.layers().given("metadata.log.dir");
         given.map(|given| given.text.trim()).filter(|path| !path.is_empty())

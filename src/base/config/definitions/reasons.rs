@@ -69,8 +69,7 @@ pub(super) const TRANSACTION_WAITS: Effect =
 pub(super) const TWO_PHASE: Effect = NoEffect("two-phase commit (KIP-939) is not supported");
 pub(super) const EVEN_THROTTLE: Effect =
     NoEffect("throttled replication runs at an even pace, without samples");
-pub(super) const METADATA_LOG: Effect =
-    NoEffect("the metadata log is kept beside the write-ahead logs, and trimmed after snapshots");
+pub(super) const METADATA_LOG: Effect = NoEffect("the metadata log is trimmed after snapshots");
 pub(super) const NO_LINGER: Effect = NoEffect("metadata records are written at once");
 pub(super) const OUTGOING: Effect =
     NoEffect("see controller.quorum.request.timeout.ms and replica.socket.timeout.ms instead");

@@ -7,7 +7,6 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 use super::{Boot, partition_named};
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
@@ -17,17 +16,15 @@ use crate::metadata::{DirectoryState, Image};
 use crate::node::temporary;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
-use crate::store::{RESERVE_PREFIX, Sources};
+use crate::store::{
+    LOCK_FILE, META_BYTES_MAX, META_PROPERTIES, MetaProperties, REPLACED_MARKER, RESERVE_PREFIX,
+    Sources,
+};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, NodeId, Uuid};
 
 /// Tags the disk requests for secondary log directories, to tell them from other startup requests.
 pub const DIRECTORIES_DISK: u32 = 2;
-/// Lock file that marks a log directory as in use.
-const LOCK: &str = ".lock";
-/// The operator creates this file on a new disk that replaces a lost one. An empty directory is not
-/// enough, since it may be the mount point of an unmounted disk.
-const REPLACED_MARKER: &str = "replaced";
 
 /// A log directory and the names of its subdirectories at startup.
 #[derive(Clone, Debug)]
@@ -212,7 +209,7 @@ impl Place {
     ///
     /// Fails if the directory has partitions but no `meta.properties`.
     fn prepare(&mut self, properties: MetaProperties) -> Result<(), String> {
-        let (path, lock) = (self.path.clone(), DiskOp::Lock { path: self.path.join(LOCK) });
+        let (path, lock) = (self.path.clone(), DiskOp::Lock { path: self.path.join(LOCK_FILE) });
         self.is_new = self.properties.is_none();
         if !self.is_new {
             self.steps.push_back(lock);

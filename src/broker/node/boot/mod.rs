@@ -4,7 +4,6 @@
 mod amendment;
 mod directories;
 mod formatted;
-mod meta_properties;
 mod restoration;
 mod strays;
 mod survey;
@@ -14,10 +13,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use self::directories::Others;
-use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 use self::strays::Strays;
 use self::survey::Survey;
-use super::journal::{JournalStart, METADATA, snapshot_index};
+use super::journal::JournalStart;
 use super::temporary;
 use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{
@@ -25,7 +23,11 @@ use crate::io::{
 };
 use crate::metadata::{CarriedRecord, DirectoryState, Image, SnapshotFault};
 use crate::prng::Prng;
-use crate::store::{DELETED_SUFFIX, Owner, Sources, clean_marker, has_kafka_run};
+use crate::store::{
+    CLEAN_MARKER, DELETED_SUFFIX, JOURNAL_DIRECTORY, KAFKA_REMEDY, META_BYTES_MAX, META_PROPERTIES,
+    METADATA_LOG_POINTER, MetaProperties, Owner, RESTORED_MARKER, Sources, WAL_DIRECTORY,
+    clean_marker, has_kafka_run, journal_snapshot_index, partition_named, wal_id_named,
+};
 use crate::trace::Event;
 use crate::types::{ClusterId, Lsn, NodeId, ShardId, Uuid};
 use crate::wal::{Replayed, UNFINISHED_SUFFIX};
@@ -36,11 +38,6 @@ pub use self::directories::{DIRECTORIES_DISK, FoundDirectory};
 /// The [`Owner::Outside`] value that tags startup's disk requests for the first log directory and
 /// for inspecting partition directories.
 pub const BOOT_DISK: u32 = 0;
-/// This file exists only after a clean shutdown.
-const CLEAN_MARKER: &str = "clean-shutdown";
-/// The operator creates this file in a directory restored from a backup.
-const RESTORED_MARKER: &str = "restored";
-const WAL: &str = "wal";
 /// File created by Kafka's `storage format`.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
@@ -213,16 +210,6 @@ impl fmt::Display for DamagedSnapshot {
     }
 }
 
-fn wal_id_named(name: &str) -> Option<u64> {
-    u64::from_str_radix(name, 16).ok().filter(|_| name.len() == 16)
-}
-
-/// Parses a partition directory name into topic and partition.
-fn partition_named(name: &str) -> Option<(&str, u32)> {
-    let (topic, partition) = name.rsplit_once('-')?;
-    Some((topic, partition.parse().ok()?))
-}
-
 impl Boot {
     /// `root` is the first log directory, and `others` are the remaining ones.
     pub fn new(
@@ -336,7 +323,7 @@ impl Boot {
         // Otherwise their partitions suggest an unmounted first disk, which the caller reports.
         let others = self.others.readable().filter(|_| is_formatted || self.has_kafka_run());
         let all = std::iter::once((self.directory_id, root, &self.entries[..])).chain(others);
-        all.filter(|_| !self.has(WAL)).find_map(|(_, path, entries)| {
+        all.filter(|_| !self.has(WAL_DIRECTORY)).find_map(|(_, path, entries)| {
             Some(path.join(&entries.iter().find(is_partition)?.name))
         })
     }
@@ -422,7 +409,7 @@ impl Boot {
             }
             (BootRequest::RenameMeta, _) => self.make_directories(),
             (BootRequest::MakeWal, _) => {
-                let path = self.root.join(METADATA);
+                let path = self.root.join(JOURNAL_DIRECTORY);
                 self.ask_outside(BootRequest::MakeMetadata, DiskOp::CreateDirectory { path });
             }
             (BootRequest::MakeMetadata, _) => self.read_marker(),
@@ -432,7 +419,7 @@ impl Boot {
                 self.ask_outside(BootRequest::SyncRoot, DiskOp::SyncDirectory { path });
             }
             (BootRequest::SyncRoot, _) => {
-                let path = self.root.join(WAL);
+                let path = self.root.join(WAL_DIRECTORY);
                 self.ask_outside(BootRequest::ListWal, DiskOp::List { path });
             }
             (BootRequest::ListWal, DiskDone::Listed(entries)) => self.wal_listed(&entries),
@@ -469,19 +456,16 @@ impl Boot {
     fn root_listed(&mut self, prng: &mut Prng, entries: Vec<DirectoryEntry>) {
         let root = self.root.clone();
         self.entries = entries;
-        let is_formatted =
-            self.is_member && (self.has(KAFKA_BOOTSTRAP) || self.has(METADATA_DIRECTORY));
+        let has_metadata_log = self.has(METADATA_DIRECTORY) || self.has(METADATA_LOG_POINTER);
+        let is_formatted = self.is_member && (self.has(KAFKA_BOOTSTRAP) || has_metadata_log);
         if self.is_member {
             self.entries.retain(|entry| entry.name != METADATA_DIRECTORY);
-        } else if self.has(METADATA_DIRECTORY) && self.has(WAL) {
+        } else if has_metadata_log && self.has(WAL_DIRECTORY) {
             return self.refuse_member_directory();
         }
         if let Some(path) = self.partition_of_others(&root, is_formatted) {
             let remedy = match self.has_kafka_run() {
-                true => {
-                    "Apache Kafka has written them, and this release cannot take over Kafka's \
-                         partitions: go on with Kafka, or start with empty log directories"
-                }
+                true => KAFKA_REMEDY,
                 false => {
                     "They are the files of another broker, such as Apache Kafka, or the directory \
                           \"wal\" is lost: put it back, or start with empty log directories"
@@ -492,7 +476,7 @@ impl Boot {
                  write-ahead logs. Nothing was changed. {remedy}"
             ));
         }
-        if !self.has(WAL)
+        if !self.has(WAL_DIRECTORY)
             && !is_formatted
             && let Some(owned) = self.others.owned().cloned()
         {
@@ -505,9 +489,11 @@ impl Boot {
             let (path, bytes_max) = (root.join(META_PROPERTIES), META_BYTES_MAX);
             return self.ask_outside(BootRequest::ReadMeta, DiskOp::ReadFile { path, bytes_max });
         }
-        if self.has(WAL) {
-            return self
-                .ask_outside(BootRequest::ListUnowned, DiskOp::List { path: root.join(WAL) });
+        if self.has(WAL_DIRECTORY) {
+            return self.ask_outside(
+                BootRequest::ListUnowned,
+                DiskOp::List { path: root.join(WAL_DIRECTORY) },
+            );
         }
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
@@ -531,7 +517,7 @@ impl Boot {
             ));
         }
         let mut entries = std::mem::take(&mut self.entries);
-        entries.retain(|entry| entry.name != WAL);
+        entries.retain(|entry| entry.name != WAL_DIRECTORY);
         self.root_listed(prng, entries);
     }
 
@@ -560,7 +546,7 @@ impl Boot {
     }
 
     fn make_directories(&mut self) {
-        let path = self.root.join(WAL);
+        let path = self.root.join(WAL_DIRECTORY);
         self.ask_outside(BootRequest::MakeWal, DiskOp::CreateDirectory { path });
     }
 
@@ -591,7 +577,7 @@ impl Boot {
     }
 
     fn wal_listed(&mut self, entries: &[DirectoryEntry]) {
-        let parent = self.root.join(WAL);
+        let parent = self.root.join(WAL_DIRECTORY);
         let is_waste = |name: &str| {
             let mut suffixes = [DELETED_SUFFIX, UNFINISHED_SUFFIX].into_iter();
             suffixes.any(|suffix| name.strip_suffix(suffix).and_then(wal_id_named).is_some())
@@ -605,13 +591,13 @@ impl Boot {
             (entry.kind == EntryKind::Directory).then(|| (wal_id, parent.join(&entry.name)))
         });
         self.wals = wals.collect();
-        let path = self.root.join(METADATA);
+        let path = self.root.join(JOURNAL_DIRECTORY);
         self.ask_outside(BootRequest::ListMetadata, DiskOp::List { path });
     }
 
     fn metadata_listed(&mut self, entries: &[DirectoryEntry]) {
         let names = entries.iter().map(|entry| entry.name.clone());
-        self.snapshots = names.filter(|name| snapshot_index(name).is_some()).collect();
+        self.snapshots = names.filter(|name| journal_snapshot_index(name).is_some()).collect();
         self.read_snapshot();
     }
 
@@ -628,9 +614,9 @@ impl Boot {
 
     /// The path and last entry index of the newest snapshot that has not been tried.
     fn newest_snapshot(&self) -> Option<(FileName, u64)> {
-        let parent = self.root.join(METADATA);
+        let parent = self.root.join(JOURNAL_DIRECTORY);
         let name = self.snapshots.last()?;
-        Some((parent.join(name), snapshot_index(name)?))
+        Some((parent.join(name), journal_snapshot_index(name)?))
     }
 
     fn snapshot_unreadable(&mut self, error: DiskError) {
@@ -685,7 +671,7 @@ impl Boot {
         let from = self.wal_directory(wal_id);
         let to = self
             .root
-            .join(WAL)
+            .join(WAL_DIRECTORY)
             .join(&format!("{}{DELETED_SUFFIX}", crate::wal::directory_name(wal_id)));
         self.doomed.push(to.clone());
         self.renames_missing += 1;
@@ -695,7 +681,7 @@ impl Boot {
     fn wal_renamed(&mut self) {
         self.renames_missing -= 1;
         if self.renames_missing == 0 {
-            let path = self.root.join(WAL);
+            let path = self.root.join(WAL_DIRECTORY);
             self.ask_outside(BootRequest::SyncWals, DiskOp::SyncDirectory { path });
         }
     }
@@ -707,6 +693,6 @@ impl Boot {
     }
 
     fn wal_directory(&self, wal_id: u64) -> FileName {
-        self.root.join(WAL).join(&crate::wal::directory_name(wal_id))
+        self.root.join(WAL_DIRECTORY).join(&crate::wal::directory_name(wal_id))
     }
 }

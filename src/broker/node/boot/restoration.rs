@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Boot, BootOutput, FoundDirectory, WAL};
+use super::{Boot, BootOutput, FoundDirectory, WAL_DIRECTORY};
 use crate::balance::home;
 use crate::formats::VERSION;
 use crate::metadata::{Image, JournalEntry};
@@ -85,7 +85,7 @@ impl Boot {
         for entry in &entries {
             let entry = JournalEntry::decode(&entry.payload).ok_or_else(|| {
                 format!(
-                    "{}/{WAL} has metadata that this release (format version {VERSION}) does not \
+                    "{}/{WAL_DIRECTORY} has metadata that this release (format version {VERSION}) does not \
                      know: start the release that wrote them, or a later one",
                     self.root
                 )

@@ -18,7 +18,7 @@ use crate::calls::broker::is_secured;
 use crate::config::BrokerSettings;
 use crate::consensus::{InheritedImage, Quorum, QuorumConfig};
 use crate::controller::{ActiveController, Reachability};
-use crate::io::DiskOp;
+use crate::io::{DiskOp, FileName};
 use crate::metadata::{Image, Loader};
 use crate::peers::Lane;
 use crate::prng::Prng;
@@ -109,8 +109,12 @@ impl ClusterNode {
         });
         let (cluster_id, is_broker) = (stored.map(|image| image.cluster_id), cluster.is_broker);
         let ((root, directory_id), is_restored) = (boot.first_directory(), boot.is_restored());
+        let (root, directory_id) = match &cluster.metadata_log_home {
+            Some((path, id)) => (FileName::new(path), *id),
+            None => (root.clone(), directory_id),
+        };
         let config = QuorumConfig {
-            root: root.clone(),
+            root,
             node: identity.node,
             directory_id,
             cluster_id,

@@ -41,6 +41,7 @@ pub(super) fn settings() -> ClusterSettings {
         knows_inter_broker_listener: true,
         voters: Vec::new(),
         bootstrap_servers: Vec::new(),
+        metadata_log_home: None,
         cluster_id: None,
         auto_join: true,
         election_timeout: ms(1000),

@@ -3,19 +3,19 @@
 use crate::io::FileName;
 use crate::types::{ClusterId, NodeId, Uuid};
 
-pub(super) const META_PROPERTIES: &str = "meta.properties";
+pub const META_PROPERTIES: &str = "meta.properties";
 /// Size limit for the file; a larger file is invalid.
-pub(super) const META_BYTES_MAX: u64 = 64 << 10;
+pub const META_BYTES_MAX: u64 = 64 << 10;
 
 /// Versions of Kafka's file format that contain the required fields.
 const VERSIONS: [&str; 2] = ["0", "1"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct MetaProperties {
-    pub(super) cluster_id: ClusterId,
+pub struct MetaProperties {
+    pub cluster_id: ClusterId,
     /// The `node.id`, if the file has one.
-    pub(super) node: Option<NodeId>,
-    pub(super) directory_id: Uuid,
+    pub node: Option<NodeId>,
+    pub directory_id: Uuid,
 }
 
 impl MetaProperties {
@@ -24,7 +24,7 @@ impl MetaProperties {
     /// # Errors
     ///
     /// Returns a description of the problem, worded to follow the file name.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = String::from_utf8_lossy(bytes);
         let value = |name: &str| {
             let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -41,14 +41,15 @@ impl MetaProperties {
         let directory_id = value("directory.id").and_then(|value| value.parse().ok());
         Ok(Self {
             cluster_id: value("cluster.id")
-                .and_then(ClusterId::parse)
+                // Kafka escapes the padding of a base64 id.
+                .and_then(|value| ClusterId::parse(&value.replace("\\=", "=")))
                 .ok_or_else(|| invalid("cluster.id"))?,
             node: value("node.id").and_then(|value| value.parse().ok()).map(NodeId::new),
             directory_id: directory_id.ok_or_else(|| invalid("directory.id"))?,
         })
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let Self { cluster_id, node, directory_id } = self;
         let node = node.map_or(String::new(), |node| format!("node.id={node}\n"));
         format!("version=1\ncluster.id={cluster_id}\n{node}directory.id={directory_id}\n")
@@ -60,7 +61,7 @@ impl MetaProperties {
     /// # Errors
     ///
     /// Returns a message that names the actual owner and the remedy.
-    pub(super) fn check_node(&self, path: &FileName, own: NodeId) -> Result<(), String> {
+    pub fn check_node(&self, path: &FileName, own: NodeId) -> Result<(), String> {
         if self.node == Some(own) {
             return Ok(());
         }
@@ -88,6 +89,9 @@ mod tests {
         );
         let kafkas = format!("{kafkas}cluster.id={}\n", id(1));
         assert_eq!(MetaProperties::parse(kafkas.as_bytes()), Ok(properties));
+        let padded = format!("cluster.id=ciWo7IWazngRchmPES6q5A\\=\\=\n{kafkas}");
+        let padded = MetaProperties::parse(padded.as_bytes()).unwrap();
+        assert_eq!(padded.cluster_id.as_str(), "ciWo7IWazngRchmPES6q5A==");
         let later = kafkas.replace("version=1", "version=2");
         assert!(MetaProperties::parse(later.as_bytes()).unwrap_err().starts_with("has version 2,"));
     }

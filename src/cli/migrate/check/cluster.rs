@@ -1,0 +1,179 @@
+//! Checks a running cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{CheckReport, refused_setting};
+use crate::cli::migrate::Product;
+use crate::cli::migrate::fleet::{Fleet, FleetNode};
+use crate::cli::output::Progress;
+use crate::cli::{CliError, stalls, units};
+use crate::client::configs::{self, in_sync_minimums};
+use crate::client::{ClientError, Cluster, TopicInfo, nodes};
+use crate::metadata::{METADATA_VERSION, metadata_level};
+use crate::migration::{Obstacle, ObstacleKind, features_beyond_kafka, features_beyond_millstream};
+
+/// Maximum number of topics that one finding names.
+const NAMED_MAX: usize = 5;
+const DURABILITY: &str = "ack.durability";
+
+pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckReport, CliError> {
+    let (fleet, topics) = (&Fleet::gather(cluster, target)?, &cluster.topics()?);
+    let mut report = CheckReport {
+        target: fleet.target,
+        subject: subject(fleet),
+        obstacles: health(fleet),
+        warnings: availability(fleet, topics, &in_sync_minimums(cluster, topics)?),
+    };
+    match fleet.target {
+        Product::Millstream => towards_millstream(cluster, fleet, topics, &mut report)?,
+        Product::Kafka => {
+            report.obstacles.extend(features_beyond_kafka(&fleet.features));
+            report.warnings.extend(durability(cluster, topics)?);
+        }
+    }
+    Ok(report)
+}
+
+/// The topics whose guarantee changes under Kafka, which has no `ack.durability`.
+fn durability(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<Obstacle>, ClientError> {
+    let settings = configs::topic_settings(cluster, topics, DURABILITY)?;
+    let own = settings.iter().filter(|(_, (_, is_own))| *is_own).map(|(name, _)| &**name);
+    let exposed = topics.iter().filter(|topic| {
+        settings.get(&topic.name).is_some_and(|(value, _)| value != "memory")
+            && topic.partitions.iter().any(|it| it.replicas.len() == 1)
+    });
+    let own = named(own).map(|names| {
+        let problem = format!(
+            "{DURABILITY} is set for {names}: Kafka drops it, or refuses to change their settings"
+        );
+        (problem, format!("run `millstream configs delete --topic TOPIC {DURABILITY}`"))
+    });
+    let exposed = named(exposed.map(|topic| &*topic.name)).map(|names| {
+        let problem =
+            format!("Kafka will acknowledge the only copy of {names} before it is on disk");
+        (problem, "add replicas, or set flush.messages=1".to_owned())
+    });
+    let warning = |(problem, cure)| Obstacle::new(ObstacleKind::Setting, problem, cure);
+    Ok(own.into_iter().chain(exposed).map(warning).collect())
+}
+
+fn subject(fleet: &Fleet) -> String {
+    let mut groups: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for node in &fleet.nodes {
+        let name = node.product().map_or("an unknown program", Product::name);
+        let program = format!("{name} {}", node.release().unwrap_or_default());
+        groups.entry(program.trim_end().to_owned()).or_default().push(node.id);
+    }
+    let groups = groups.iter().map(|(program, ids)| format!("{program} on {}", units::ids(ids)));
+    let voters = fleet.nodes.iter().filter(|node| node.is_voter).count() as u64;
+    let kind = if fleet.has_dynamic_quorum() { "dynamic" } else { "static" };
+    let quorum =
+        (voters > 0).then(|| format!("a {kind} quorum of {}", units::count(voters, "voter")));
+    let partitions = units::count(fleet.overview.partitions.len() as u64, "partition");
+    groups.chain(quorum).chain([partitions]).collect::<Vec<_>>().join("; ")
+}
+
+/// Lists the first few topics; `None` if there is none.
+fn named<'a>(topics: impl Iterator<Item = &'a str>) -> Option<String> {
+    let mut names = BTreeSet::new();
+    names.extend(topics.map(|name| (name.starts_with("__"), name)));
+    let shown: Vec<_> = names.iter().take(NAMED_MAX).map(|(_, name)| *name).collect();
+    let more = match names.len() - shown.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!shown.is_empty()).then(|| shown.join(", ") + &more)
+}
+
+fn health(Fleet { overview, .. }: &Fleet) -> Vec<Obstacle> {
+    let mut problems = overview.node_problems();
+    problems
+        .extend(overview.status.controller.is_none().then(|| "there is no controller".to_owned()));
+    let ailing = named(overview.ailing.iter().map(|(_, (topic, _))| &**topic));
+    problems.extend(ailing.map(|names| format!("partitions of {names}: {}", overview.counts())));
+    let cure =
+        "`millstream cluster status` shows more, and `millstream cluster health --wait` waits";
+    problems.into_iter().map(|problem| Obstacle::new(ObstacleKind::Health, problem, cure)).collect()
+}
+
+fn availability(
+    fleet: &Fleet,
+    topics: &[TopicInfo],
+    minimums: &BTreeMap<String, usize>,
+) -> Vec<Obstacle> {
+    let warning =
+        |problem: String, cure: &str| Obstacle::new(ObstacleKind::Availability, problem, cure);
+    let factor = |topic: &TopicInfo| topic.partitions.iter().map(|it| it.replicas.len()).min();
+    let single = topics.iter().filter(|topic| factor(topic) == Some(1));
+    let tight = topics.iter().filter(|topic| {
+        factor(topic).is_some_and(|factor| factor > 1 && minimums.get(&topic.name) >= Some(&factor))
+    });
+    let add_replicas = "add replicas with `millstream topics alter TOPIC --replication-factor 3`";
+    let mut warnings = Vec::new();
+    warnings.extend(named(single.map(|topic| &*topic.name)).map(|names| {
+        let problem = format!("with one replica, {names} will be offline while a node is swapped");
+        warning(problem, &format!("{add_replicas}, or move by reassignment"))
+    }));
+    warnings.extend(named(tight.map(|topic| &*topic.name)).map(|names| {
+        let problem = format!("{names} will refuse acks=all while a node is swapped");
+        warning(problem, &format!("{add_replicas}, or lower min.insync.replicas"))
+    }));
+    if (1..3).contains(&fleet.nodes.iter().filter(|node| node.is_voter).count()) {
+        let problem = "with fewer than three voters, there is no controller while one is swapped";
+        warnings.push(warning(problem.to_owned(), "swap the voters while no broker is restarted"));
+    }
+    warnings
+}
+
+fn towards_millstream(
+    cluster: &mut Cluster,
+    fleet: &Fleet,
+    topics: &[TopicInfo],
+    CheckReport { obstacles, warnings, .. }: &mut CheckReport,
+) -> Result<(), CliError> {
+    let unchecked = |what: String, cure: &str| Obstacle::new(ObstacleKind::Health, what, cure);
+    let as_super_user = "run this command as a super user, or check each node once it is stopped";
+    if fleet.overview.status.quorum.is_none() && !fleet.features.contains_key(METADATA_VERSION) {
+        obstacles.push(Obstacle::zookeeper("the cluster runs in ZooKeeper mode".to_owned()));
+    }
+    obstacles.extend(features_beyond_millstream(&fleet.features));
+    for node in fleet.left() {
+        let id = node.id;
+        if let Err(error) = &node.software {
+            let what =
+                format!("the release and the settings of node {id} were not checked: {error}");
+            warnings.push(unchecked(what, as_super_user));
+        }
+        obstacles.extend(early_release(node));
+        if node.software.is_ok() {
+            let (owner, set) =
+                (format!("node {id}"), nodes::own_settings(cluster, (id, &node.address), None)?);
+            obstacles.extend(
+                set.iter().filter_map(|(name, value)| refused_setting(&owner, name, value)),
+            );
+        }
+    }
+    obstacles.extend(stalls::tiered(cluster, topics)?.iter().map(|it| Obstacle::tiered_topic(it)));
+    let (mut progress, mut unread) = (Progress::new(), Vec::new());
+    for (done, topic) in topics.iter().enumerate() {
+        progress.show("reading the first batches of topics", done, topics.len());
+        let led = topic.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index);
+        match stalls::old_messages(cluster, topic, &led.collect::<Vec<_>>()) {
+            Ok(found) => obstacles.extend(found),
+            Err(ClientError::Refused { .. }) => unread.push(&*topic.name),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    warnings.extend(named(unread.into_iter()).map(|names| {
+        unchecked(format!("the message format of {names} was not checked"), as_super_user)
+    }));
+    Ok(())
+}
+
+fn early_release(node: &FleetNode) -> Option<Obstacle> {
+    let level = node.software.as_ref().ok()?.metadata_version_max?;
+    (level < metadata_level::CONTROLLERS).then(|| {
+        let problem = format!("node {} runs Kafka {}", node.id, node.release().unwrap_or_default());
+        Obstacle::new(ObstacleKind::Release, problem, "upgrade it to Kafka 3.7 or later first")
+    })
+}

@@ -1,0 +1,121 @@
+//! Decides which program a node's directories belong to, and changes that in one rename.
+//!
+//! | `wal` | `wal/handover` | the directories belong to |
+//! |---|---|---|
+//! | missing | | Kafka, which ignores the staging directory |
+//! | exists | exists | Millstream, after [`finish_handover`] |
+//! | exists | missing | Millstream |
+//!
+//! An import goes down this table, and an export goes up. `wal/handover` holds a snapshot of the
+//! journal, because Kafka does not start beside the journal's own directory.
+
+use crate::consensus::METADATA_DIRECTORY;
+use crate::disk::{Change, has};
+use crate::io::FileName;
+use crate::metadata::Image;
+use crate::store::{JOURNAL_DIRECTORY, WAL_DIRECTORY, journal_snapshot_name};
+use crate::types::NodeId;
+use crate::{Disk, Obstacle, ObstacleKind, kafka_files};
+
+/// The name of `wal` before an import's commit and after an export's. Kafka ignores directories of
+/// the metadata topic, and Millstream's startup removes those that end in `-delete`.
+pub(crate) const STAGING_DIRECTORY: &str = "__cluster_metadata-0.0-delete";
+const HANDOVER_FILE: &str = "handover";
+
+/// The directories of one node.
+#[derive(Clone, Debug)]
+pub struct NodeDirectories {
+    pub node: NodeId,
+    /// The log directory that has `wal`, or will have it.
+    pub root: FileName,
+    /// The remaining log directories.
+    pub others: Vec<FileName>,
+    /// The parent of the metadata log: `root`, or `metadata.log.dir`.
+    pub metadata: FileName,
+}
+
+impl NodeDirectories {
+    pub(crate) fn log_directories(&self) -> impl Iterator<Item = &FileName> {
+        std::iter::once(&self.root).chain(&self.others)
+    }
+
+    pub(crate) fn wal(&self) -> FileName {
+        self.root.join(WAL_DIRECTORY)
+    }
+
+    pub(crate) fn staging(&self) -> FileName {
+        self.root.join(STAGING_DIRECTORY)
+    }
+
+    pub(crate) fn journal(&self) -> FileName {
+        self.root.join(JOURNAL_DIRECTORY)
+    }
+}
+
+pub(crate) fn handover_file(wal: &FileName) -> FileName {
+    wal.join(HANDOVER_FILE)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Occupant {
+    /// No broker has used the directories. They may have a controller's metadata log, which both
+    /// programs open as it is.
+    Nobody,
+    Kafka,
+    Millstream,
+}
+
+/// Finds the program whose broker has last used the directories.
+///
+/// # Errors
+///
+/// The first log directory cannot be read.
+pub fn occupant(disk: Disk<'_>, directories: &NodeDirectories) -> Result<Occupant, Obstacle> {
+    let root = disk.list(&directories.root)?;
+    // A journal without `wal` means that `wal` is lost, and with it acknowledged records.
+    let has_journal = || disk.list(&directories.journal()).map(|entries| !entries.is_empty());
+    if has(&root, WAL_DIRECTORY) || has_journal()? {
+        return Ok(Occupant::Millstream);
+    }
+    // The startup or the import reports a directory that cannot be read.
+    let others = directories.others.iter().filter_map(|path| disk.list(path).ok());
+    let is_kafkas = |entries: Vec<_>| kafka_files::ALL.iter().any(|name| has(&entries, name));
+    let has_run = others.chain([root]).any(is_kafkas);
+    Ok(if has_run { Occupant::Kafka } else { Occupant::Nobody })
+}
+
+/// Completes a committed import, or undoes an export that has not reached its commit. Does nothing
+/// otherwise.
+///
+/// # Errors
+///
+/// A file cannot be read or written. The call can be repeated.
+pub fn finish_handover(disk: Disk<'_>, directories: &NodeDirectories) -> Result<(), Obstacle> {
+    let (root, wal, journal) = (&directories.root, directories.wal(), directories.journal());
+    let handover = handover_file(&wal);
+    let Some(snapshot) = disk.read_file(&handover)? else { return Ok(()) };
+    let image = Image::decode_snapshot(&snapshot).map_err(|fault| {
+        Obstacle::new(ObstacleKind::Damage, format!("{handover} {fault}"), "restore it from a copy")
+    })?;
+    // A killed import may not have synced its commit, and Kafka's files must outlive an undone one.
+    let mut changes = vec![Change::SyncDirectory(root.clone())];
+    for directory in directories.log_directories() {
+        let entries = disk.list(directory).unwrap_or_default();
+        let stale = kafka_files::ALL.into_iter().filter(|name| has(&entries, name));
+        changes.extend(stale.map(|name| Change::Remove(directory.join(name))));
+        changes.extend(entries.first().map(|_| Change::SyncDirectory(directory.clone())));
+    }
+    if !image.is_member {
+        // The export of a standalone broker has made this log.
+        changes.push(Change::RemoveDirectory(root.join(METADATA_DIRECTORY)));
+    }
+    changes.extend([
+        Change::CreateDirectory(journal.clone()),
+        Change::Replace(journal.join(&journal_snapshot_name(image.at.index)), snapshot),
+        Change::SyncDirectory(journal),
+        Change::SyncDirectory(root.clone()),
+        Change::Remove(handover),
+        Change::SyncDirectory(wal),
+    ]);
+    disk.apply(&changes)
+}

@@ -1,0 +1,194 @@
+//! Takes over the directories of a stopped Kafka broker. Recovery believes only Millstream's own
+//! checkpoints, so the import writes the first checkpoint and the first snapshot of the journal.
+
+mod directories;
+mod inventory;
+mod replica;
+mod segments;
+
+use self::directories::{KafkaDirectory, check_ensemble, previous_epoch, read_properties};
+use self::inventory::Inventory;
+use crate::consensus::{COMMITTED_FILE, METADATA_DIRECTORY, SurvivingLog};
+use crate::disk::{Change, apply_all};
+use crate::handover::handover_file;
+use crate::metadata::{Broker, DirectoryState, Image, Loader, METADATA_VERSION};
+use crate::obstacle::all_or_obstacles;
+use crate::prng::Prng;
+use crate::store::{CLEAN_MARKER, MetaProperties, clean_marker};
+use crate::types::{Now, Uuid};
+use crate::wal::{SLOT_NAMES, SlotWriter, directory_name};
+use crate::{
+    BlockingFiles, Disk, NodeDirectories, Obstacle, ObstacleKind, features_beyond_millstream,
+    finish_handover,
+};
+
+#[derive(Clone, Copy, Debug)]
+pub struct ImportOptions {
+    pub now: Now,
+    /// The seed of new ids.
+    pub seed: u64,
+    /// Whether the node's `log.cleanup.policy` includes `compact`.
+    pub compacts_by_default: bool,
+    /// Checks every batch of every segment, and counts any damage as an obstacle.
+    pub reads_all: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ImportSummary {
+    pub replicas: usize,
+    pub segment_bytes: u64,
+    /// Set if Kafka has closed all log directories.
+    pub was_clean: bool,
+    /// The bytes that a crash of Kafka has left after the last valid batches.
+    pub torn_bytes: u64,
+}
+
+/// An import that nothing stands in the way of.
+#[derive(Debug)]
+pub struct ImportPlan {
+    pub summary: ImportSummary,
+    directories: NodeDirectories,
+    /// The changes in each partition directory.
+    repairs: Vec<Vec<Change>>,
+    /// The changes in the log directories, up to the commit.
+    handover: Vec<Change>,
+}
+
+impl ImportPlan {
+    /// Reads the node's directories, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns the obstacles that were found.
+    pub fn read(
+        files: &impl BlockingFiles,
+        node: &NodeDirectories,
+        options: ImportOptions,
+    ) -> Result<Self, Vec<Obstacle>> {
+        let ImportOptions { now, seed, compacts_by_default, reads_all } = options;
+        let (disk, mut prng, mut handover) = (Disk(files), Prng::new(seed), Vec::new());
+        let mut directories = Vec::new();
+        for path in node.log_directories() {
+            let properties = read_properties(disk, path, node.node, (&mut prng, &mut handover))?;
+            directories.push(KafkaDirectory::read(disk, path, properties)?);
+            handover.push(Change::SyncDirectory(path.clone()));
+        }
+        let of_metadata = match directories.iter().find(|it| it.path == node.metadata) {
+            Some(directory) => directory.properties,
+            None => read_properties(disk, &node.metadata, node.node, (&mut prng, &mut handover))?,
+        };
+        check_ensemble(&directories, (&node.metadata, of_metadata))?;
+        let cluster = &read_metadata_log(disk, node, of_metadata)?;
+        let inventory =
+            Inventory { node: node.node, cluster, directories: &directories, compacts_by_default };
+        let replicas = inventory.replicas(files)?;
+        let mut obstacles = features_beyond_millstream(&cluster.features);
+        obstacles.extend(inventory.obstacles(&replicas));
+        let imported = files.map(&replicas, |disk, it| replica::examine(disk, it, reads_all, now));
+        let imported = all_or_obstacles(imported, obstacles)?;
+
+        let state = |it: &KafkaDirectory| DirectoryState {
+            id: it.id(),
+            path: it.path.to_string(),
+            is_online: true,
+        };
+        let own = Broker {
+            id: node.node,
+            incarnation: Uuid::from_random(|| prng.next_u64()),
+            epoch: previous_epoch(&directories),
+            log_directories: directories.iter().map(state).collect(),
+            ..Broker::default()
+        };
+        let mut slot = SlotWriter::default();
+        imported.iter().for_each(|replica| slot.push(&replica.record.encode()));
+        let image = inventory.image(own, &replicas);
+        handover.extend(commit(node, &image, slot, prng.next_u64()));
+        let summary = ImportSummary {
+            replicas: imported.len(),
+            segment_bytes: imported.iter().map(|replica| replica.segment_bytes).sum(),
+            was_clean: directories.iter().all(|it| it.stopped_epoch.is_some()),
+            torn_bytes: imported.iter().map(|replica| replica.torn_bytes).sum(),
+        };
+        let repairs = imported.into_iter().map(|replica| replica.changes).collect();
+        Ok(Self { summary, directories: node.clone(), repairs, handover })
+    }
+
+    /// Checks the metadata log of a node without replicas, which needs no import.
+    ///
+    /// # Errors
+    ///
+    /// Returns the obstacles that were found.
+    pub fn check_controller(
+        files: &impl BlockingFiles,
+        node: &NodeDirectories,
+    ) -> Result<(), Vec<Obstacle>> {
+        let unused = (&mut Prng::new(0), &mut Vec::new());
+        let properties = read_properties(Disk(files), &node.metadata, node.node, unused)?;
+        let cluster = read_metadata_log(Disk(files), node, properties)?;
+        all_or_obstacles::<()>(Vec::new(), features_beyond_millstream(&cluster.features)).map(drop)
+    }
+
+    /// Makes the changes. After a failure or a crash, the directories are either still Kafka's, or
+    /// need only [`finish_handover`].
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be written.
+    pub fn execute(self, files: &impl BlockingFiles) -> Result<ImportSummary, Obstacle> {
+        apply_all(files, &self.repairs)?;
+        Disk(files).apply(&self.handover)?;
+        finish_handover(Disk(files), &self.directories)?;
+        Ok(self.summary)
+    }
+}
+
+fn read_metadata_log(
+    disk: Disk<'_>,
+    NodeDirectories { node, metadata, .. }: &NodeDirectories,
+    properties: MetaProperties,
+) -> Result<Image, Obstacle> {
+    let path = metadata.join(METADATA_DIRECTORY);
+    let damaged = |problem: String| {
+        let cure = "start Kafka on this node, and stop it once it has caught up";
+        Obstacle::new(ObstacleKind::Damage, format!("the metadata log {path}: {problem}"), cure)
+    };
+    let perform = &mut |op| disk.0.perform(op);
+    let log = SurvivingLog::read(metadata, *node, properties.directory_id, perform);
+    let log = log.map_err(damaged)?;
+    log.damage().map_or(Ok(()), |damage| Err(damaged(damage)))?;
+    let mut loader = Loader::new(properties.cluster_id);
+    loader.apply(log.end(), log.epoch(), &log.records()).map_err(|problem| {
+        let problem = format!("in {path}, {problem}");
+        Obstacle::new(ObstacleKind::Release, problem, "use a later release of Millstream")
+    })?;
+    if loader.image().feature_level(METADATA_VERSION) == 0 {
+        return Err(Obstacle::directory(
+            format!("the metadata log {path} is missing or empty"),
+            "set metadata.log.dir as it was for Kafka, or let Kafka fetch that log first",
+        ));
+    }
+    Ok(Image::clone(loader.image()))
+}
+
+/// The changes that stage `wal`, with a checkpoint and the journal's snapshot, and rename it.
+fn commit(node: &NodeDirectories, image: &Image, slot: SlotWriter, wal_id: u64) -> Vec<Change> {
+    let (root, staging) = (&node.root, node.staging());
+    let log = staging.join(&directory_name(wal_id));
+    vec![
+        Change::RemoveDirectory(staging.clone()),
+        Change::SyncDirectory(root.clone()),
+        Change::CreateDirectory(staging.clone()),
+        Change::CreateDirectory(log.clone()),
+        Change::Write(log.join(SLOT_NAMES[0]), slot.finish(wal_id, 1, 1)),
+        Change::SyncDirectory(log),
+        Change::Write(handover_file(&staging), image.encode_snapshot()),
+        Change::SyncDirectory(staging.clone()),
+        // This file describes the metadata log as an earlier run of Millstream left it.
+        Change::Remove(node.metadata.join(COMMITTED_FILE)),
+        Change::SyncDirectory(node.metadata.clone()),
+        // All segments now have their exact length. The broker's epoch tells of a crash of Kafka.
+        Change::Write(root.join(CLEAN_MARKER), clean_marker(node.node, false)),
+        Change::SyncDirectory(root.clone()),
+        Change::Rename(staging, node.wal()),
+    ]
+}

@@ -1,0 +1,424 @@
+//! Works out the first checkpoint of one replica from Kafka's files.
+//!
+//! After a clean stop, Kafka's indexes and its last producer snapshot have the state, and only the
+//! end of the last segment is read. Otherwise the segments from the recovery point on are read
+//! whole, and repaired as Kafka's own recovery would.
+
+use super::segments::{PartitionFiles, Segment, WalkEnd, Walked};
+use crate::disk::Change;
+use crate::io::FileName;
+use crate::log::{
+    AbortedTransaction, FileKind, KeptBatches, LEADER_EPOCHS_FILE, LeaderEpochs, LogCheckpoint,
+    LogSettings, METADATA_FILE, Place, TimeIndex, file_name,
+};
+use crate::partition::Producers;
+use crate::record::{BatchBuilder, BatchHeader, BatchOptions};
+use crate::store::{PartitionRecord, partition_metadata};
+use crate::types::{
+    LeaderEpoch, Now, Offset, PartitionSequence, Position, Timestamp, TopicPartition, Uuid,
+};
+use crate::{Disk, Obstacle, ObstacleKind};
+
+/// The rebuilt indexes of all replicas are in memory until the import is known to be possible. This
+/// limit keeps those of one segment below 200 KiB.
+const INDEX_ENTRIES_MAX: u64 = 8192;
+/// Kafka's default for `index.interval.bytes`.
+const INDEX_INTERVAL_BYTES_MIN: u64 = 4096;
+
+/// The settings for rebuilding the indexes of a segment of this size.
+fn indexing(segment_bytes: u64) -> LogSettings {
+    LogSettings {
+        segment_bytes,
+        segment_age_max: core::time::Duration::MAX,
+        index_interval_bytes: (segment_bytes / INDEX_ENTRIES_MAX).max(INDEX_INTERVAL_BYTES_MIN),
+        index_bytes_max: u64::MAX,
+    }
+}
+
+/// A replica as its log directory's files and the metadata log describe it.
+#[derive(Clone, Debug)]
+pub(super) struct KafkaReplica {
+    pub(super) id: TopicPartition,
+    pub(super) topic: String,
+    pub(super) directory: FileName,
+    pub(super) log_directory: Uuid,
+    /// Set if `partition.metadata` has the topic id.
+    pub(super) has_id: bool,
+    /// The offset before which the segments are synced; `None` after a clean stop, when all are.
+    pub(super) recovery_point: Option<Offset>,
+    pub(super) start_offset: Offset,
+    /// `None` if the partition has no other replica.
+    pub(super) high_watermark: Option<Offset>,
+    pub(super) first_dirty_offset: Offset,
+    /// Set if compaction may have left gaps between the offsets.
+    pub(super) is_compacted: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct ImportedReplica {
+    pub(super) record: PartitionRecord,
+    /// The changes after which the files match `record`. Kafka can still open them.
+    pub(super) changes: Vec<Change>,
+    pub(super) segment_bytes: u64,
+    /// The bytes after the last valid batch that Kafka had not synced.
+    pub(super) torn_bytes: u64,
+}
+
+/// The state at the end of a log.
+#[derive(Debug, Default)]
+struct LogEnd {
+    place: Place,
+    offset: Offset,
+    first_timestamp: Option<Timestamp>,
+    largest: Option<(Timestamp, Offset)>,
+    producers: Producers,
+    epochs: LeaderEpochs,
+    /// The aborted transactions of the last segment.
+    aborted: Vec<AbortedTransaction>,
+}
+
+impl LogEnd {
+    fn empty_at(offset: Offset) -> Self {
+        let place = Place { segment_base_offset: offset, position: Position::ZERO };
+        Self { place, offset, ..Self::default() }
+    }
+
+    fn note_timestamp(&mut self, header: &BatchHeader) {
+        let timestamp = header.max_timestamp;
+        if timestamp.get() >= 0 && self.largest.is_none_or(|(largest, _)| timestamp > largest) {
+            self.largest = Some((timestamp, header.last_offset()));
+        }
+    }
+}
+
+pub(super) fn damaged(segment: &Segment, position: u64) -> Obstacle {
+    Obstacle::new(
+        ObstacleKind::Damage,
+        format!("{} is damaged at byte {position}, although Kafka had synced it", segment.path()),
+        "restore the file; or, if another replica is in sync, move this partition's directory away \
+         and let Kafka copy it again",
+    )
+}
+
+struct Examination<'a> {
+    disk: Disk<'a>,
+    replica: &'a KafkaReplica,
+    files: PartitionFiles,
+    now: Now,
+    torn_bytes: u64,
+}
+
+/// Examines a replica, and changes nothing. With `reads_all`, every batch is checked.
+pub(super) fn examine(
+    disk: Disk<'_>,
+    replica: &KafkaReplica,
+    reads_all: bool,
+    now: Now,
+) -> Result<ImportedReplica, Obstacle> {
+    let files = PartitionFiles::read(disk, &replica.directory)?;
+    let mut examination = Examination { disk, replica, files, now, torn_bytes: 0 };
+    let mut end = examination.find_end(reads_all)?;
+    let first = examination.files.segments.first().map_or(Offset::ZERO, |segment| segment.base);
+    let start_offset = replica.start_offset.max(first);
+    if end.offset < start_offset {
+        end = LogEnd::empty_at(start_offset);
+    }
+    end.epochs.truncate_start(start_offset);
+    end.epochs.truncate_end(end.offset);
+    if end.place.position == Position::ZERO && start_offset < end.offset {
+        examination.close_last_gap(&end)?;
+    }
+    let Examination { files, torn_bytes, .. } = examination;
+    let mut changes = files.changes;
+    if !replica.has_id {
+        let path = replica.directory.join(METADATA_FILE);
+        changes.push(Change::Replace(path, partition_metadata(replica.id.topic)));
+    }
+    if !changes.is_empty() {
+        changes.push(Change::SyncDirectory(replica.directory.clone()));
+    }
+    let LogEnd { place, offset, first_timestamp, largest, mut producers, epochs, aborted } = end;
+    let high_watermark = replica.high_watermark.unwrap_or(offset).clamp(start_offset, offset);
+    producers.settle_markers(high_watermark);
+    let record = PartitionRecord {
+        id: replica.id,
+        log_directory: replica.log_directory,
+        sequence: PartitionSequence::new(1),
+        truncation_sequence: PartitionSequence::new(0),
+        high_watermark,
+        log: LogCheckpoint {
+            synced: place,
+            logged: place,
+            start_offset,
+            end_offset: offset,
+            largest,
+            first_timestamp,
+        },
+        epochs,
+        producers,
+        aborted,
+        // Like Kafka's cleaner, distrust an offset that lies outside the log.
+        first_dirty_offset: Some(replica.first_dirty_offset)
+            .filter(|dirty| *dirty <= offset)
+            .unwrap_or(Offset::ZERO),
+    };
+    let segment_bytes = files.segments.iter().map(|segment| segment.bytes).sum();
+    Ok(ImportedReplica { record, changes, segment_bytes, torn_bytes })
+}
+
+impl Examination<'_> {
+    fn find_end(&mut self, reads_all: bool) -> Result<LogEnd, Obstacle> {
+        let Some(last) = self.files.segments.len().checked_sub(1) else {
+            return Ok(LogEnd::default());
+        };
+        let unsynced = self.replica.recovery_point.map(|offset| self.files.floor(offset));
+        let live = self.files.floor(self.replica.start_offset);
+        let synced = self.files.segments.iter().take(unsynced.unwrap_or(last + 1)).skip(live);
+        // Newest first, so that the cure for one segment of old messages covers all of them.
+        for segment in synced.rev() {
+            self.check_synced(segment, reads_all)?;
+        }
+        let epochs = self.disk.read_file(&self.files.directory.join(LEADER_EPOCHS_FILE))?;
+        let epochs = epochs.and_then(|bytes| LeaderEpochs::parse(&bytes));
+        if let (None, Some(epochs)) = (unsynced, &epochs)
+            && let Some(end) = self.closed_end(&self.files.segments[last], epochs.clone())?
+        {
+            return Ok(end);
+        }
+        self.recover_from(unsynced.unwrap_or(last), epochs)
+    }
+
+    fn old_format(&self, segment: &Segment, format: u8) -> Obstacle {
+        let (KafkaReplica { topic, id, .. }, place) =
+            (self.replica, format!("in {}", segment.path()));
+        let end = self.files.segments.iter().map(|it| it.base).find(|base| *base > segment.base);
+        Obstacle::old_message_format((topic, id.partition.get()), format, &place, end)
+    }
+
+    /// Checks a segment that needs no recovery. Damage refuses only a full check: after the import,
+    /// the scrubber finds it and repairs it from another replica.
+    fn check_synced(&self, segment: &Segment, reads_all: bool) -> Result<(), Obstacle> {
+        if let Err(WalkEnd::OldFormat(format)) = segment.first_header(self.disk)? {
+            return Err(self.old_format(segment, format));
+        }
+        if !reads_all {
+            return Ok(());
+        }
+        let walked = segment.walk(self.disk, 0, |_| {})?;
+        match walked.end {
+            WalkEnd::Whole if self.aborted_in(segment)?.is_some() => Ok(()),
+            WalkEnd::Whole => Err(Obstacle::new(
+                ObstacleKind::Damage,
+                format!("{} is damaged", self.files.path(segment.base, FileKind::TransactionIndex)),
+                "delete it and the segment's .index, and start Kafka, which rebuilds both",
+            )),
+            WalkEnd::OldFormat(format) => Err(self.old_format(segment, format)),
+            WalkEnd::Invalid => Err(damaged(segment, walked.position)),
+        }
+    }
+
+    /// The entries of a segment's transaction index; `None` if the index is damaged.
+    fn aborted_in(&self, segment: &Segment) -> Result<Option<Vec<AbortedTransaction>>, Obstacle> {
+        let bytes = self.read(segment.base, FileKind::TransactionIndex)?;
+        Ok(AbortedTransaction::parse_index(&bytes))
+    }
+
+    /// The content of a segment's small file; empty if the file is missing.
+    fn read(&self, base: Offset, kind: FileKind) -> Result<Vec<u8>, Obstacle> {
+        if !self.files.names.contains(&file_name(base, kind)) {
+            return Ok(Vec::new());
+        }
+        Ok(self.disk.read_file(&self.files.path(base, kind))?.unwrap_or_default())
+    }
+
+    /// Takes the log's end from the files that Kafka completes at a clean stop. Returns `None` if
+    /// they do not agree with the last batches.
+    fn closed_end(&self, last: &Segment, epochs: LeaderEpochs) -> Result<Option<LogEnd>, Obstacle> {
+        let (mut end, mut epoch) = (LogEnd { epochs, ..LogEnd::empty_at(last.base) }, None);
+        let tail = self.files.walk_tail(self.disk, last, |header| {
+            end.note_timestamp(header);
+            epoch = Some(header.leader_epoch).filter(|epoch| epoch.get() >= 0);
+        })?;
+        let Some(Walked { position, next_offset, .. }) = tail else { return Ok(None) };
+        (end.place.position, end.offset) = (Position::new(position), next_offset);
+        let times = self.read(last.base, FileKind::TimeIndex)?;
+        let largest = TimeIndex::parse(&times, last.base, end.offset).last(last.base);
+        let timestamp = |entry: Option<(Timestamp, Offset)>| entry.map(|(timestamp, _)| timestamp);
+        let is_deleted = end.offset <= self.replica.start_offset;
+        if timestamp(largest) < timestamp(end.largest)
+            || (epoch.is_some() && !is_deleted && end.epochs.epoch_at(end.offset.plus(-1)) != epoch)
+        {
+            return Ok(None);
+        }
+        end.largest = largest;
+        match last.first_header(self.disk)? {
+            Ok(first) => end.first_timestamp = Some(first.max_timestamp).filter(|it| it.get() >= 0),
+            Err(WalkEnd::Whole) => {}
+            Err(_) => return Ok(None),
+        }
+        let producers = match self.files.snapshots.is_empty() {
+            true => Some(Producers::default()),
+            false => self.snapshot(end.offset)?,
+        };
+        let found = producers.zip(self.aborted_in(last)?);
+        Ok(found.map(|(producers, aborted)| LogEnd { producers, aborted, ..end }))
+    }
+
+    fn snapshot(&self, offset: Offset) -> Result<Option<Producers>, Obstacle> {
+        Ok(Producers::from_snapshot(&self.read(offset, FileKind::ProducerSnapshot)?, self.now))
+    }
+
+    /// The newest intact producer snapshot at or before `offset`, with its own offset.
+    fn snapshot_before(&self, offset: Offset) -> Result<(Offset, Producers), Obstacle> {
+        for at in self.files.snapshots.iter().rev().filter(|at| **at <= offset) {
+            if let Some(producers) = self.snapshot(*at)? {
+                return Ok((*at, producers));
+            }
+        }
+        Ok((Offset::ZERO, Producers::default()))
+    }
+
+    /// Reads the segments from index `rebuilt` on, and plans new indexes for them. Earlier segments
+    /// are read only if a producer snapshot or the leader epochs are missing.
+    fn recover_from(
+        &mut self,
+        rebuilt: usize,
+        epochs: Option<LeaderEpochs>,
+    ) -> Result<LogEnd, Obstacle> {
+        let (known, producers) = self.snapshot_before(self.files.segments[rebuilt].base)?;
+        let from = self.files.floor(if epochs.is_some() { known } else { Offset::ZERO });
+        let from = from.max(self.files.floor(self.replica.start_offset)).min(rebuilt);
+        let mut end = LogEnd { producers, epochs: epochs.unwrap_or_default(), ..LogEnd::default() };
+        end.epochs.truncate_end(self.files.segments[from].base);
+        let (mut changes, mut kept) = (Vec::new(), self.files.segments.len());
+        for (index, segment) in self.files.segments.iter().enumerate().skip(from) {
+            if index > rebuilt && self.follows_lost_batches(segment, end.offset) {
+                kept = index;
+                break;
+            }
+            let (walked, batches) = self.replay(segment, known, &mut end)?;
+            let is_synced = self.replica.recovery_point.is_none_or(|at| walked.next_offset < at);
+            match walked.end {
+                WalkEnd::OldFormat(format) => return Err(self.old_format(segment, format)),
+                WalkEnd::Invalid if is_synced || index < rebuilt => {
+                    return Err(damaged(segment, walked.position));
+                }
+                WalkEnd::Invalid | WalkEnd::Whole => {}
+            }
+            if index >= rebuilt {
+                let path = self.files.path(segment.base, FileKind::Log);
+                changes.push(Change::SyncFile(path, walked.position));
+                end.aborted = self.plan_indexes(batches, &mut changes);
+            }
+            if walked.end == WalkEnd::Invalid {
+                (self.torn_bytes, kept) = (segment.bytes - walked.position, index + 1);
+                break;
+            }
+        }
+        self.set_aside_from(kept);
+        self.files.changes.extend(changes);
+        Ok(end)
+    }
+
+    /// Whether a power cut has taken whole batches between `end` and the segment. Keeping that
+    /// segment would hide the gap from the leader, which could otherwise fill it.
+    fn follows_lost_batches(&self, segment: &Segment, end: Offset) -> bool {
+        let KafkaReplica { high_watermark, is_compacted, start_offset, .. } = *self.replica;
+        high_watermark.is_some() && !is_compacted && segment.base > end.max(start_offset)
+    }
+
+    /// Advances `end` through a segment. Its producers already include the batches before `known`.
+    fn replay(
+        &self,
+        segment: &Segment,
+        known: Offset,
+        end: &mut LogEnd,
+    ) -> Result<(Walked, KeptBatches), Obstacle> {
+        let (mut batches, settings) = (KeptBatches::new(segment.base), indexing(segment.bytes));
+        let settled = self.replica.high_watermark.unwrap_or(Offset::new(i64::MAX));
+        (end.first_timestamp, end.largest) = (None, None);
+        let walked = segment.walk(self.disk, 0, |batch| {
+            let header = batch.header();
+            let aborted = (header.base_offset >= known)
+                .then(|| end.producers.appended(header, batch.stored_section(), self.now));
+            end.producers.settle_markers(settled);
+            if batches.size() == Position::ZERO && header.max_timestamp.get() >= 0 {
+                end.first_timestamp = Some(header.max_timestamp);
+            }
+            batches.add(header, aborted.flatten(), &settings);
+            end.note_timestamp(header);
+            if header.leader_epoch.get() >= 0 {
+                end.epochs.assign(header.leader_epoch, header.base_offset);
+            }
+        })?;
+        end.place = Place { segment_base_offset: segment.base, position: batches.size() };
+        end.offset = walked.next_offset;
+        Ok((walked, batches))
+    }
+
+    /// Plans the indexes of a segment, and returns its aborted transactions.
+    fn plan_indexes(&self, batches: KeptBatches, out: &mut Vec<Change>) -> Vec<AbortedTransaction> {
+        let base = batches.segment();
+        let ([offsets, times], aborted) = batches.into_indexes();
+        let transactions = self.files.path(base, FileKind::TransactionIndex);
+        out.extend([
+            Change::Replace(self.files.path(base, FileKind::OffsetIndex), offsets),
+            Change::Replace(self.files.path(base, FileKind::TimeIndex), times),
+            match aborted.is_empty() {
+                true => Change::Remove(transactions),
+                false => Change::Replace(transactions, AbortedTransaction::encode_index(&aborted)),
+            },
+        ]);
+        aborted
+    }
+
+    /// Plans to take the segments from index `first` on out of the log. They go newest first, and
+    /// before the torn segment is cut: a crash must not leave a log that looks whole around a gap.
+    fn set_aside_from(&mut self, first: usize) {
+        for segment in self.files.segments.split_off(first).into_iter().rev() {
+            let (files, path) = (&self.files, self.files.path(segment.base, FileKind::Log));
+            let name =
+                |number| format!("{}.{number}-stray", file_name(segment.base, FileKind::Log));
+            let free = (0..).map(name).find(|name| !files.names.contains(name)).expect("one is");
+            let indexes = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
+            let mut changes =
+                indexes.map(|kind| Change::Remove(files.path(segment.base, kind))).to_vec();
+            let sync = Change::SyncDirectory(files.directory.clone());
+            let removal = match segment.bytes {
+                0 => Change::Remove(path),
+                _ => Change::Rename(path, files.directory.join(&free)),
+            };
+            changes.extend([sync.clone(), removal, sync]);
+            self.files.changes.extend(changes);
+            self.torn_bytes += segment.bytes;
+        }
+    }
+
+    /// Millstream's logs end with a batch, but Kafka's cleaner may have removed the last batches
+    /// before an empty active segment. Plans an empty batch for the last offset then, as later
+    /// releases of Kafka keep one.
+    fn close_last_gap(&mut self, end: &LogEnd) -> Result<(), Obstacle> {
+        let mut earlier = self.files.segments.iter().filter(|it| it.base < end.offset);
+        if let Some(segment) = earlier.rfind(|segment| segment.bytes > 0) {
+            let walked = match self.files.walk_tail(self.disk, segment, |_| {})? {
+                Some(walked) => walked,
+                None => segment.walk(self.disk, 0, |_| {})?,
+            };
+            if walked.end != WalkEnd::Whole || walked.next_offset >= end.offset {
+                return Ok(());
+            }
+        }
+        let base_offset = end.offset.plus(-1);
+        let leader_epoch = end.epochs.epoch_at(base_offset).unwrap_or(LeaderEpoch::UNKNOWN);
+        let options = BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() };
+        let (mut builder, mut bytes) = (BatchBuilder::new(options), Vec::new());
+        builder.extend_to(base_offset).expect("it has no record");
+        let header = builder.finish(&mut bytes).expect("it is empty");
+        let (mut batches, mut changes) = (KeptBatches::new(base_offset), Vec::new());
+        batches.add(&header, None, &indexing(0));
+        self.plan_indexes(batches, &mut changes);
+        changes.push(Change::Replace(self.files.path(base_offset, FileKind::Log), bytes));
+        self.files.changes.extend(changes);
+        Ok(())
+    }
+}

@@ -1,0 +1,32 @@
+//! Converts the log directories of a stopped node from Apache Kafka to Millstream, and back.
+//!
+//! Both programs use the same segments and the same metadata log, so a conversion only exchanges the
+//! small files that describe them. It has two phases: a plan, which only reads and may find
+//! [`Obstacle`]s, and the changes. The directory `wal` decides whose the node is, so renaming that
+//! directory is the commit point in both directions (`handover.rs`).
+//!
+//! The crate performs no I/O itself: all requests go through [`BlockingFiles`].
+
+mod disk;
+mod export;
+mod handover;
+mod import;
+mod kafka_files;
+mod obstacle;
+mod releases;
+mod stored;
+
+use millstream_base::{config, io, record};
+use millstream_control::{consensus, metadata};
+use millstream_storage::{log, partition, store, wal};
+use millstream_wire::{prng, types};
+
+pub use self::disk::{BlockingFiles, Disk};
+pub use self::export::{ExportPlan, ExportSummary};
+pub use self::handover::{NodeDirectories, Occupant, finish_handover, occupant};
+pub use self::import::{ImportOptions, ImportPlan, ImportSummary};
+pub use self::obstacle::{Obstacle, ObstacleKind};
+pub use self::releases::{
+    features_beyond_kafka, features_beyond_millstream, first_release_with, oldest_kafka_for,
+};
+pub use self::stored::{replay_log, with_journal_entries};
