@@ -3,6 +3,7 @@
 
 mod bad_input;
 mod cli;
+mod migration;
 mod packaging;
 mod security;
 mod serve;
