@@ -57,6 +57,8 @@ class Cluster(contextlib.ExitStack):
         super().__init__()
         self.folder, self.settings, self.nodes = folder, dict(SETTINGS), {}
         self.has_internal_listener = False
+        # Further bootstrap addresses of `verify`, for a case that replaces all brokers.
+        self.later_brokers = []
         self.protection, self.tool_options = None, ()
 
     def __getitem__(self, number):

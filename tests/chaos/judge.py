@@ -38,8 +38,8 @@ class Verifier:
         self.cluster, self.topic = cluster, topic
         self.journal, self.output = (cluster.folder / f"{topic}.{kind}" for kind in ("journal", "verdict"))
         command = [
-            BINARY, "verify", "--bootstrap", cluster.bootstrap, "--topic", topic, "--journal", self.journal,
-            "--duration", "86400", "--timeout", "300", *options,
+            BINARY, "verify", "--bootstrap", ",".join([cluster.bootstrap, *cluster.later_brokers]), "--topic", topic,
+            "--journal", self.journal, "--duration", "86400", "--timeout", "300", *options,
         ]
         with open(self.output, "wb") as output:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)

@@ -166,13 +166,16 @@ class Node(Machine):
     def directories(self):
         return [pathlib.Path(path) for path in str(self.settings.get("log.dirs", self.data)).split(",")]
 
+    def metadata_directory(self):
+        return pathlib.Path(self.settings.get("metadata.log.dir") or self.directories()[0])
+
     def replica(self, topic, index):
         """The folder of a replica, if it has one."""
-        folders = [directory / f"{topic}-{index}" for directory in self.directories()]
+        folders = [directory / f"{topic}-{index}" for directory in (*self.directories(), self.metadata_directory())]
         return next(filter(pathlib.Path.exists, folders), None)
 
     def identity(self, key):
-        return re.search(f"{key}=(.*)", (self.directories()[0] / "meta.properties").read_text())[1]
+        return re.search(f"{key}=(.*)", (self.metadata_directory() / "meta.properties").read_text())[1]
 
     def cpu_seconds(self):
         fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()

@@ -1,5 +1,6 @@
 """Quorums of Kafka's and Millstream's controllers: two and one either way, with each kind of leader killed."""
 
+import collections
 import itertools
 import struct
 
@@ -7,10 +8,10 @@ import admin
 import faults
 from cases import case
 from cluster import METADATA_TOPIC, expect, say
-from nodes import CONTROLLER_PORT, KafkaNode, Node
-from sandbox import host
+from disks import Disk
+from nodes import KafkaNode, Node
+from swaps import VOTERS, convert, initial_controllers, make_static
 
-VOTERS = (1, 2, 3)
 BROKER = 4
 # Each voter keeps its whole log, so that the logs can be compared.
 SETTINGS = {"metadata.log.max.snapshot.interval.ms": 0}
@@ -21,20 +22,8 @@ def add(cluster, number, kind, release, is_static):
     node = cluster.add(number, "controller" if number in VOTERS else "broker", kind=kind)
     if kind is KafkaNode:
         node.release = release
-    if is_static and number in VOTERS:
-        # Kafka 3.7 refuses to advertise a controller listener.
-        node.settings |= {"listeners": node.settings["advertised.listeners"], "advertised.listeners": None}
     if is_static:
-        node.settings["controller.quorum.bootstrap.servers"] = None
-        node.settings["controller.quorum.voters"] = ",".join(f"{it}@{host(it)}:{CONTROLLER_PORT}" for it in VOTERS)
-    return node
-
-
-def convert(node, kind, release):
-    """Gives a stopped node's address and directory to the other program."""
-    kept = {name: value for name, value in node.settings.items() if name not in node.OWN_SETTINGS}
-    node.__class__, node.settings = kind, kind.OWN_SETTINGS | kept
-    node.release = release if kind is KafkaNode else None
+        make_static(node)
     return node
 
 
@@ -42,7 +31,7 @@ def change_metadata(cluster):
     admin.create(cluster, next(TOPICS), [[BROKER]])
 
 
-def elect(cluster, heir):
+def elect(cluster, heir, first_decision=change_metadata):
     """Kills the leader while the third voter lags. Only `heir` can win, and it needs the vote of that voter."""
     leader = cluster.controller()
     if leader is heir:
@@ -54,7 +43,7 @@ def elect(cluster, heir):
     leader.kill()
     third.start()
     cluster.wait(f"{heir} to lead", lambda: cluster.quorum().leader_id == heir.id)
-    change_metadata(cluster)
+    first_decision(cluster)
     cluster.start(leader)
 
 
@@ -85,12 +74,11 @@ def compare_logs(cluster):
 
 def alternate(cluster, release, is_static):
     cluster.settings |= SETTINGS
-    initial = ",".join(f"{it}@{host(it)}:{CONTROLLER_PORT}:{str(it) * 21}A" for it in VOTERS)
     for number in VOTERS:
         node = add(cluster, number, KafkaNode, release, is_static)
         # The third voter of a static quorum starts with an empty directory.
         if not is_static:
-            node.format("--initial-controllers", initial)
+            node.format(*initial_controllers())
         elif number != 3:
             node.format()
     convert(cluster[3], Node, release)
@@ -186,6 +174,53 @@ def elect_eligible_across(cluster, second):
     expect("the kept records", admin.read(cluster, topic), ["kept"])
 
 
+def wait_for_complete_replica_across(cluster, ours, kafka):
+    """Millstream's controller does not elect the last leader after its restore. Kafka's then elects the other one."""
+    topic = next(TOPICS)
+    admin.create(cluster, topic, [[5, 6]], {"min.insync.replicas": 1})
+    admin.write(cluster, topic, "kept")
+    elect(cluster, ours)
+    cluster[6].stop()
+    cluster[5].stop()
+    (cluster[5].data / "restored").touch()
+    for node in (cluster[5], cluster[6]):
+        node.start()
+        cluster.wait(f"{node}", lambda it=node: it.says("started in"))
+    expect("the leader", cluster.partition(topic).leader_id, -1)
+    elect(cluster, kafka, lambda _: cluster.run("cluster", "elect-leaders", topic, "--unclean", "--yes"))
+    expect("the kept records", admin.read(cluster, topic), ["kept"])
+
+
+def hand_over_across(cluster, disk, ours, kafka):
+    """Millstream's controller takes a partition from a leader with a full disk, and Kafka's gives it back."""
+    topic = next(TOPICS)
+    admin.create(cluster, topic, [[4, 5, 6]])
+    admin.write(cluster, topic, "before")
+    elect(cluster, ours)
+    disk.fill()
+    cluster.wait_in_sync(topic, [5, 6])
+    admin.write(cluster, topic, "meanwhile")
+    disk.free()
+    elect(cluster, kafka)
+    cluster.settle()
+    admin.elect_preferred(cluster)
+    expect("the records", admin.read(cluster, topic), ["before", "meanwhile"])
+
+
+def idle_across(cluster, ours, kafka):
+    """Kafka's voters stay with a leader that has stopped writing empty records, and take over from it."""
+    elect(cluster, ours)
+    epoch, ends = cluster.quorum().leader_epoch, collections.deque(maxlen=3)
+
+    def is_idle():
+        ends.append(cluster.quorum().high_watermark)
+        return len(ends) == ends.maxlen and len(set(ends)) == 1
+
+    cluster.wait("the end of the empty records", is_idle, 3)
+    expect("the quorum's epoch", cluster.quorum().leader_epoch, epoch)
+    elect(cluster, kafka)
+
+
 @case("long")
 def controllers_alternate(cluster):
     """Kafka's controller and Millstream's take over from each other in the middle of a decision."""
@@ -195,9 +230,13 @@ def controllers_alternate(cluster):
     kafka, ours = cluster[1], convert(cluster[2], Node, None)
     for number in (4, 5, 6):
         add(cluster, number, Node, None, is_static=True)
+    disk = Disk(cluster, cluster[4])
     cluster.start(*cluster.nodes.values())
     for first, second in ((kafka, ours), (ours, kafka)):
         move_across(cluster, first, second)
         elect_eligible_across(cluster, second)
+    wait_for_complete_replica_across(cluster, ours, kafka)
+    hand_over_across(cluster, disk, ours, kafka)
+    idle_across(cluster, ours, kafka)
     expect("Kafka's complaints about metadata", kafka.says("Encountered .* fault"), None)
     return f"{compare_logs(cluster)} equal batches"

@@ -18,6 +18,7 @@ from cluster import METADATA_TOPIC, PATIENT, expect, say, uuid_text
 from judge import SHARED, SHARED_SETTINGS, Traffic, compare_replicas
 from nodes import CLUSTER_ID, KafkaNode, kafka_tool
 from protection import ALL_SCRAM, CERTIFICATE, MUTUAL_TLS, PLAIN, SCRAM, SCRAM_BROKERS, Protection, password_of
+from swaps import FIRST_USER
 
 # Node 4 is Kafka: it leads one partition and follows in two.
 MIXED = ([4, 1, 2], [1, 4, 3], [2, 3, 4])
@@ -26,8 +27,6 @@ SETTINGS = {
     "broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 10_000, "replica.fetch.backoff.ms": 200,
     "offsets.topic.num.partitions": 4, "transaction.state.log.num.partitions": 4,
 }
-# Kafka's brokers and controllers have SCRAM credentials only from the metadata, so the nodes' own needs this step.
-FIRST_USER = ("--add-scram", f"{SCRAM}=[name=node,password={password_of('node')}]")
 
 
 def under_kafka(cluster, settings=None):
