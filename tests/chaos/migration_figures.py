@@ -47,7 +47,7 @@ def in_place(cluster, rounds=3):
     for name, end in (("after SIGTERM", Node.stop), ("after a kill", Node.kill)):
         samples = {"Millstream": [], "Kafka": []}
         for _ in range(rounds):
-            for values, kind in zip(samples.values(), (Node, KafkaNode)):
+            for values, kind in zip(samples.values(), (Node, KafkaNode), strict=True):
                 end(node)
                 shell("sync", "--file-system", cluster.folder)
                 values.append(seconds_to_serve(cluster, swaps.convert(node, kind, None)))
@@ -64,7 +64,7 @@ def rolling_swap(cluster, rounds=2):
     nodes = swaps.found_kafka(cluster, java=KAFKA_SERVER)
     pulse, gaps = Pulse(cluster), {"restart of Kafka": [], "swap to Millstream": [], "swap to Kafka": []}
     for _ in range(rounds):
-        for values, kind in zip(gaps.values(), (None, Node, KafkaNode)):
+        for values, kind in zip(gaps.values(), (None, Node, KafkaNode), strict=True):
             controller = cluster.controller()
             for node in sorted(nodes, key=lambda it, last=controller: it is last):
                 admin.elect_preferred(cluster)

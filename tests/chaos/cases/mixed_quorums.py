@@ -187,7 +187,7 @@ def wait_for_complete_replica_across(cluster, ours, kafka):
         node.start()
         cluster.wait(f"{node}", lambda it=node: it.says("started in"))
     expect("the leader", cluster.partition(topic).leader_id, -1)
-    elect(cluster, kafka, lambda _: cluster.run("cluster", "elect-leaders", topic, "--unclean", "--yes"))
+    elect(cluster, kafka, lambda _: cluster.run("cluster", "elect-leaders", "--unclean", "--yes"))
     expect("the kept records", admin.read(cluster, topic), ["kept"])
 
 
