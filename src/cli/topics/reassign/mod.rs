@@ -1,9 +1,14 @@
 //! `millstream topics reassign`.
 
+mod plan_file;
+mod weighing;
+
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use clap::Args;
 
+use self::weighing::Measure;
 use super::{check_partitions, with_remedy};
 use crate::cli::moves::{self, MoveOptions};
 use crate::cli::names::TopicsArg;
@@ -22,6 +27,8 @@ use crate::client::{Cluster, TopicInfo};
 Examples:
   millstream topics reassign --all
   millstream topics reassign --all --replication-factor 3 --throttle 50MiB --execute
+  millstream topics reassign --all --by bytes --save-plan plan.json
+  millstream topics reassign --plan plan.json --save-rollback back.json --execute
   millstream topics reassign visits --to 4,5,6 --execute
   millstream topics reassign visits --partition 0 --replicas 2,3,1 --execute
   millstream topics reassign visits --cancel")]
@@ -43,6 +50,18 @@ pub(super) struct ReassignArgs {
     /// Exactly these replicas, comma-separated; the first is the preferred leader
     #[arg(long, value_name = "NODES", value_delimiter = ',', conflicts_with_all = ["to", "replication_factor"])]
     replicas: Vec<i32>,
+    /// What to even out between the brokers
+    #[arg(long, value_name = "MEASURE", default_value = "count", conflicts_with = "replicas")]
+    by: Measure,
+    /// Take the moves from a JSON file of --save-plan or kafka-reassign-partitions.sh
+    #[arg(long, value_name = "FILE", conflicts_with_all = CHOOSING)]
+    plan: Option<PathBuf>,
+    /// Write the moves to this file, in the JSON of kafka-reassign-partitions.sh
+    #[arg(long, value_name = "FILE")]
+    save_plan: Option<PathBuf>,
+    /// Write the plan that undoes the moves to this file
+    #[arg(long, value_name = "FILE")]
+    save_rollback: Option<PathBuf>,
     /// Start the moves, and wait until they are complete
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
@@ -59,14 +78,53 @@ pub(super) struct ReassignArgs {
 }
 
 /// The options that describe new moves, and therefore conflict with `--wait` and `--cancel`.
-const PLANNING: [&str; 5] = ["to", "replication_factor", "replicas", "dry_run", "no_wait"];
+const PLANNING: [&str; 8] = [
+    "to",
+    "replication_factor",
+    "replicas",
+    "by",
+    "save_plan",
+    "save_rollback",
+    "dry_run",
+    "no_wait",
+];
+/// The options that choose partitions and brokers, which a plan file does itself.
+const CHOOSING: [&str; 8] =
+    ["names", "topic", "all", "partition", "to", "replication_factor", "replicas", "by"];
 
 pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
+    let wanted = args.plan.as_deref().map(plan_file::read).transpose()?;
     let cluster = &mut args.bootstrap.cluster()?;
-    let topics = select(args, cluster)?;
+    let topics = match &wanted {
+        Some(wanted) => plan_file::select(wanted, cluster.topics()?)?,
+        None => select(args, cluster)?,
+    };
     if args.wait || args.cancel {
         return attend(args, cluster, topics);
     }
+    let planned = match &wanted {
+        Some(wanted) => plan_file::moves(cluster, wanted, topics)?,
+        None => plan(args, cluster, topics)?,
+    };
+    if let Some(path) = &args.save_plan {
+        plan_file::save_plan(path, &planned)?;
+    }
+    if let Some(path) = &args.save_rollback {
+        plan_file::save_rollback(path, &planned)?;
+    }
+    let options = MoveOptions { dry_run: !args.execute, consent: Consent::GIVEN, ..args.options };
+    options.carry_out(cluster, &planned)?;
+    if !args.execute && !planned.is_empty() {
+        eprintln!("nothing was changed: --execute starts the moves");
+    }
+    Ok(())
+}
+
+fn plan(
+    args: &ReassignArgs,
+    cluster: &mut Cluster,
+    topics: Vec<TopicInfo>,
+) -> Result<Vec<ReplicaMove>, CliError> {
     let mut goal = moves::open_goal(cluster)?;
     let named = [&args.to[..], &args.replicas].concat();
     let running = cluster.brokers()?;
@@ -90,21 +148,21 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
         goal.leaving = used.copied().filter(|node| !args.to.contains(node)).collect();
     }
     (goal.replication_factor, goal.balances) = (args.replication_factor.map(usize::from), true);
-    let planned = if args.replicas.is_empty() {
-        moves::plan(cluster, &goal, topics)?
-    } else {
+    if !args.replicas.is_empty() {
         let all = moves::by_name(moves::settled(cluster, topics)?);
         let others = all.into_iter().filter(|it| it.1.replicas != args.replicas);
-        others
-            .map(|(partition, it)| ReplicaMove { partition, from: it.replicas, to: named.clone() })
-            .collect()
-    };
-    let options = MoveOptions { dry_run: !args.execute, consent: Consent::GIVEN, ..args.options };
-    options.carry_out(cluster, &planned)?;
-    if !args.execute && !planned.is_empty() {
-        eprintln!("nothing was changed: --execute starts the moves");
+        let moved = others.map(|(partition, it)| ReplicaMove {
+            partition,
+            from: it.replicas,
+            to: named.clone(),
+        });
+        return Ok(moved.collect());
     }
-    Ok(())
+    let Some(scale) = args.by.weigh(cluster)? else { return moves::plan(cluster, &goal, topics) };
+    goal.weights = Some(scale.weights_of(&topics));
+    let planned = moves::plan(cluster, &goal, topics)?;
+    print(scale.table(&goal.targets, &planned))?;
+    Ok(planned)
 }
 
 /// Returns true if `node`, a broker that is down, is acceptable as a target because no data has to
