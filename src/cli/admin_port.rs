@@ -1,7 +1,7 @@
 //! Requests to a broker's admin port.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
@@ -13,7 +13,8 @@ use clap::Args;
 
 use super::client_settings::{ClientOptions, ClientSettings, Destination};
 use super::{Bootstrap, CliError};
-use crate::client::{TlsSession, host_of, speaks_tls, tls_failure};
+use crate::client::configs::{self, Resource};
+use crate::client::{Cluster, TlsSession, host_of, speaks_tls, tls_failure};
 use crate::config::Secret;
 use crate::runtime::Status;
 use crate::security::connector::Connector;
@@ -154,18 +155,22 @@ struct HttpResponse {
 impl AdminPort {
     /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
+        serde_json::from_str(&self.page("/status")?).map_err(|error| {
+            CliError::Message(format!(
+                "unexpected response from {}: {error}. Is it the admin port of a broker of this \
+                 version?",
+                self.admin
+            ))
+        })
+    }
+
+    pub(super) fn page(&self, path: &str) -> Result<String, CliError> {
         let admin = &self.admin;
-        let answer = self.reporting_silence(|| self.ask("/status"));
+        let answer = self.reporting_silence(|| self.ask(path));
         let answer = answer.map_err(|error| CliError::Message(self.explain(&error)))?;
         let (head, body) = answer.text.split_once("\r\n\r\n").unwrap_or((&answer.text, ""));
         let problem = match (head.split(' ').nth(1), body.trim()) {
-            (Some("200"), _) => match serde_json::from_str(body) {
-                Ok(status) => return Ok(status),
-                Err(error) => format!(
-                    "unexpected response from {admin}: {error}. Is it the admin port of a broker of \
-                     this version?"
-                ),
-            },
+            (Some("200"), _) => return Ok(body.to_owned()),
             (Some("401"), _) if answer.had_login => {
                 format!("{admin} rejects the login: check the user and password, or the token")
             }
@@ -281,6 +286,26 @@ impl AdminPort {
     }
 }
 
+/// Looks up a node's admin port in its settings. Kafka has no such setting.
+pub(super) fn admin_address(cluster: &mut Cluster, node: i32) -> Option<String> {
+    let broker = cluster.brokers().ok()?.get(&node)?.clone();
+    let settings = configs::describe(cluster, &Resource::Broker(node)).ok()?;
+    let listen = settings.into_iter().find(|it| it.name == "admin.listen")?.value?;
+    reachable_at(listen.parse().ok()?, host_of(&broker))
+}
+
+/// Returns the address by which a client reaches a port that listens at `listen` on `host`.
+fn reachable_at(listen: SocketAddr, host: &str) -> Option<String> {
+    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    match (listen.ip(), listen.port()) {
+        (_, 0) => None,
+        (ip, _) if ip.is_loopback() && !is_local => None,
+        (ip, _) if !ip.is_unspecified() => Some(listen.to_string()),
+        (_, port) if host.contains(':') => Some(format!("[{host}]:{port}")),
+        (_, port) => Some(format!("{host}:{port}")),
+    }
+}
+
 /// Whether a failed TLS handshake may mean that the port has no TLS.
 fn is_without_tls(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
@@ -305,6 +330,14 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn the_loopback_port_of_another_machine_is_not_asked() {
+        let at = |listen: &str, host| reachable_at(listen.parse().unwrap(), host);
+        assert_eq!(at("127.0.0.1:9644", "node1"), None);
+        assert_eq!(at("127.0.0.1:9644", "localhost").unwrap(), "127.0.0.1:9644");
+        assert_eq!(at("0.0.0.0:9644", "node1").unwrap(), "node1:9644");
+    }
 
     #[test]
     fn an_address_that_refuses_is_followed_by_the_next() {

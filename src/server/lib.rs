@@ -13,6 +13,7 @@ mod file;
 mod freeing;
 mod lag;
 mod log;
+mod log_level;
 mod mesh;
 mod observer;
 mod pump;
@@ -41,11 +42,13 @@ pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};
 pub use file::{Closer, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
+pub use log_level::follow_log_level;
 pub use observer::{CoreReport, Observer, SendCounts};
 pub use refusal::Refusal;
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;
 pub use status::{
-    ApiStatus, CoreStatus, Durations, MemberStatus, SharePartitionStatus, SlowStatus, Status,
+    ApiStatus, CertificateStatus, CoreStatus, Durations, MemberStatus, SharePartitionStatus,
+    SlowStatus, Status,
 };
 pub use zero_copy::SendOutcome;

@@ -10,6 +10,7 @@ use super::clock;
 use super::observer::CoreReport;
 use crate::metrics::{self, Histogram, Metrics, SlowRequest, Times};
 use crate::protocol::ApiKey;
+use crate::security::Security;
 
 /// Snapshot of a broker's metrics. Counters are cumulative since startup.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -31,6 +32,18 @@ pub struct Status {
     /// The share partitions that this node leads and has loaded.
     #[serde(default)]
     pub share_partitions: Vec<SharePartitionStatus>,
+    #[serde(default)]
+    pub cluster_id: Option<String>,
+    #[serde(default)]
+    pub certificates: Vec<CertificateStatus>,
+}
+
+/// The certificate of a listener or of the admin port.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CertificateStatus {
+    pub listener: String,
+    /// In Unix milliseconds.
+    pub expires_millis: i64,
 }
 
 /// The figures of a share group's partition that only its leader has.
@@ -174,7 +187,7 @@ impl Durations {
 }
 
 impl Status {
-    pub(super) fn of(reports: &[Arc<CoreReport>]) -> Self {
+    pub(super) fn of(reports: &[Arc<CoreReport>], security: &Security) -> Self {
         let (mut sum, mut commits) = (Metrics::default(), Histogram::default());
         for report in reports {
             sum.add(&report.shard.metrics);
@@ -189,6 +202,14 @@ impl Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: MemberStatus::of(reports),
             share_partitions: SharePartitionStatus::all(reports),
+            cluster_id: reports.first().map(|report| report.shard.cluster_id.clone()),
+            certificates: security
+                .expiries()
+                .map(|(listener, expires)| CertificateStatus {
+                    listener: listener.to_owned(),
+                    expires_millis: expires.get(),
+                })
+                .collect(),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),
             apis: sum

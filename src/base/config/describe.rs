@@ -14,6 +14,8 @@ use super::value::Value;
 
 /// Prefix of the note that explains, in a setting's documentation, why the setting has no effect.
 pub const NO_EFFECT: &str = "No effect here: ";
+/// The dynamic broker setting that keeps leaderships away from a broker.
+pub const MAINTENANCE: &str = "maintenance.enable";
 /// A read-only broker setting that reports the Millstream version.
 pub const VERSION: &str = "millstream.version";
 /// Names of two read-only pseudo-settings that report a shortage of memory for transactional ids.

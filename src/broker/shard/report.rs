@@ -88,6 +88,7 @@ pub struct Report {
     /// The unfenced brokers, each with the advertised address of its first listener.
     pub brokers: Vec<(NodeId, String)>,
     pub node: NodeId,
+    pub cluster_id: String,
     pub replication: ReplicationFigures,
     /// Only from the first shard of a cluster node.
     pub cluster: Option<ClusterReport>,
@@ -310,6 +311,7 @@ impl Reporter<'_> {
             shares: self.delivery.report(self.parts),
             unstable,
             node: self.parts.settings.node_id,
+            cluster_id: self.parts.image.cluster_id.to_string(),
             replication: self.following.figures(self.parts),
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::maintenance;
 use crate::cli::moves::{self, MoveOptions};
 use crate::cli::names::TopicsArg;
 use crate::cli::output::print;
@@ -10,7 +11,7 @@ use crate::cli::{Bootstrap, CliError, units};
 use crate::client::configs::{self, Resource};
 use crate::client::nodes::{self, RegisteredBroker};
 use crate::client::reassignments::elect_leaders;
-use crate::client::{ClientError, Cluster, TopicInfo, quorum};
+use crate::client::{ClientError, Cluster, PartitionInfo, TopicInfo, quorum};
 
 /// The broker setting that excludes log directories from new replica placement (KIP-1066).
 const CORDON: &str = "cordoned.log.dirs";
@@ -81,13 +82,34 @@ pub(super) struct ElectArgs {
 }
 
 pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
-    let (cluster, nodes) = (&mut args.bootstrap.cluster()?, &args.node);
+    let cluster = &mut args.bootstrap.cluster()?;
+    if !move_replicas_off(cluster, &args.node, args.options)? {
+        return Ok(());
+    }
+    args.node.iter().try_for_each(|&node| {
+        let voter = match is_voter(cluster, node) {
+            true => format!("run `millstream cluster remove-voter {node}`, "),
+            false => String::new(),
+        };
+        print(format!(
+            "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream \
+             cluster unregister {node}`\n"
+        ))
+    })
+}
+
+/// Cordons the brokers and moves their replicas. Returns true if none are left.
+pub(super) fn move_replicas_off(
+    cluster: &mut Cluster,
+    nodes: &[i32],
+    options: MoveOptions,
+) -> Result<bool, CliError> {
     let mut topics = cluster.topics()?;
     for node in nodes.iter().filter(|node| replicas_on(&topics, **node) == 0) {
         find(cluster, *node)?;
     }
     let has_replicas = |topics: &[TopicInfo]| nodes.iter().any(|it| replicas_on(topics, *it) > 0);
-    let mut is_cordoned = args.options.dry_run;
+    let mut is_cordoned = options.dry_run;
     let mut cordon_once = |cluster: &mut Cluster| match core::mem::replace(&mut is_cordoned, true) {
         true => Ok(()),
         false => cordon(cluster, nodes),
@@ -102,23 +124,14 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
         goal.targets.retain(|node| !nodes.contains(node));
         goal.leaving.extend(nodes);
         let planned = moves::plan(cluster, &goal, topics)?;
-        args.options.carry_out_after(cluster, &planned, &mut cordon_once)?;
-        if !args.options.completes() {
-            return Ok(());
+        options.carry_out_after(cluster, &planned, &mut cordon_once)?;
+        if !options.completes() {
+            return Ok(false);
         }
-        args.options.follow_earlier(cluster, |it| it.from.iter().any(|at| nodes.contains(at)))?;
+        options.follow_earlier(cluster, |it| it.from.iter().any(|at| nodes.contains(at)))?;
         topics = cluster.through_failover(Cluster::topics)?;
     }
-    nodes.iter().try_for_each(|&node| {
-        let voter = match is_voter(cluster, node) {
-            true => format!("run `millstream cluster remove-voter {node}`, "),
-            false => String::new(),
-        };
-        print(format!(
-            "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream \
-             cluster unregister {node}`\n"
-        ))
-    })
+    Ok(true)
 }
 
 fn set_cordon(cluster: &mut Cluster, node: i32, paths: Option<&str>) -> Result<(), ClientError> {
@@ -171,8 +184,11 @@ fn is_voter(cluster: &mut Cluster, node: i32) -> bool {
 }
 
 pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
-    let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
-    let replicas = replicas_on(&cluster.topics()?, node);
+    remove_registration(&mut args.bootstrap.cluster()?, args.node)
+}
+
+pub(super) fn remove_registration(cluster: &mut Cluster, node: i32) -> Result<(), CliError> {
+    let replicas = replicas_on(&cluster.through_failover(Cluster::topics)?, node);
     if replicas > 0 {
         let replicas = units::count(replicas as u64, "replica");
         return Err(CliError::Message(format!(
@@ -182,12 +198,14 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
     if cluster.brokers()?.contains_key(&node) {
         return Err(CliError::Message(format!("broker {node} is running: stop it first")));
     }
-    // Clear the cordon, or a later node with this id would inherit it. Kafka allows that only while
-    // the broker is registered. A refusal is ignored here, because `unregister` below reports an
-    // unknown id.
-    match set_cordon(cluster, node, None) {
-        Ok(()) | Err(ClientError::Refused { .. }) => {}
-        Err(error) => return Err(error.into()),
+    // Clear the cordon and the maintenance mode, or a later node with this id would inherit them.
+    // Kafka allows that only while the broker is registered. A refusal is ignored here, because
+    // `unregister` below reports an unknown id.
+    for cleared in [set_cordon(cluster, node, None), maintenance::set(cluster, node, false)] {
+        match cleared {
+            Ok(()) | Err(ClientError::Refused { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     nodes::unregister(cluster, node)?;
     if is_voter(cluster, node) {
@@ -204,11 +222,18 @@ pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
         None => cluster.topics()?,
         Some(_) => args.topics.resolve(cluster, |cluster, name| Ok(cluster.topic(name, false)?))?,
     };
+    let in_maintenance = if args.unclean { Vec::new() } else { maintenance::brokers(cluster)? };
+    let preferred = |info: &PartitionInfo| maintenance::preferred(info, &in_maintenance);
     let mut partitions = moves::by_name(topics);
     partitions.retain(|_, info| match args.unclean {
         true => info.leader < 0,
-        false => info.replicas.first() != Some(&info.leader),
+        false => preferred(info) != Some(info.leader),
     });
+    // The controller reports no failure for a preferred replica that is down and in maintenance.
+    let is_ready = |info: &&PartitionInfo| {
+        args.unclean || preferred(info).is_some_and(|it| info.in_sync_replicas.contains(&it))
+    };
+    let ready = partitions.values().filter(is_ready).count();
     let partitions: Vec<_> = partitions.into_keys().collect();
     if partitions.is_empty() {
         return print("no partition needs an election\n");
@@ -218,7 +243,7 @@ pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
         args.consent.ask(&format!("accept the loss of acknowledged records in {count}"))?;
     }
     let failures = elect_leaders(cluster, &partitions, args.unclean)?;
-    let elected = partitions.len().saturating_sub(failures.len());
+    let elected = partitions.len().saturating_sub(failures.len()).min(ready);
     print(format!("elected {}\n", units::count(elected as u64, "leader")))?;
     let Some(first) = failures.first() else { return Ok(()) };
     Err(CliError::Message(format!(
@@ -228,11 +253,11 @@ pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
     )))
 }
 
-fn replicas_on(topics: &[TopicInfo], node: i32) -> usize {
+pub(super) fn replicas_on(topics: &[TopicInfo], node: i32) -> usize {
     topics.iter().flat_map(|it| &it.partitions).filter(|it| it.replicas.contains(&node)).count()
 }
 
-fn find(cluster: &mut Cluster, node: i32) -> Result<RegisteredBroker, CliError> {
+pub(super) fn find(cluster: &mut Cluster, node: i32) -> Result<RegisteredBroker, CliError> {
     let mut brokers = nodes::registered(cluster)?;
     brokers.remove(&node).ok_or_else(|| {
         let known = units::ids(brokers.keys());

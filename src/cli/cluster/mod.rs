@@ -1,9 +1,13 @@
 //! `millstream cluster`.
 
 mod brokers;
+mod bundle;
+mod decommission;
 mod dev;
+mod doctor;
 mod features;
 mod health;
+mod maintenance;
 pub(super) mod overview;
 mod recover;
 mod status;
@@ -20,7 +24,8 @@ Examples:
   millstream cluster dev --nodes 3
   millstream cluster status --watch
   millstream cluster health --wait
-  millstream cluster drain 4")]
+  millstream cluster doctor
+  millstream cluster decommission 4")]
 pub struct ClusterArgs {
     #[command(subcommand)]
     action: ClusterAction,
@@ -30,7 +35,11 @@ pub struct ClusterArgs {
 enum ClusterAction {
     Status(status::StatusArgs),
     Health(health::HealthArgs),
+    Doctor(doctor::DoctorArgs),
+    Bundle(bundle::BundleArgs),
     Dev(dev::DevArgs),
+    Maintenance(maintenance::MaintenanceArgs),
+    Decommission(decommission::DecommissionArgs),
     Drain(brokers::DrainArgs),
     Uncordon(brokers::UncordonArgs),
     Unregister(brokers::UnregisterArgs),
@@ -51,7 +60,11 @@ pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         ClusterAction::Status(args) => status::run(args),
         ClusterAction::Health(args) => health::run(args),
+        ClusterAction::Doctor(args) => doctor::run(args),
+        ClusterAction::Bundle(args) => bundle::run(args),
         ClusterAction::Dev(args) => dev::run(args),
+        ClusterAction::Maintenance(args) => maintenance::run(args),
+        ClusterAction::Decommission(args) => decommission::run(args),
         ClusterAction::Drain(args) => brokers::drain(args),
         ClusterAction::Uncordon(args) => brokers::uncordon(args),
         ClusterAction::Unregister(args) => brokers::unregister(args),

@@ -12,9 +12,13 @@ use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{self, ClusterStatus, NodeStatus};
 use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
-use crate::client::{ClientError, Cluster, PartitionInfo, shared_addresses};
+use crate::client::{
+    ClientError, Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses,
+};
 use crate::migration::Obstacle;
 
+pub(super) const FREE_SPACE: &str =
+    "free space on its disk, lower the retention of topics, or move partitions away";
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A partition's health problem, ordered from most to least severe.
@@ -35,13 +39,32 @@ impl Ailment {
     }
 }
 
+pub(in crate::cli) struct NodeProblem {
+    /// The name of the check in `cluster doctor`.
+    pub(in crate::cli) subject: &'static str,
+    pub(in crate::cli) problem: String,
+    pub(in crate::cli) remedy: Remedy,
+}
+
+pub(in crate::cli) enum Remedy {
+    /// Start this node, which is down.
+    Start(i32),
+    Steps(String),
+}
+
+impl NodeProblem {
+    fn new(subject: &'static str, problem: String, remedy: &str) -> Self {
+        Self { subject, problem, remedy: Remedy::Steps(remedy.to_owned()) }
+    }
+}
+
 /// Snapshot of a cluster's state.
 pub(in crate::cli) struct Overview {
     pub(in crate::cli) status: ClusterStatus,
     pub(in crate::cli) partitions: BTreeMap<NamedPartition, PartitionInfo>,
     internal_topics: BTreeSet<String>,
     /// `min.insync.replicas` by topic.
-    minimums: BTreeMap<String, usize>,
+    pub(in crate::cli) minimums: BTreeMap<String, usize>,
     /// Unhealthy partitions, the most severe first.
     pub(in crate::cli) ailing: Vec<(Ailment, NamedPartition)>,
     pub(in crate::cli) moves: Vec<ReplicaMove>,
@@ -53,6 +76,26 @@ pub(in crate::cli) struct Overview {
 }
 
 impl Overview {
+    /// The state of a cluster without moves.
+    pub(in crate::cli) fn new(
+        status: ClusterStatus,
+        topics: Vec<TopicInfo>,
+        minimums: BTreeMap<String, usize>,
+    ) -> Self {
+        let internal = topics.iter().filter(|topic| topic.is_internal);
+        Self {
+            status,
+            internal_topics: internal.map(|topic| topic.name.clone()).collect(),
+            partitions: by_name(topics),
+            minimums,
+            ailing: Vec::new(),
+            moves: Vec::new(),
+            sizes: Vec::new(),
+            meter: CopyMeter::default(),
+            stalls: Vec::new(),
+        }
+    }
+
     pub(in crate::cli) fn gather(
         cluster: &mut Cluster,
         meter: CopyMeter,
@@ -64,18 +107,8 @@ impl Overview {
         let cluster = &mut nodes::impatient(cluster);
         let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
         let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
-        let internal = topics.iter().filter(|topic| topic.is_internal);
-        let mut overview = Self {
-            status,
-            internal_topics: internal.map(|topic| topic.name.clone()).collect(),
-            partitions: by_name(topics),
-            minimums,
-            ailing: Vec::new(),
-            moves: moves.unwrap_or_default(),
-            sizes: Vec::new(),
-            meter,
-            stalls: Vec::new(),
-        };
+        let moves = moves.unwrap_or_default();
+        let mut overview = Self { moves, meter, ..Self::new(status, topics, minimums) };
         let internal = &overview.internal_topics;
         overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
         overview.ailing = overview.ailing_among(&overview.partitions);
@@ -121,27 +154,52 @@ impl Overview {
 
     /// Describes each node problem, with its cause or remedy.
     pub(in crate::cli) fn node_problems(&self) -> Vec<String> {
+        let line = |NodeProblem { problem, remedy, .. }| match remedy {
+            Remedy::Steps(remedy) => format!("{problem}: {remedy}"),
+            Remedy::Start(_) => problem,
+        };
+        self.each_node_problem().into_iter().map(line).collect()
+    }
+
+    pub(in crate::cli) fn each_node_problem(&self) -> Vec<NodeProblem> {
         let nodes = &self.status.nodes;
         let running = nodes.iter().filter(|node| node.is_broker && !node.is_fenced);
-        let mut problems =
+        let shared =
             shared_addresses(&running.map(|node| (node.id, node.address.clone())).collect());
+        let shared = shared.into_iter().map(|it| NodeProblem::new("listeners", it, OWN_ADDRESS));
+        let mut problems: Vec<NodeProblem> = shared.collect();
         for NodeStatus { id, details, .. } in nodes {
             match details {
                 Ok(details) => problems.extend(details.directories.iter().filter_map(disk_problem)),
-                Err(error) => problems.push(format!("node {id} is down: {error}")),
+                Err(error) => {
+                    let problem = format!("node {id} is down: {error}");
+                    problems.push(NodeProblem {
+                        subject: "nodes",
+                        problem,
+                        remedy: Remedy::Start(*id),
+                    });
+                }
             }
         }
         problems.extend(self.lost_voters().map(|node| {
-            format!(
-                "node {node} cannot vote, since the voters have it with another disk: run \
-                 `millstream cluster remove-voter {node}`, then `millstream cluster add-voter {node}`"
+            NodeProblem::new(
+                "quorum",
+                format!("node {node} cannot vote, since the voters have it with another disk"),
+                &format!(
+                    "run `millstream cluster remove-voter {node}`, then `millstream cluster \
+                     add-voter {node}`"
+                ),
             )
         }));
-        problems.extend(nodes.iter().filter(|node| self.is_former_controller(node)).map(|node| {
-            format!(
-                "node {0} cannot vote, since its process.roles has no controller, but the quorum \
-                 still counts it: run `millstream cluster remove-voter {0}`, or give it the role back",
-                node.id
+        let former = nodes.iter().filter(|node| self.is_former_controller(node));
+        problems.extend(former.map(|NodeStatus { id, .. }| {
+            NodeProblem::new(
+                "quorum",
+                format!(
+                    "node {id} cannot vote, since its process.roles has no controller, but the \
+                     quorum still counts it"
+                ),
+                &format!("run `millstream cluster remove-voter {id}`, or give it the role back"),
             )
         }));
         problems
@@ -169,6 +227,12 @@ impl Overview {
             online.peek().is_some() && online.all(|it| it.is_cordoned)
         };
         self.status.nodes.iter().filter(is_cordoned).map(|node| node.id)
+    }
+
+    pub(in crate::cli) fn brokers_in_maintenance(&self) -> impl Iterator<Item = i32> {
+        let has_maintenance =
+            |node: &&NodeStatus| node.details.as_ref().is_ok_and(|it| it.is_in_maintenance);
+        self.status.nodes.iter().filter(has_maintenance).map(|node| node.id)
     }
 
     /// Updates the progress of the reassignments.
@@ -253,18 +317,18 @@ impl Overview {
     }
 }
 
-fn disk_problem(directory: &LogDirectory) -> Option<String> {
+fn disk_problem(directory: &LogDirectory) -> Option<NodeProblem> {
     let LogDirectory { node, path, .. } = directory;
-    if !directory.is_online {
-        return Some(format!(
-            "log directory {path} of node {node} is offline: its disk is missing or has failed, and \
-             the node's log says how to bring it back"
-        ));
-    }
-    directory.is_full().then(|| {
-        format!(
-            "log directory {path} of node {node} is full and takes no records: free space on its \
-             disk, lower the retention of topics, or move partitions away"
+    let (state, remedy) = if !directory.is_online {
+        (
+            "offline",
+            "its disk is missing or has failed, and the node's log says how to bring it back",
         )
-    })
+    } else if directory.is_full() {
+        ("full and takes no records", FREE_SPACE)
+    } else {
+        return None;
+    };
+    let problem = format!("log directory {path} of node {node} is {state}");
+    Some(NodeProblem::new("disks", problem, remedy))
 }

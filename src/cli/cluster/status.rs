@@ -74,7 +74,7 @@ fn seconds(time: Option<Duration>) -> Json {
     time.map_or(Json::Null, |time| Json::Real(time.as_secs_f64()))
 }
 
-fn as_json(overview: &Overview) -> Json {
+pub(super) fn as_json(overview: &Overview) -> Json {
     let status = &overview.status;
     let moves = overview.moves.iter().enumerate().map(|(at, it)| {
         Json::object([
@@ -132,6 +132,7 @@ fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
         ("address", Json::text(&node.address)),
         ("rack", text(node.rack.as_ref())),
         ("controller", Json::Bool(overview.status.controller == Some(node.id))),
+        ("maintenance", details.map_or(Json::Null, |it| Json::Bool(it.is_in_maintenance))),
         ("version", text(details.and_then(|details| details.version.as_ref()))),
         ("listeners", text(details.and_then(|details| details.listeners.as_ref()))),
         (
@@ -237,6 +238,12 @@ fn text(overview: &Overview) -> String {
     text += &Json::list(rows).table().unwrap_or_default();
     for problem in overview.node_problems() {
         text += &format!("\n{problem}\n");
+    }
+    for node in overview.brokers_in_maintenance() {
+        text += &format!(
+            "\nnode {node} is in maintenance and leads only where no other node can: `millstream \
+             cluster maintenance {node} off` ends that\n"
+        );
     }
     for node in overview.cordoned_brokers() {
         text += &format!(

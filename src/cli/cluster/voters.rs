@@ -4,7 +4,8 @@ use clap::Args;
 
 use crate::cli::output::print;
 use crate::cli::{Bootstrap, CliError, units};
-use crate::client::quorum;
+use crate::client::Cluster;
+use crate::client::quorum::{self, QuorumInfo, QuorumReplica};
 use crate::config::parse_address;
 use crate::types::Address;
 
@@ -88,8 +89,17 @@ pub(super) fn add(args: &AddVoterArgs) -> Result<(), CliError> {
 }
 
 pub(super) fn remove(args: &RemoveVoterArgs) -> Result<(), CliError> {
-    let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
+    remove_voter(&mut args.bootstrap.cluster()?, args.node)
+}
+
+pub(super) fn remove_voter(cluster: &mut Cluster, node: i32) -> Result<(), CliError> {
     let quorum = cluster.through_failover(quorum::describe)?;
+    quorum::remove_voter(cluster, removable(&quorum, node)?)?;
+    print(format!("removed voter {node}; {}\n", tolerance(quorum.voters.len() - 1)))
+}
+
+/// Returns the voter if the quorum keeps a running majority without it.
+pub(super) fn removable(quorum: &QuorumInfo, node: i32) -> Result<&QuorumReplica, CliError> {
     let others: Vec<_> = quorum.voters.iter().filter(|voter| voter.node != node).collect();
     let down: Vec<i32> = others.iter().filter(|it| !it.is_running()).map(|it| it.node).collect();
     let Some(voter) = quorum.voter(node) else {
@@ -108,8 +118,7 @@ pub(super) fn remove(args: &RemoveVoterArgs) -> Result<(), CliError> {
             units::ids(&down)
         )));
     }
-    quorum::remove_voter(cluster, voter)?;
-    print(format!("removed voter {node}; {}\n", tolerance(others.len())))
+    Ok(voter)
 }
 
 fn tolerance(voters: usize) -> String {

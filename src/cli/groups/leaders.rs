@@ -2,12 +2,10 @@
 //! and a Millstream broker shows them on its admin port.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
 
-use crate::cli::admin_port::AdminAccess;
+use crate::cli::admin_port::{AdminAccess, admin_address};
 use crate::cli::{Bootstrap, CliError};
-use crate::client::configs::{self, Resource};
-use crate::client::{Cluster, host_of};
+use crate::client::Cluster;
 use crate::runtime::SharePartitionStatus;
 
 /// Asks each admin port at most once.
@@ -51,38 +49,5 @@ impl<'a> Leaders<'a> {
             self.figures.extend(status.share_partitions);
         }
         Ok(&self.figures)
-    }
-}
-
-/// Looks up a node's admin port in its settings. Kafka has no such setting.
-fn admin_address(cluster: &mut Cluster, node: i32) -> Option<String> {
-    let broker = cluster.brokers().ok()?.get(&node)?.clone();
-    let settings = configs::describe(cluster, &Resource::Broker(node)).ok()?;
-    let listen = settings.into_iter().find(|it| it.name == "admin.listen")?.value?;
-    reachable_at(listen.parse().ok()?, host_of(&broker))
-}
-
-/// Returns the address by which a client reaches a port that listens at `listen` on `host`.
-fn reachable_at(listen: SocketAddr, host: &str) -> Option<String> {
-    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    match (listen.ip(), listen.port()) {
-        (_, 0) => None,
-        (ip, _) if ip.is_loopback() && !is_local => None,
-        (ip, _) if !ip.is_unspecified() => Some(listen.to_string()),
-        (_, port) if host.contains(':') => Some(format!("[{host}]:{port}")),
-        (_, port) => Some(format!("{host}:{port}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_loopback_port_of_another_machine_is_not_asked() {
-        let at = |listen: &str, host| reachable_at(listen.parse().unwrap(), host);
-        assert_eq!(at("127.0.0.1:9644", "node1"), None);
-        assert_eq!(at("127.0.0.1:9644", "localhost").unwrap(), "127.0.0.1:9644");
-        assert_eq!(at("0.0.0.0:9644", "node1").unwrap(), "node1:9644");
     }
 }

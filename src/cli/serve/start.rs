@@ -12,7 +12,7 @@ use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
 use crate::cli::node_layout::{self, KAFKA_DEFAULT_DIRECTORY};
 use crate::config::{
-    BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved,
+    BrokerSettings, Listener, MAINTENANCE, Machine, Notice, Properties, RUNS_STANDALONE, Resolved,
     SecurityProtocol, SettingError, SettingErrors, Sources,
 };
 use crate::types::{ClusterId, Timestamp};
@@ -60,6 +60,7 @@ impl Start {
         };
         let mut notices: Vec<String> =
             notices.iter().map(Notice::to_string).chain(notice).chain(reason).collect();
+        refuse_static_maintenance(&settings)?;
         let (root, others) = split(&settings);
         let is_new = !settings.log_directories.iter().any(|path| has_data(Path::new(path)));
         if is_new {
@@ -182,6 +183,17 @@ fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
     let notices = notices.iter().map(|it| it.trim_end_matches(RUNS_STANDALONE).to_owned());
     let lines: Vec<String> = notices.chain([sign.to_string(), NOT_ALONE.to_owned()]).collect();
     ServeError::Request(lines.join("\n"))
+}
+
+/// The controller reads the setting from the metadata, so it would not see a value of the file.
+fn refuse_static_maintenance(settings: &BrokerSettings) -> Result<(), ServeError> {
+    if !settings.is_set(MAINTENANCE) {
+        return Ok(());
+    }
+    Err(ServeError::Request(format!(
+        "{MAINTENANCE} cannot be set at the start: remove it, and run `millstream cluster \
+         maintenance NODE on`"
+    )))
 }
 
 /// Takes the cluster id from the environment variable `CLUSTER_ID`, as Kafka's container image

@@ -182,13 +182,14 @@ fn check_changes(alteration: &Alteration) -> Result<(), AlterSettingsError> {
             Some(_) => {}
         }
     }
-    let changed = alteration.changes.first().filter(|_| {
-        // Log levels are fixed by `RUST_LOG` at startup.
-        alteration.resource_type == resource_type::BROKER_LOGGER
-    });
+    let changed = alteration
+        .changes
+        .first()
+        .filter(|_| alteration.resource_type == resource_type::BROKER_LOGGER);
     match changed {
         Some(change) => {
-            let reason = format!("there is no logger {} whose level could be set", change.name);
+            let reason =
+                format!("there is no logger {}: set the broker's log.level instead", change.name);
             Err(AlterSettingsError::Setting(reason))
         }
         None => Ok(()),

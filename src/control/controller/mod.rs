@@ -11,6 +11,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod features;
+mod maintenance;
 mod move_partitions;
 mod placement;
 mod reachability;

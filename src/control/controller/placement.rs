@@ -5,6 +5,7 @@ use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Policy;
+use super::maintenance::choose_leader;
 use super::striping::Striping;
 use crate::config::BrokerSettings;
 use crate::metadata::{
@@ -202,7 +203,7 @@ impl DirectoryChooser {
             replicas.iter().copied().filter(|it| image.is_active(*it)).collect();
         let mut state = PartitionState {
             replicas: replicas.to_vec(),
-            leader: active[0],
+            leader: choose_leader(image, active.iter().copied()).expect("one is active"),
             in_sync_replicas: active,
             ..PartitionState::default()
         };

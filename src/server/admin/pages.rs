@@ -42,7 +42,8 @@ pub(super) async fn answer(
             ask(move || metrics(&observer, leaders, has_kafka_names)).await
         }
         "/status" => {
-            let status = move || Some(Status::of(&observer.report(PATIENCE)?).to_json());
+            let status =
+                move || Some(Status::of(&observer.report(PATIENCE)?, &observer.security).to_json());
             ask(move || Some(page(StatusCode::OK, "application/json", status()?))).await
         }
         "/health" => {

@@ -219,6 +219,7 @@ impl Pump {
         if !is_known {
             self.published = Some((Arc::downgrade(settings), image.map(Arc::downgrade)));
             self.core.security.publish(settings, image.map(|it| &it.carried));
+            crate::log_level::publish(&settings.operation.log_level);
         }
     }
 }

@@ -307,7 +307,7 @@ impl Cluster {
         if self.warns_of_shared_address
             && let Some(problem) = shared_addresses(&self.brokers).first()
         {
-            eprintln!("millstream: {problem}");
+            eprintln!("millstream: {problem}: {OWN_ADDRESS}");
             self.warns_of_shared_address = false;
         }
         self.dropped.extend(self.listed.iter().cloned());
@@ -616,6 +616,9 @@ impl Cluster {
     }
 }
 
+/// The remedy for [`shared_addresses`].
+pub const OWN_ADDRESS: &str = "give each broker its own address in advertised.listeners";
+
 /// Returns a warning for each address that more than one broker advertises.
 pub fn shared_addresses(brokers: &BTreeMap<i32, String>) -> Vec<String> {
     let mut by_address: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -626,7 +629,7 @@ pub fn shared_addresses(brokers: &BTreeMap<i32, String>) -> Vec<String> {
     let message = |(address, nodes): (&str, Vec<String>)| {
         format!(
             "brokers {} advertise the same address, {address}, so clients reach at most one of \
-             them: give each broker its own address in advertised.listeners",
+             them",
             nodes.join(",")
         )
     };

@@ -18,6 +18,7 @@ use crate::protocol::{
 };
 use crate::security::connector::{ConnectError, Connector};
 use crate::types::Instant;
+use crate::types::Timestamp;
 
 const CLIENT_ID: &str = "millstream";
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -192,6 +193,11 @@ impl Connection {
     /// Returns the broker's address as `host:port`.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// When the broker's certificate or one of its issuers expires. `None` without TLS.
+    pub fn certificate_expiry(&self) -> Option<Timestamp> {
+        self.tls.as_ref()?.peer_expiry()
     }
 
     /// Returns the resolved socket address of the broker. Unlike the host name's other addresses,

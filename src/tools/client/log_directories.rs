@@ -74,10 +74,22 @@ fn describe_once(
     let mut directories = Vec::new();
     for (at, (node, address)) in brokers.iter().enumerate() {
         asked(at, brokers.len());
-        let request = DescribeLogDirsRequest { topics: None };
-        directories.extend(ask(cluster, *node, address, &request)?);
+        directories.extend(with_replicas(cluster, *node, address)?);
     }
     Ok(directories)
+}
+
+/// Describes the directories of one broker.
+///
+/// # Errors
+///
+/// Fails if the broker does not respond or reports an error for a directory.
+pub fn with_replicas(
+    cluster: &mut Cluster,
+    node: i32,
+    address: &str,
+) -> Result<Vec<LogDirectory>, ClientError> {
+    ask(cluster, node, address, &DescribeLogDirsRequest { topics: None })
 }
 
 /// Describes the directories of one broker, without their replicas.

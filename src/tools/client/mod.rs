@@ -40,7 +40,7 @@ mod transactor;
 pub mod users;
 mod waiting;
 
-pub use self::cluster::{Cluster, PartitionInfo, TopicInfo, shared_addresses};
+pub use self::cluster::{Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses};
 pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
 pub use self::fetcher::{Fetcher, Flow, Progress, Span, old_format, timestamps};

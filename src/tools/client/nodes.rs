@@ -9,7 +9,7 @@ use super::configs::{self, Resource};
 use super::log_directories::{self, LogDirectory};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{Answer, ClientError, Cluster};
-use crate::config::{ID_SHORTAGE, VERSION};
+use crate::config::{ID_SHORTAGE, MAINTENANCE, VERSION};
 use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
@@ -60,6 +60,7 @@ pub struct NodeDetails {
     pub listeners: Option<String>,
     /// `None` if the node does not report its roles.
     pub has_controller_role: Option<bool>,
+    pub is_in_maintenance: bool,
     /// The log directories, without their replicas. Empty if the node does not report them.
     pub directories: Vec<LogDirectory>,
     /// The finalized level of each feature, such as `metadata.version`.
@@ -259,6 +260,7 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
         version: value(VERSION),
         listeners: value("listeners"),
         has_controller_role,
+        is_in_maintenance: value(MAINTENANCE).is_some_and(|it| it.eq_ignore_ascii_case("true")),
         directories,
         features,
         id_shortage: id_shortage(cluster, node, address),

@@ -21,9 +21,9 @@ use crate::protocol::{Array, ErrorCode};
 /// Maximum number of partitions per request, because controllers limit the records in one metadata
 /// change.
 const PARTITIONS_MAX: usize = 1000;
-const RATES: [&str; 2] =
+pub const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const THROTTLED: [&str; 2] =
+pub const THROTTLED: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// A change of a partition's replicas, planned or in progress.

@@ -3,7 +3,8 @@
 use std::io::{self, BufRead as _, IoSlice, Read, Write};
 
 use crate::security::rustls::{self, ClientConnection};
-use crate::security::tls::{TlsClient, explain};
+use crate::security::tls::{CertificateFacts, TlsClient, explain};
+use crate::types::Timestamp;
 
 /// Upper limit on the encrypted bytes that wait for the socket. One system call sends them.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
@@ -31,6 +32,12 @@ impl TlsSession {
     /// Fails if `host` is neither a host name nor an IP address.
     pub fn begin(client: &TlsClient, host: &str) -> io::Result<Self> {
         Ok(Self::new(Box::new(client.connect(host).map_err(io::Error::other)?)))
+    }
+
+    /// When the first certificate of the peer's chain expires.
+    pub(super) fn peer_expiry(&self) -> Option<Timestamp> {
+        let chain = self.connection.peer_certificates()?.iter();
+        chain.filter_map(|der| Some(CertificateFacts::parse(der).ok()?.expires)).min()
     }
 
     pub(super) fn is_handshaking(&self) -> bool {

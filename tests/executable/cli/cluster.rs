@@ -14,22 +14,25 @@ use serde_json::{Value, json};
 
 const SMALL: &str = "--set offsets.topic.num.partitions=3 --set group.initial.rebalance.delay.ms=0";
 
-fn words(line: &str) -> Vec<&str> {
+pub(super) fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn run(node: &Node, line: &str) -> String {
+pub(super) fn run(node: &Node, line: &str) -> String {
     String::from_utf8(node.run(&words(line))).unwrap()
 }
 
 #[track_caller]
-fn has(text: &str, part: &str) {
+pub(super) fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
 /// Polls `look` until `holds` accepts its result, since nodes learn of a change at different times.
 #[track_caller]
-fn until<T: std::fmt::Debug>(mut look: impl FnMut() -> T, holds: impl Fn(&T) -> bool) -> T {
+pub(super) fn until<T: std::fmt::Debug>(
+    mut look: impl FnMut() -> T,
+    holds: impl Fn(&T) -> bool,
+) -> T {
     let begun = Instant::now();
     loop {
         let seen = look();
@@ -42,12 +45,12 @@ fn until<T: std::fmt::Debug>(mut look: impl FnMut() -> T, holds: impl Fn(&T) -> 
 }
 
 #[track_caller]
-fn status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
+pub(super) fn status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
     let output = || finish(node.command(&words("cluster status --json")), b"").stdout;
     until(|| serde_json::from_slice(&output()).unwrap_or_default(), holds)
 }
 
-fn column(status: &Value, field: &str) -> Value {
+pub(super) fn column(status: &Value, field: &str) -> Value {
     status["nodes"].as_array().into_iter().flatten().map(|node| node[field].clone()).collect()
 }
 
@@ -58,7 +61,7 @@ fn await_sum(nodes: &[Node], metric: &str, expected: u32) {
 }
 
 /// The first of 300 consecutive free ports at or above `from`, below the kernel's ephemeral range.
-fn free_ports(from: u16) -> u16 {
+pub(super) fn free_ports(from: u16) -> u16 {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let first = from + (std::process::id() % 10) as u16 * 300;
     (first..30_000).step_by(300).find(|base| (*base..base + 300).all(is_free)).unwrap()

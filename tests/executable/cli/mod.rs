@@ -15,5 +15,6 @@ mod strays;
 mod terminal;
 mod topics;
 mod transactions;
+mod upkeep;
 mod verify;
 mod watching;

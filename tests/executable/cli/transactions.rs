@@ -218,6 +218,8 @@ fn a_hanging_transaction_is_found_and_aborted() {
     let shown = String::from_utf8(broker.run(&words("transactions list --topic t"))).unwrap();
     assert!(shown.contains("hanging") && shown.contains(" 77 "), "{shown}");
     assert_eq!(ask(&broker, "transactions list --topic t --state Empty"), json!([]));
+    let (code, findings) = super::upkeep::doctor(&broker, "");
+    assert!(code == Some(3) && findings[0].ends_with("of t-0 at offset 1"), "{findings:?}");
     broker.run(&words("transactions abort --topic t --partition 0 --start-offset 1"));
     assert_eq!(ask(&broker, "transactions list --hanging"), json!([]));
     assert_eq!(committed(&broker), "before\nafter\n");

@@ -194,3 +194,24 @@ fn the_command_line_takes_units() {
     let errors = refused(&folder, &["--set", "log.retention.ms=7MiB"]);
     assert!(errors.contains("--set log.retention.ms=7MiB: "), "{errors}");
 }
+
+#[test]
+fn the_log_level_changes_without_a_restart() {
+    let folder = Folder::on_disk();
+    let broker = started(&folder, &["--set", "log.level=error"]);
+    let address = broker.address;
+    let levels = ["info", "warn", "debug"];
+    for level in levels {
+        set(address, (BROKER, ""), "log.level", level);
+        assert_eq!(setting(address, BROKER, "1", "log.level").0, level);
+    }
+    // The change itself is logged as `info`, at the new level.
+    let log = broker.stop_cleanly();
+    assert_eq!(
+        levels.map(|it| log.contains(&format!("to=\"{it}\""))),
+        [true, false, true],
+        "{log}"
+    );
+    let errors = refused(&folder, &["--set", "maintenance.enable=true"]);
+    assert!(errors.contains("cluster maintenance NODE on"), "{errors}");
+}

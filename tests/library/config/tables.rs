@@ -32,6 +32,7 @@ const OWN: &[&str] = &[
     "fetch.cold.pacing.enable",
     "log.format",
     "log.level",
+    "maintenance.enable",
     "memory.bytes",
     "produce.validation",
     "sasl.jaas.file",

@@ -5,7 +5,7 @@ use crate::config::definition::{
     DURABILITIES, Definition,
     Effect::Effective,
     Kind::{Boolean, Int, List, Long, Password, Text},
-    Update::{ClusterWide, ReadOnly},
+    Update::{ClusterWide, PerBroker, ReadOnly},
     between, from, inheriting, row, same,
 };
 
@@ -49,9 +49,12 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("log.format", Text, Some("text"), OneOf(&["text", "json"]), ReadOnly, Effective,
         "The format of the broker's log messages, which go to standard error, one line per event."),
     row("log.level", Text, Some("info"), OneOf(&["error", "warn", "info", "debug", "trace"]),
-        ReadOnly, Effective,
-        "The lowest severity that is logged; the RUST_LOG environment variable overrides this \
-         setting."),
+        ClusterWide, Effective,
+        "The lowest severity that is logged; the RUST_LOG environment variable overrides the level \
+         that the node starts with."),
+    row("maintenance.enable", Boolean, Some("false"), Any, PerBroker, Effective,
+        "Whether the broker leads only partitions that have no other in-sync replica. `millstream \
+         cluster maintenance` sets it; a configuration file cannot."),
     row("cores", Int, Some("0"), between(0, 1024), ReadOnly, Effective,
         "The number of CPU cores to use, with one thread on each; 0 means all cores."),
     row("core.balancing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,

@@ -1,6 +1,7 @@
 //! Derives a partition's next state: in-sync replicas, completion of a reassignment, eligible
 //! leaders, the leader and its epoch. Every partition change goes through this module.
 
+use crate::controller::maintenance::{choose_leader, is_in_maintenance};
 use crate::controller::placement::first_directory;
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, METADATA_VERSION, NO_LEADER,
@@ -169,6 +170,20 @@ impl<'a> PartitionRules<'a> {
         next.eligible_leaders = eligible;
     }
 
+    /// The replica that a preferred election aims at: the first one, unless it or the leader is in
+    /// maintenance.
+    pub(super) fn preferred(&self, state: &PartitionState) -> NodeId {
+        let first = state.replicas.first().copied().unwrap_or(NO_LEADER);
+        let has_maintenance =
+            [first, state.leader].iter().any(|it| is_in_maintenance(self.image, *it));
+        has_maintenance.then(|| self.best_in_sync(state)).flatten().unwrap_or(first)
+    }
+
+    fn best_in_sync(&self, state: &PartitionState) -> Option<NodeId> {
+        let in_sync = state.replicas.iter().filter(|it| state.in_sync_replicas.contains(it));
+        choose_leader(self.image, in_sync.copied().filter(|it| self.is_online(state, *it)))
+    }
+
     fn elect(&self, state: &mut PartitionState) {
         if state.in_sync_replicas.contains(&state.leader) {
             return;
@@ -183,7 +198,7 @@ impl<'a> PartitionRules<'a> {
             _ => None,
         };
         let unclean = last_leader.or_else(|| first_online(&state.replicas).filter(|_| may_lose));
-        if let Some(leader) = first_online(&state.in_sync_replicas) {
+        if let Some(leader) = self.best_in_sync(state) {
             state.leader = leader;
         } else if let Some(leader) = first_online(&state.eligible_leaders) {
             (state.leader, state.in_sync_replicas) = (leader, vec![leader]);

@@ -2,6 +2,7 @@
 
 use super::election::PartitionRules;
 use super::{ActiveController, ControlError};
+use crate::controller::maintenance::is_in_maintenance;
 use crate::metadata::{NO_LEADER, PartitionState, metadata_level};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
@@ -161,7 +162,7 @@ impl ActiveController {
     /// The partition is unknown, needs no election, or has no suitable replica.
     pub fn elect(&mut self, id: TopicPartition, kind: ElectionKind) -> Result<(), ControlError> {
         let (mut rules, state) = self.partition(id)?;
-        let preferred = state.replicas.first().copied().unwrap_or(NO_LEADER);
+        let preferred = rules.preferred(state);
         let leader = match kind {
             ElectionKind::Preferred if state.leader != preferred => {
                 if !state.in_sync_replicas.contains(&preferred)
@@ -188,7 +189,12 @@ impl ActiveController {
     /// Runs one round of preferred leader elections. Returns false if another round may be needed.
     pub(super) fn rebalance(&mut self) -> bool {
         let all = self.head().topics().flat_map(|topic| topic.states());
-        let displaced = all.filter(|(_, state)| state.replicas.first() != Some(&state.leader));
+        let brokers = self.head().brokers.keys().copied();
+        let in_maintenance: Vec<NodeId> =
+            brokers.filter(|it| is_in_maintenance(self.head(), *it)).collect();
+        let displaced = all.filter(|(_, state)| {
+            state.replicas.first() != Some(&state.leader) || in_maintenance.contains(&state.leader)
+        });
         let displaced: Vec<TopicPartition> = displaced.map(|(id, _)| id).collect();
         let elected =
             displaced.into_iter().filter(|id| self.elect(*id, ElectionKind::Preferred).is_ok());

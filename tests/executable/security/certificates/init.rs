@@ -4,9 +4,10 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use millstream_testing::broker::{Broker, free_address};
-use millstream_testing::command::{binary, failure, finish, millstream};
+use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream};
 use millstream_testing::folder::{Folder, content};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -68,9 +69,20 @@ fn init_gives_a_secured_cluster_that_can_grow() {
     run(&folder, &status);
 
     let old = folder.read("millstream-secure/node-2/node.pem");
-    run(&folder, "secure renew");
+    run(&folder, "secure renew --days 3");
     assert_ne!(folder.read("millstream-secure/node-2/node.pem"), old);
     has(&run(&folder, "topics list --profile admin"), "orders");
+    let begun = Instant::now();
+    loop {
+        let doctor = finish(command(&folder, "cluster doctor --profile admin"), b"").stdout;
+        let doctor = String::from_utf8(doctor).unwrap();
+        if doctor.contains("problem: a certificate expires")
+            && doctor.contains("listener CONTROLLER")
+        {
+            break;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{doctor}");
+    }
     let logs = second.stop_cleanly() + &first.stop_cleanly();
     let password = folder.read("millstream-secure/admin.password");
     assert!(!logs.contains(password.trim()) && !printed.contains(password.trim()));

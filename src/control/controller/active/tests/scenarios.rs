@@ -293,6 +293,30 @@ fn a_leader_may_stop_when_all_others_know_its_successor_and_leads_again_later() 
 }
 
 #[test]
+fn a_broker_in_maintenance_leads_only_where_no_other_can() {
+    let mut bench = ControlBench::with_brokers(3, &["leader.imbalance.check.interval.seconds=5"]);
+    let (id, setting) = (bench.assign(&[1, 2, 3]), crate::config::MAINTENANCE);
+    bench.set(resource_type::BROKER, "1", setting, "true").unwrap();
+    bench.pass(11, &[1, 2, 3]);
+    assert_eq!(bench.show(id), "123/2/123/");
+    assert_eq!(bench.state(id).leader_epoch, LeaderEpoch::new(1));
+    bench.create("new", 6, 3).unwrap();
+    let new = bench.controller.head().topic_named("new").unwrap();
+    assert!(new.states().all(|(_, state)| state.leader != NodeId::new(1)));
+    bench.kill(2);
+    assert_eq!(bench.show(id), "123/3/13/");
+    bench.kill(3);
+    assert_eq!(bench.show(id), "123/1/1/");
+    bench.start(3, false);
+    bench.sync(id, &[1, 3]).unwrap();
+    bench.controller.elect(id, ElectionKind::Preferred).unwrap();
+    assert_eq!(bench.show(id), "123/3/13/");
+    bench.set(resource_type::BROKER, "1", setting, "").unwrap();
+    bench.pass(5, &[1, 3]);
+    assert_eq!(bench.show(id), "123/1/13/");
+}
+
+#[test]
 fn an_eligible_replica_leads_instead_of_a_last_leader_that_lost_records() {
     let mut bench = ControlBench::with_brokers(3, TWO_IN_SYNC);
     let id = bench.assign(&[1, 2, 3]);

@@ -1,0 +1,136 @@
+//! `millstream cluster doctor`. `evidence` asks the cluster, and the other modules judge the answers
+//! without I/O.
+
+mod capacity;
+mod consistency;
+pub(super) mod evidence;
+mod replication;
+#[cfg(test)]
+mod tests;
+
+use clap::Args;
+
+use self::evidence::Evidence;
+use crate::cli::json::Json;
+use crate::cli::output::{print, print_json};
+use crate::cli::{Bootstrap, CliError, units};
+
+/// Maximum number of names in one finding.
+const NAMED_MAX: usize = 5;
+
+/// Look for everything that is wrong or will go wrong, and name the remedy
+///
+/// It changes nothing. The exit code is 3 if there is a problem, and with --strict also if there is a warning.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream cluster doctor
+  millstream cluster doctor --strict --json")]
+pub(super) struct DoctorArgs {
+    /// Exit with code 3 on warnings too
+    #[arg(long)]
+    strict: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    ports: evidence::AdminPorts,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Severity {
+    /// Clients fail or wait now, or will within days.
+    Problem,
+    /// The cluster works, but with less safety or speed than it could have.
+    Warning,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Diagnosis {
+    severity: Severity,
+    /// The name of the check, which scripts may rely on.
+    check: &'static str,
+    finding: String,
+    remedy: String,
+}
+
+impl Severity {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Problem => "problem",
+            Self::Warning => "warning",
+        }
+    }
+
+    fn of(self, check: &'static str, finding: String, remedy: impl Into<String>) -> Diagnosis {
+        Diagnosis { severity: self, check, finding, remedy: remedy.into() }
+    }
+}
+
+/// Joins the first few names, and counts the others.
+fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut names = names.into_iter();
+    let shown: Vec<String> = names.by_ref().take(NAMED_MAX).map(|it| it.as_ref().into()).collect();
+    match names.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+/// Returns all findings, the problems first.
+fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
+    let checks = [replication::check, consistency::check, capacity::check];
+    let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
+    all.sort_by_key(|diagnosis| diagnosis.severity);
+    all
+}
+
+pub(super) fn run(args: &DoctorArgs) -> Result<(), CliError> {
+    let evidence = Evidence::gather(&args.bootstrap, &args.ports)?;
+    let printed = if args.json { print_json(&as_json(&evidence)) } else { print(text(&evidence)) };
+    // A closed stdout must not hide the verdict.
+    match diagnose(&evidence).first() {
+        Some(worst) if args.strict || worst.severity == Severity::Problem => Err(CliError::Refuted),
+        _ => printed,
+    }
+}
+
+pub(super) fn as_json(evidence: &Evidence) -> Json {
+    let findings = diagnose(evidence).into_iter().map(|it| {
+        Json::object([
+            ("severity", Json::text(it.severity.name())),
+            ("check", Json::text(it.check)),
+            ("finding", Json::Text(it.finding)),
+            ("remedy", Json::Text(it.remedy)),
+        ])
+    });
+    let unchecked = Json::list(evidence.unchecked.iter().map(Json::text));
+    Json::object([("findings", Json::list(findings)), ("not_checked", unchecked)])
+}
+
+pub(super) fn text(evidence: &Evidence) -> String {
+    // Settings and paths may hold control characters, which a terminal would obey.
+    let plain = |text: &str| text.replace(char::is_control, "\u{fffd}");
+    let (all, mut text) = (diagnose(evidence), String::new());
+    for Diagnosis { severity, finding, remedy, .. } in &all {
+        text += &format!("{}: {}\n  remedy: {}\n", severity.name(), plain(finding), plain(remedy));
+    }
+    for gap in &evidence.unchecked {
+        text += &format!("not checked: {}\n", plain(gap));
+    }
+    let count = |severity: Severity| {
+        let found = all.iter().filter(|it| it.severity == severity).count();
+        units::count(found as u64, severity.name())
+    };
+    let overview = &evidence.overview;
+    let gap = if text.is_empty() { "" } else { "\n" };
+    format!(
+        "{text}{gap}{} and {} in {} with {}\n",
+        count(Severity::Problem),
+        count(Severity::Warning),
+        units::count(overview.status.nodes.len() as u64, "node"),
+        units::count(overview.partitions.len() as u64, "partition"),
+    )
+}
