@@ -1,0 +1,10 @@
+{{- include "millstream.validate" . -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "millstream.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "millstream.labels" . | nindent 4 }}
+data:
+  {{- include "millstream.files" . | nindent 2 }}
