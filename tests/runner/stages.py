@@ -57,6 +57,7 @@ USUAL = [
     """, ("release", "build")),
     Stage("clients", FOREGROUND, "tests/clients/run", ("release", "install")),
     Stage("suites", FOREGROUND, "tests/clients/suites/run", ("release", "install")),
+    Stage("packaging", FOREGROUND, "tests/packaging/run", ("release", "install")),
     Stage("chaos", FOREGROUND, "tests/chaos/run chaos", ("release", "install", "build")),
     Stage("peer", FOREGROUND, "tests/chaos/run peer --jobs 2", ("release", "install")),
     Stage("failover", FOREGROUND, "tests/chaos/run failover --jobs 1", ("release", "install")),

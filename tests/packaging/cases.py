@@ -1,0 +1,71 @@
+"""Runs the cases of tests/packaging/run at the same time, each in namespaces of its own."""
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import chart
+import clusters
+import queries
+import sandbox
+from kubernetes import MILLSTREAM
+
+CASES = {
+    "plain": clusters.plain,
+    "secured": clusters.secured,
+    "single": clusters.single,
+    "chart": chart.check_chart,
+    "alerts": queries.check_alerts,
+    "queries": queries.check_queries,
+}
+# These cases leave the /metrics pages for `queries`.
+SCRAPED = ["secured", "single"]
+CASE_SECONDS_MAX = 300
+
+
+def passes(name, folder):
+    folder.mkdir()
+    start = time.monotonic()
+    script = [sys.executable, "-B", __file__, "--inside", name, folder]
+    try:
+        sandbox.shell("setpriv", "--pdeathsig=KILL", *sandbox.UNSHARE, *script, seconds=CASE_SECONDS_MAX)
+    except (sandbox.Failed, subprocess.TimeoutExpired) as error:
+        logs = [f"-- {log.parent.name}\n{log.read_text()[-2000:]}" for log in sorted(folder.glob("*/log"))]
+        print("\n".join([*logs, f"FAILED {name}: {error}"]), flush=True)
+        return False
+    print(f"ok {name} ({time.monotonic() - start:.0f} s)", flush=True)
+    return True
+
+
+def main():
+    names = set(sys.argv[1:] or CASES)
+    if unknown := names - CASES.keys():
+        raise SystemExit(f"no such case: {' '.join(unknown)}\ncases: {' '.join(CASES)}")
+    if not MILLSTREAM.exists() or not sandbox.PYTHON.exists():
+        raise SystemExit("the broker or the clients are missing: run `tests/run release install`")
+    sandbox.require_namespaces()
+    names.update(SCRAPED if "queries" in names else [])
+    # Commands must not use the developer's address or login.
+    for variable in [name for name in os.environ if name.startswith("MILLSTREAM_")]:
+        del os.environ[variable]
+    with tempfile.TemporaryDirectory(prefix="packaging-", dir="/var/tmp") as root, ThreadPoolExecutor(8) as pool:
+        runs = {name: pool.submit(passes, name, Path(root, name)) for name in names - {"queries"}}
+        if "queries" in names:
+            if not all(runs[name].result() for name in SCRAPED):
+                print("NOT RUN queries: a cluster has failed")
+                return 1
+            runs["queries"] = pool.submit(passes, "queries", Path(root, "queries"))
+        return 0 if all(run.result() for run in runs.values()) else 1
+
+
+def inside(name, folder):
+    # The containers' user has to read the files that this process creates.
+    os.umask(0o022)
+    CASES[name](Path(folder))
+
+
+sandbox.dispatch(main, inside)
