@@ -1,5 +1,6 @@
 # A cluster of three nodes, each with a volume: kubectl apply -f packaging/kubernetes.yaml
 # Clients inside of the cluster connect to millstream:9092. It needs Kubernetes 1.28 or later.
+# The chart in packaging/helm adds TLS, SASL, racks and monitoring.
 apiVersion: v1
 kind: Service
 metadata:

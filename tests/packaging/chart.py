@@ -15,6 +15,7 @@ HELM = ROOT / ".cache" / "packaging" / "helm"
 NAMESPACE = "streams"
 # The oldest version for which kubernetes-validate has schemas.
 KUBERNETES = "1.29"
+TARGET = ("--kube-version", f"{KUBERNETES}.0", "--namespace", NAMESPACE)
 # Their schemas are not part of Kubernetes.
 CUSTOM_KINDS = {"Certificate", "PrometheusRule", "ServiceMonitor"}
 
@@ -45,12 +46,15 @@ def selects(selector, labels):
     return selector.items() <= labels.items()
 
 
+def values_option(name):
+    return ["--values", HERE / "values" / f"{name}.yaml"] if name else []
+
+
 class Release:
     """The objects that the chart renders from a file in values/."""
 
     def __init__(self, values=None, *options):
-        files = ["--values", HERE / "values" / f"{values}.yaml"] if values else []
-        text = shell(HELM, "template", "events", CHART, "--namespace", NAMESPACE, *files, *options)
+        text = shell(HELM, "template", "events", CHART, *TARGET, *values_option(values), *options)
         self.objects = [item for item in yaml.load_all(text, yaml.CSafeLoader) if item]
         self.stateful_set = self.one("StatefulSet")
         self.template = self.stateful_set["spec"]["template"]
@@ -94,10 +98,10 @@ def check_objects(release):
 
 def check_chart(_folder):
     for values in [None, *(path.stem for path in sorted(HERE.glob("values/*.yaml")))]:
-        shell(HELM, "lint", "--strict", CHART, *(["--values", HERE / "values" / f"{values}.yaml"] if values else []))
+        shell(HELM, "lint", "--strict", CHART, *TARGET, *values_option(values))
         check_objects(Release(values))
     for values, message in REJECTED.items():
-        command = [HELM, "template", CHART, "--set", values]
+        command = [HELM, "template", CHART, *TARGET, "--set", values]
         ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         require(ran.returncode and message in ran.stderr, f"--set {values} should fail with {message!r}: {ran.stderr}")
 

@@ -1,10 +1,11 @@
 """Installs, upgrades and restarts real clusters from the rendered chart."""
 
+import copy
 import json
 import ssl
 
 from chart import Release, require
-from kubernetes import MILLSTREAM, SIGSYS, Cluster, get, zone_of
+from kubernetes import MILLSTREAM, SIGSYS, Cluster, Pod, get, zone_of
 from sandbox import PYTHON, Failed, shell
 
 TOPIC = "orders"
@@ -76,7 +77,8 @@ def roll(cluster, records, release):
     for pod in cluster.upgrade(release, while_down, after_start):
         partitions = describe(pod, "topics", "describe", TOPIC)["partitions"]
         own = [it for it in partitions if pod.ordinal in it["replicas"]]
-        require(own and all(pod.ordinal in it["in_sync_replicas"] for it in own), f"{pod.name} is ready too early: {own}")
+        is_in_sync = own and all(pod.ordinal in it["in_sync_replicas"] for it in own)
+        require(is_in_sync, f"{pod.name} is ready too early: {own}")
         rolled += 1
     require(rolled == len(cluster.pods), f"a changed setting restarted {rolled} pods")
 
@@ -172,6 +174,21 @@ def secured(folder):
         (folder / f"{pod.name}.metrics").write_text(page)
 
 
+def check_entrypoint(cluster):
+    """Runs the image's entrypoint under the seccomp profile as `podman run` does: without no-new-privileges."""
+    template = copy.deepcopy(cluster.release.template)
+    container = template["spec"]["containers"][0]
+    container |= {"command": ["entrypoint", "--cores", "1"], "env": []}
+    container["securityContext"]["allowPrivilegeEscalation"] = True
+    container["startupProbe"]["httpGet"]["scheme"] = "HTTP"
+    pod = Pod(cluster, "standalone", 50)
+    pod.start(template)
+    cluster.wait("the standalone broker", lambda: pod.probe() or pod.has_started)
+    pod.execute("entrypoint", "produce", TOPIC, stdin="hello")
+    require(pod.execute("entrypoint", "consume", TOPIC) == "hello\n", "the standalone broker has lost a record")
+    pod.stop()
+
+
 def single(folder):
     """Also provokes the metrics that a healthy node has no samples of."""
     cluster = Cluster(folder, Release("single"), domain="example.internal")
@@ -189,6 +206,7 @@ def single(folder):
     # The filter is in force. Without one, `unshare` would succeed or exit with 1.
     require_failure(f"ended with {SIGSYS}", pod.execute, "unshare", "--user", "true")
     pod.execute("bash", "-c", "ls -l /var/lib/millstream/data | cat; df /var/lib/millstream; du -s /tmp")
+    check_entrypoint(cluster)
 
     pod.execute("millstream", "topics", "create", "damaged", "--config", "segment.bytes=1048576")
     lines = "".join(f"{number % 10}:{'x' * 1000}\n" for number in range(3000))

@@ -17,10 +17,10 @@ import threading
 import time
 from pathlib import Path
 
-from chart import NAMESPACE, require, selects
+from chart import NAMESPACE, ROOT, require, selects
 from sandbox import Failed, Machine, host, shell
 
-MILLSTREAM = Path(os.environ.get("MILLSTREAM", Path(__file__).resolve().parents[2] / "target/install/bin/millstream"))
+MILLSTREAM = Path(os.environ.get("MILLSTREAM", ROOT / "target/install/bin/millstream"))
 CRUN = ["crun", "--cgroup-manager=disabled"]
 ZONE = "topology.kubernetes.io/zone"
 ACCOUNT_TOKEN = "token-of-the-service-account"
@@ -265,6 +265,7 @@ class Cluster:
         for directory in (self.image, self.seccomp_directory):
             directory.mkdir()
         shutil.copy(MILLSTREAM, self.image / "millstream")
+        shutil.copy(ROOT / "packaging" / "entrypoint", self.image)
         (folder / "hosts").touch()
         shell("mount", "--bind", folder / "hosts", "/etc/hosts")
         # crun refuses a mixture of both versions of control groups, even when it uses neither.

@@ -10,6 +10,7 @@ from sandbox import shell
 
 ALERTS = CHART / "files" / "alerts.yaml"
 DASHBOARD = CHART / "files" / "dashboard.json"
+METRIC = r"\b(?:millstream_\w+|process_\w+|up)\b"
 SELECTOR = re.compile(r"\b([a-z_]+)\{([^}]*)\}")
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 # Prometheus adds these labels to each sample.
@@ -127,10 +128,10 @@ def check_queries(folder):
     checks = [has_result(query, label) for query, labels in panels for label in labels or [None]]
     names = set()
     for query in [rule["expr"] for rule in rules + rules_of(rendered)] + [query for query, _ in panels]:
-        used = set(re.findall(r"\b(?:millstream_\w+|process_\w+|up)\b", re.sub(r'"[^"]*"', "", query)))
+        used = set(re.findall(METRIC, re.sub(r'"[^"]*"', "", query)))
         require(used <= labels_of.keys(), f"no node has samples of {used - labels_of.keys()}: {query}")
-        grouped = set(re.findall(r"\w+", " ".join(re.findall(r"\bby \(([^)]*)\)", query))))
-        require(all(grouped <= labels_of[name] for name in used), f"a label of {grouped} does not exist: {query}")
+        for grouped, name in re.findall(rf"\bby \(([^)]*)\)(?=.*?({METRIC}))", query):
+            require(set(grouped.split(", ")) <= labels_of[name], f"{name} lacks one of the labels {grouped}: {query}")
         checks += [has_result(selector[0]) for selector in SELECTOR.finditer(query)]
         names |= used
     # The cases prove that the alerts' texts get their labels, provided that real samples have the same labels.
