@@ -73,13 +73,17 @@ class NodeApi(http.server.BaseHTTPRequestHandler):
 
 
 def write_files(folder, files, mode, group):
-    folder.mkdir(parents=True, exist_ok=True)
+    """Writes a volume as the kubelet does: each file is a link through `..data`, which an update replaces."""
+    version = folder / f"..{time.monotonic_ns()}"
+    version.mkdir(parents=True)
     for name, text in files.items():
-        new = folder / f".{name}"
-        new.write_text(text)
-        new.chmod(mode)
-        os.chown(new, 0, group)
-        new.rename(folder / name)
+        (version / name).write_text(text)
+        (version / name).chmod(mode)
+        os.chown(version / name, 0, group)
+        if not (folder / name).is_symlink():
+            (folder / name).symlink_to(f"..data/{name}")
+    (folder / "..new").symlink_to(version.name)
+    (folder / "..new").rename(folder / "..data")
 
 
 def get(address, port, path, context=None, name=None, headers=None):
