@@ -187,7 +187,7 @@ fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
 
 /// The controller reads the setting from the metadata, so it would not see a value of the file.
 fn refuse_static_maintenance(settings: &BrokerSettings) -> Result<(), ServeError> {
-    if !settings.is_set(MAINTENANCE) {
+    if !settings.operation.is_in_maintenance {
         return Ok(());
     }
     Err(ServeError::Request(format!(

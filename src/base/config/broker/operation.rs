@@ -31,6 +31,7 @@ pub struct OperationSettings {
     pub log_format: LogFormat,
     /// Minimum level that is logged, as a `tracing` level name.
     pub log_level: String,
+    pub is_in_maintenance: bool,
 }
 
 pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingError> {
@@ -46,6 +47,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingErro
         admin_hosts: reader.list("admin.allowed.hosts")?,
         log_format: if json { LogFormat::Json } else { LogFormat::Text },
         log_level: reader.text("log.level")?,
+        is_in_maintenance: reader.boolean("maintenance.enable")?,
     })
 }
 

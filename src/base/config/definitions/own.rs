@@ -53,8 +53,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "The lowest severity that is logged; the RUST_LOG environment variable overrides the level \
          that the node starts with."),
     row("maintenance.enable", Boolean, Some("false"), Any, PerBroker, Effective,
-        "Whether the broker leads only partitions that have no other in-sync replica. `millstream \
-         cluster maintenance` sets it; a configuration file cannot."),
+        "Whether the broker leads only partitions that have no other in-sync replica; it is set by \
+         `millstream cluster maintenance`, and refused in a configuration file."),
     row("cores", Int, Some("0"), between(0, 1024), ReadOnly, Effective,
         "The number of CPU cores to use, with one thread on each; 0 means all cores."),
     row("core.balancing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,

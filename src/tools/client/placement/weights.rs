@@ -9,9 +9,12 @@ use super::PlacementGoal;
 use crate::client::groups::NamedPartition;
 use crate::client::reassignments::ReplicaMove;
 
-/// Two brokers are even if they differ by at most this part of the lighter one's weight. A step
-/// must also narrow their gap by this part to be worth its copying.
+/// The brokers are even if they differ by at most this part of the lightest one's weight. A step
+/// must also narrow a gap by this part to be worth its copying.
 const TOLERANCE_DIVISOR: u64 = 10;
+/// The finer tolerance between two brokers while the whole is uneven. The heaviest broker may reach
+/// the lightest only through a third one, as with leaderships within a rack.
+const PAIR_TOLERANCE_DIVISOR: u64 = 25;
 
 /// The cost of each partition to a broker that holds a replica of it.
 #[derive(Clone, Debug, Default)]
@@ -87,15 +90,19 @@ impl<'a> WeightBalancer<'a> {
         while self.step() {}
     }
 
-    /// Narrows the gap of one uneven pair of brokers, the widest first. Returns false if none can be
-    /// narrowed.
+    /// Narrows the gap of one uneven pair of brokers, the widest first. Returns false if all are
+    /// even, or no gap can be narrowed.
     fn step(&mut self) -> bool {
         let mut order: Vec<(u64, i32)> = self.totals.iter().map(|(id, sum)| (*sum, *id)).collect();
         order.sort_unstable();
+        let spread = order.first().zip(order.last());
+        if spread.is_none_or(|(least, most)| most.0 - least.0 <= least.0 / TOLERANCE_DIVISOR) {
+            return false;
+        }
         for &(more, heavy) in order.iter().rev() {
             for &(less, light) in &order {
                 let gap = more.saturating_sub(less);
-                if gap > less / TOLERANCE_DIVISOR
+                if gap > less / PAIR_TOLERANCE_DIVISOR
                     && (self.fill(heavy, light, gap) || self.exchange(heavy, light, gap))
                 {
                     return true;
