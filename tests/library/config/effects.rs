@@ -139,7 +139,8 @@ fn amount(overrides: &[&str]) -> String {
         Ok(settings) => {
             // TLS and SASL settings reach their users by name; `security::` tests their effects.
             let options = settings.security_options("SASL_SSL", None);
-            format!("{options:?} {settings:?}").split(" layers: ").next().unwrap().to_owned()
+            let text = format!("{options:?} {:?} {settings:?}", settings.metadata_log_directory());
+            text.split(" layers: ").next().unwrap().to_owned()
         }
         Err(errors) => errors.to_string(),
     }

@@ -48,8 +48,8 @@ pub(super) static ROWS: &[Definition] = &[
         JMX,
         "The duration from which a controller event is always logged.").internal(),
     row("metadata.log.dir", Text, None, Any, ReadOnly, Effective,
-        "A separate directory for the metadata log. A node that has this log in log.dirs keeps it \
-        there."),
+        "A separate directory for the metadata log; a node that has this log in log.dirs keeps it \
+         there."),
     row("metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), from(1),
         ReadOnly, Effective,
         "The number of bytes written to the metadata log after which a new snapshot is taken."),
