@@ -277,6 +277,11 @@ def old_messages_are_named(cluster):
     for command in (("topics", "reassign", "old", "--to", "2", "--execute", "--yes"), ("migrate", "check")):
         expect(f"whether {command} names the partition", named in cluster.refusal(*command), True)
     expect("whether the status names it", named in cluster.run("migrate", "status"), True)
+    report = cluster.refusal("cluster", "doctor", "--strict")
+    for finding in (named, "Kafka on node 1"):
+        expect(f"whether the doctor finds {finding!r}", finding in report, True)
+    refusal = cluster.refusal("cluster", "maintenance", 2, "on")
+    expect("whether maintenance is refused", "node 1 runs Kafka" in refusal, True)
     say("the cure ends the move")
     cluster.run("topics", "trim", "old", "--before", 5, "--execute")
     admin.wait_assigned(cluster, "old", [[2]])

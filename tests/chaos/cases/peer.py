@@ -1,7 +1,6 @@
 """Apache Kafka as the other half of a cluster, and its tools."""
 
 import itertools
-import json
 import re
 
 import admin
@@ -158,7 +157,7 @@ def describe_by_tools(cluster):
 def retire_by_tools(cluster, node):
     """Moves the replicas of a node away, and removes it as a voter and as a broker."""
     broker, plan = ("--bootstrap-server", cluster[1].bootstrap, *cluster.tool_options), cluster.folder / "plan.json"
-    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "events", "partition": 0, "replicas": [1, 2]}]}))
+    cluster.run("topics", "reassign", "events", "--replicas", "1,2", "--save-plan", plan)
     reassign = ("reassign.ReassignPartitionsCommand", *broker, "--reassignment-json-file", plan)
     expect_output(["Successfully started"], *reassign, "--execute", "--throttle", 1_000_000)
     admin.wait_assigned(cluster, "events", [[1, 2]])
