@@ -79,9 +79,21 @@ def swap_kafka_3_7(cluster):
 
 
 @case("long")
+def swap_kafka_3_8(cluster):
+    """The same with Kafka 3.8, after clean stops."""
+    return round_trip(cluster, "3.8.1", is_static=True)
+
+
+@case("long")
 def swap_kafka_3_9(cluster):
     """The same with Kafka 3.9 and a dynamic quorum, after clean stops."""
     return round_trip(cluster, "3.9.1")
+
+
+@case("long")
+def swap_kafka_4_0(cluster):
+    """The same with Kafka 4.0 and a dynamic quorum, with kills."""
+    return round_trip(cluster, "4.0.1", kills=True)
 
 
 @case("long")
