@@ -210,7 +210,7 @@ fn reassignment(fleet: &Fleet, left: &[&FleetNode]) -> Vec<PlanStep> {
             let text = match node.is_voter {
                 true => format!("Remove broker {} from the metadata.", node.id),
                 false => {
-                    format!("Stop node {} for good, and remove it from the metadata.", node.id)
+                    format!("Shut node {} down, and remove it from the metadata.", node.id)
                 }
             };
             steps.push(PlanStep::anywhere(text, &[&unregister]));

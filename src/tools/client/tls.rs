@@ -34,7 +34,7 @@ impl TlsSession {
         Ok(Self::new(Box::new(client.connect(host).map_err(io::Error::other)?)))
     }
 
-    /// When the first certificate of the peer's chain expires.
+    /// The earliest expiry among the certificates of the peer's chain.
     pub(super) fn peer_expiry(&self) -> Option<Timestamp> {
         let chain = self.connection.peer_certificates()?.iter();
         chain.filter_map(|der| Some(CertificateFacts::parse(der).ok()?.expires)).min()

@@ -80,7 +80,7 @@ def swap_kafka_3_7(cluster):
 
 @case("long")
 def swap_kafka_3_8(cluster):
-    """The same with Kafka 3.8, after clean stops."""
+    """The same with Kafka 3.8 and a static quorum, after clean stops."""
     return round_trip(cluster, "3.8.1", is_static=True)
 
 

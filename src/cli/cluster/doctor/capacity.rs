@@ -13,7 +13,7 @@ use crate::types::Uuid;
 
 const DISK_WARNING_PERCENT: i128 = 85;
 const DISK_PROBLEM_PERCENT: i128 = 95;
-/// Smaller differences between brokers are not worth a move, whatever their ratio.
+/// Minimum difference between two brokers that is reported as skew.
 const SKEW_BYTES_MIN: u64 = 1 << 30;
 const SKEW_PARTITIONS_MIN: u64 = 10;
 /// A core that is busy for this part of its time delays requests.
