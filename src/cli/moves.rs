@@ -19,6 +19,7 @@ use crate::client::{Cluster, PartitionInfo, Patience, TopicInfo, log_directories
 use crate::load::bytes;
 
 const PAUSE: Duration = Duration::from_millis(200);
+const READINGS_MAX: usize = 25;
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Time limit for a broker's metadata to catch up with the controller's.
 const METADATA_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -64,9 +65,40 @@ pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError
 /// Returns the topics with the replicas that they will have once the pending moves complete.
 pub(super) fn settled(
     cluster: &mut Cluster,
-    mut topics: Vec<TopicInfo>,
+    topics: Vec<TopicInfo>,
 ) -> Result<Vec<TopicInfo>, CliError> {
-    for ReplicaMove { partition: (name, index), to, .. } in reassignments::list(cluster)? {
+    let names: BTreeSet<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let first = with_targets(topics, reassignments::list(cluster)?);
+    steady(first, || {
+        thread::sleep(PAUSE);
+        let moves = reassignments::list(cluster)?;
+        let mut topics = cluster.through_failover(Cluster::topics)?;
+        topics.retain(|topic| names.contains(&topic.name));
+        Ok(with_targets(topics, moves))
+    })
+}
+
+/// Reads until two readings in a row agree on the numbers of replicas. A move that has just ended is no
+/// longer listed, but a broker may still report its old and its new replicas together. A plan would take
+/// their number for the replication factor.
+fn steady(
+    mut last: Vec<TopicInfo>,
+    mut read: impl FnMut() -> Result<Vec<TopicInfo>, CliError>,
+) -> Result<Vec<TopicInfo>, CliError> {
+    let counts = |topics: &[TopicInfo]| -> Vec<usize> {
+        topics.iter().flat_map(|it| &it.partitions).map(|it| it.replicas.len()).collect()
+    };
+    for _ in 0..READINGS_MAX {
+        let before = std::mem::replace(&mut last, read()?);
+        if counts(&before) == counts(&last) {
+            break;
+        }
+    }
+    Ok(last)
+}
+
+fn with_targets(mut topics: Vec<TopicInfo>, moves: Vec<ReplicaMove>) -> Vec<TopicInfo> {
+    for ReplicaMove { partition: (name, index), to, .. } in moves {
         let topic = topics.iter_mut().find(|topic| topic.name == name);
         if let Some(info) =
             topic.and_then(|it| it.partitions.iter_mut().find(|it| it.index == index))
@@ -74,7 +106,7 @@ pub(super) fn settled(
             info.replicas = to;
         }
     }
-    Ok(topics)
+    topics
 }
 
 pub(super) fn plan(
@@ -362,5 +394,23 @@ impl core::fmt::Display for CopyMeter {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "{} left to copy", units::bytes(self.left_bytes))?;
         self.time_left.map_or(Ok(()), |time| write!(f, ", about {} to go", units::duration(time)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Uuid;
+
+    fn reading(replicas: &[i32]) -> Vec<TopicInfo> {
+        let (replicas, in_sync_replicas) = (replicas.to_vec(), replicas.to_vec());
+        let info = PartitionInfo { index: 0, leader: 1, leader_epoch: 0, replicas, in_sync_replicas };
+        vec![TopicInfo { name: "t".into(), id: Uuid::ZERO, is_internal: false, partitions: vec![info] }]
+    }
+
+    #[test]
+    fn a_move_that_ends_between_two_requests_does_not_raise_the_replication_factor() {
+        let during_move = reading(&[1, 2, 3]);
+        assert_eq!(steady(during_move, || Ok(reading(&[1, 2]))).unwrap(), reading(&[1, 2]));
     }
 }
