@@ -8,11 +8,12 @@
 pub mod cli;
 
 pub use millstream_base::{
-    acl, audit, config, formats, io, metrics, planted, quota, record, trace,
+    acl, audit, config, formats, io, metrics, planted, quota, record, spread, trace,
 };
 pub use millstream_broker::{
     balance, calls, connection, gate, node, partitions, peers, replication, request, shard,
 };
+pub use millstream_console::{insight, web};
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
 pub use millstream_migration as migration;
 pub use millstream_security as security;

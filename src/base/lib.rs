@@ -9,6 +9,7 @@ pub mod metrics;
 pub mod planted;
 pub mod quota;
 pub mod record;
+pub mod spread;
 pub mod trace;
 
 #[cfg(feature = "simulation")]

@@ -24,6 +24,8 @@ bugs! {
     AnswerDuplicateUnreplicated,
     /// Lets reads go past the high watermark, up to the locally durable end.
     ReadUnreplicated,
+    /// Balances the numbers of replicas, although the setting asks for their bytes.
+    BalanceByCount,
     /// Compacts past the high watermark, up to the locally durable end.
     CompactUnreplicated,
     /// Stops loading a coordinator at the high watermark, which lags on a new leader.

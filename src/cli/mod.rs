@@ -37,15 +37,14 @@ mod screen;
 pub mod secure;
 pub mod serve;
 mod signals;
+pub mod slo;
 pub mod slowlog;
 mod stalls;
 mod table;
 mod text;
-mod timestamp;
 pub mod top;
 pub mod topics;
 pub mod transactions;
-mod units;
 pub mod users;
 pub mod verify;
 
@@ -56,6 +55,7 @@ use clap_complete::CompleteEnv;
 
 pub use self::bootstrap::Bootstrap;
 pub use self::failure::CliError;
+use crate::insight::{timestamp, units};
 
 /// Exit code for a check that ran and failed. Codes 1 and 2 mean that the command could not run.
 const REFUTED: u8 = 3;
@@ -99,6 +99,7 @@ enum Command {
     Verify(verify::VerifyArgs),
     Check(check::CheckArgs),
     Top(top::TopArgs),
+    Slo(slo::SloArgs),
     Slowlog(slowlog::SlowlogArgs),
     Inspect(inspect::InspectArgs),
     Completions(completions::CompletionsArgs),
@@ -128,6 +129,7 @@ pub fn run() -> ExitCode {
         Command::Verify(args) => verify::run(&args),
         Command::Check(args) => check::run(&args),
         Command::Top(args) => top::run(&args),
+        Command::Slo(args) => slo::run(&args),
         Command::Slowlog(args) => slowlog::run(&args),
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args, CommandLine::command()),

@@ -15,7 +15,9 @@ use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::placement::{PlacementGoal, TooFewBrokers};
 use crate::client::reassignments::{self, ReplicaMove};
-use crate::client::{Cluster, PartitionInfo, Patience, TopicInfo, log_directories, nodes};
+use crate::client::{Cluster, Patience, TopicInfo, log_directories, nodes};
+use crate::insight::copy_meter::CopyMeter;
+pub(super) use crate::insight::overview::by_name;
 use crate::load::bytes;
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -268,13 +270,6 @@ fn check(
     Ok(stalled.map(|it| (it.partition.0.clone(), it.from.len())).collect())
 }
 
-pub(super) fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, PartitionInfo> {
-    let named = |TopicInfo { name, partitions, .. }| {
-        partitions.into_iter().map(move |info: PartitionInfo| ((name.clone(), info.index), info))
-    };
-    topics.into_iter().flat_map(named).collect()
-}
-
 /// Waits for the moves to complete, then elects the new preferred leaders.
 pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
     let (begun, mut meter) = (Instant::now(), CopyMeter::default());
@@ -287,7 +282,7 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
             break;
         }
         if report_at <= Instant::now() {
-            if meter.first.is_none() {
+            if !meter.has_measured() {
                 eprintln!(
                     "the moves continue if you stop this command; `millstream topics reassign --all \
                      --wait` follows them again, and --cancel reverts them"
@@ -354,58 +349,22 @@ pub(super) fn table(moves: &[ReplicaMove], sizes: &[(u64, u64)]) -> String {
     table.render(0)
 }
 
-/// Estimates the remaining time of moves from the rate at which the bytes left to copy decrease.
-#[derive(Clone, Debug, Default)]
-pub(super) struct CopyMeter {
-    /// The baseline for the estimate: the time and value of the sample with the most bytes left.
-    first: Option<(Instant, u64)>,
-    left_bytes: u64,
-    /// The bytes of each partition that were copied at the last sample, and whether that is more
-    /// than at the sample before.
-    copied: BTreeMap<NamedPartition, (u64, bool)>,
-    pub(super) time_left: Option<Duration>,
-}
-
-impl CopyMeter {
-    pub(super) fn measure(&mut self, moves: &[ReplicaMove], sizes: &[(u64, u64)]) {
-        let left: u64 = sizes.iter().map(|(has, needs)| needs - has).sum();
-        let before = std::mem::take(&mut self.copied);
-        for (ReplicaMove { partition, .. }, &(has, _)) in moves.iter().zip(sizes) {
-            let has_grown = has > before.get(partition).map_or(0, |(had, _)| *had);
-            self.copied.insert(partition.clone(), (has, has_grown));
-        }
-        self.first = self.first.filter(|(_, bytes)| *bytes >= left && left > 0);
-        let (since, bytes) = *self.first.get_or_insert((Instant::now(), left));
-        let seconds = since.elapsed().as_secs_f64() * left as f64 / (bytes - left) as f64;
-        (self.left_bytes, self.time_left) = (left, Duration::try_from_secs_f64(seconds).ok());
-    }
-
-    pub(super) fn is_stalled(&self, of: &ReplicaMove) -> bool {
-        self.copied.get(&of.partition).is_none_or(|(_, has_grown)| !has_grown)
-    }
-
-    /// Whether any partition was copied further.
-    pub(super) fn advances(&self) -> bool {
-        self.copied.values().any(|(_, has_grown)| *has_grown)
-    }
-}
-
-impl core::fmt::Display for CopyMeter {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "{} left to copy", units::bytes(self.left_bytes))?;
-        self.time_left.map_or(Ok(()), |time| write!(f, ", about {} to go", units::duration(time)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::PartitionInfo;
     use crate::types::Uuid;
 
     fn reading(replicas: &[i32]) -> Vec<TopicInfo> {
         let (replicas, in_sync_replicas) = (replicas.to_vec(), replicas.to_vec());
-        let info = PartitionInfo { index: 0, leader: 1, leader_epoch: 0, replicas, in_sync_replicas };
-        vec![TopicInfo { name: "t".into(), id: Uuid::ZERO, is_internal: false, partitions: vec![info] }]
+        let info =
+            PartitionInfo { index: 0, leader: 1, leader_epoch: 0, replicas, in_sync_replicas };
+        vec![TopicInfo {
+            name: "t".into(),
+            id: Uuid::ZERO,
+            is_internal: false,
+            partitions: vec![info],
+        }]
     }
 
     #[test]

@@ -7,13 +7,8 @@ use super::admin_port::AdminPortOptions;
 use super::json::Json;
 use super::output::print_rows;
 use super::timestamp;
-use crate::metrics::Times;
 use crate::runtime::SlowStatus;
 use crate::types::Timestamp;
-
-/// Name of the request stage in which the broker waits at the client's request, as in a fetch that
-/// waits for new data. This stage is excluded from the totals.
-const WAIT: &str = "wait";
 
 /// Show the slowest requests of the last minutes, and what they waited for
 ///
@@ -59,20 +54,10 @@ pub fn run(args: &SlowlogArgs) -> Result<(), CliError> {
     };
     let mut slow = port.status()?.slow;
     slow.retain(|slow| args.api.as_ref().is_none_or(|api| slow.api.eq_ignore_ascii_case(api)));
-    slow.sort_by_key(|slow| core::cmp::Reverse(own_nanos(slow)));
+    slow.sort_by_key(|slow| core::cmp::Reverse(slow.own_nanos()));
     slow.truncate(args.max);
     let rows = slow.iter().map(|slow| row(slow, args.json)).collect();
     print_rows(rows, args.json, "no requests yet")
-}
-
-fn stages(slow: &SlowStatus) -> impl Iterator<Item = (&'static str, u64)> {
-    let stages = Times::STAGES.into_iter().zip(slow.stage_nanos);
-    stages.filter(|(stage, _)| *stage != WAIT)
-}
-
-/// Returns the request's duration without the time that the client asked to wait.
-pub(super) fn own_nanos(slow: &SlowStatus) -> u64 {
-    stages(slow).map(|(_, nanos)| nanos).sum()
 }
 
 /// Builds the row of one request. JSON lists every stage, while text shows only the significant
@@ -82,11 +67,11 @@ fn row(slow: &SlowStatus, json: bool) -> Json {
     let mut row = vec![
         ("at".to_owned(), Json::text(timestamp::format(Timestamp::new(slow.at_millis)))),
         ("api".to_owned(), Json::text(&slow.api)),
-        ("total_seconds".to_owned(), Json::Nanos(own_nanos(slow))),
+        ("total_seconds".to_owned(), Json::Nanos(slow.own_nanos())),
     ];
     match json {
         true => {
-            row.extend(stages(slow).map(of_stage));
+            row.extend(slow.own_stages().map(of_stage));
             row.push(("during_checkpoint".to_owned(), Json::Bool(slow.during_checkpoint)));
         }
         false => row.push(("where".to_owned(), Json::text(places(slow)))),
@@ -103,10 +88,10 @@ fn row(slow: &SlowStatus, json: bool) -> Json {
 
 /// Describes the stages that took more than a tenth of the time, longest first.
 pub(super) fn places(slow: &SlowStatus) -> String {
-    let least = own_nanos(slow) / 10;
-    let mut long: Vec<_> = stages(slow).filter(|(_, nanos)| *nanos > least).collect();
+    let least = slow.own_nanos() / 10;
+    let mut long: Vec<_> = slow.own_stages().filter(|(_, nanos)| *nanos > least).collect();
     long.sort_by_key(|(_, nanos)| core::cmp::Reverse(*nanos));
-    let part = |(stage, nanos): &(&str, u64)| match own_nanos(slow) {
+    let part = |(stage, nanos): &(&str, u64)| match slow.own_nanos() {
         0 => (*stage).to_owned(),
         all => format!("{stage} {} %", nanos * 100 / all),
     };

@@ -32,7 +32,16 @@ impl HttpLogin {
 #[derive(Debug)]
 pub struct BearerToken(Secret);
 
+/// A new unguessable token for a session of the console.
+pub fn session_token() -> String {
+    crate::sasl::scram::random_text()
+}
+
 impl BearerToken {
+    pub fn new(text: Secret) -> Self {
+        Self(text)
+    }
+
     /// Compares digests, so that the time reveals neither a common prefix nor the length.
     pub fn matches(&self, expected: &Secret) -> bool {
         let [given, expected] = [&self.0, expected].map(|it| digest(&SHA256, it.0.as_bytes()));

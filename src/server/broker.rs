@@ -130,6 +130,7 @@ impl Broker {
         let meshes = Mesh::new(&wakers);
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
+        let figures = crate::figures::start(observer.clone()).map_err(StartError::Core)?;
         for (index, (((config, mesh), listeners), questions)) in
             configs.into_iter().zip(meshes).zip(sockets).zip(questions).enumerate()
         {
@@ -137,30 +138,29 @@ impl Broker {
             let door = workers.door(waker.clone());
             let (stop, serving) = (Arc::clone(&stop), serving_sender.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
-            let (slots, loads) = (Arc::clone(&slots), Arc::clone(&loads));
+            let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
             let processor = is_pinned.then(|| processors[index]);
             let run = move || {
                 processor.into_iter().for_each(pin);
                 let limits = SendLimits::of(&config);
                 let shard = Shard::new(config);
-                pump::run(
-                    Core {
-                        shard,
-                        listeners,
-                        slots,
-                        rings,
-                        loads,
-                        mesh,
-                        waker,
-                        door,
-                        stop,
-                        serving,
-                        questions,
-                        client_metrics,
-                        security,
-                    },
-                    limits,
-                )
+                let core = Core {
+                    shard,
+                    listeners,
+                    slots,
+                    rings,
+                    loads,
+                    mesh,
+                    waker,
+                    door,
+                    stop,
+                    serving,
+                    questions,
+                    client_metrics,
+                    figures,
+                    security,
+                };
+                pump::run(core, limits)
             };
             let name = format!("shard-{index}");
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::observer::{CoreReport, Timestamps};
+use super::observer::{CoreReport, Observer, Timestamps};
 use crate::types::{
     Address, CollectTree as _, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
 
 /// Limit on record timestamps looked up per scrape. Partitions with the largest lag come first.
 const RECORDS_MAX: usize = 10_000;
+/// Timeout for the timestamp lookups that give consumer lag in seconds. Late results are omitted.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The topic id, log start offset and high watermark of a partition.
 type LogExtent = (Uuid, Offset, Offset);
@@ -31,7 +33,7 @@ pub struct RemoteLogs {
 impl RemoteLogs {
     /// Asks other nodes for the offsets and timestamps of the partitions that they lead. A local
     /// follower's high watermark cannot be used instead, since it may lag far behind.
-    pub(super) fn gather(reports: &[Arc<CoreReport>], ask: AskLeaders, patience: Duration) -> Self {
+    fn gather(reports: &[Arc<CoreReport>], ask: AskLeaders, patience: Duration) -> Self {
         let own = reports.first().and_then(|it| it.shard.cluster.as_ref()?.own_address.as_ref());
         let Some(own) = own else { return Self::default() };
         let (here, mut question) = (led_here(reports), RemoteQuestion::new());
@@ -69,8 +71,21 @@ pub(super) struct Lag<'a> {
 }
 
 impl<'a> Lag<'a> {
+    /// All lags, with the timestamps that give their seconds.
+    pub(super) fn measure(
+        observer: &Observer,
+        reports: &'a [Arc<CoreReport>],
+        leaders: AskLeaders,
+    ) -> (Vec<Self>, Timestamps) {
+        let remote = RemoteLogs::gather(reports, leaders, LOOKUP_PATIENCE);
+        let lags = Self::all(reports, &remote);
+        let mut timestamps = observer.timestamps(&unread(&lags), LOOKUP_PATIENCE);
+        timestamps.extend(remote.timestamps);
+        (lags, timestamps)
+    }
+
     /// The lag of every group in every partition for which it has committed an offset.
-    pub(super) fn all(reports: &'a [Arc<CoreReport>], remote: &RemoteLogs) -> Vec<Self> {
+    fn all(reports: &'a [Arc<CoreReport>], remote: &RemoteLogs) -> Vec<Self> {
         let mut partitions = led_here(reports);
         let elsewhere = remote.extents.iter();
         partitions.extend(elsewhere.map(|((topic, index), log)| ((topic.as_str(), *index), *log)));
@@ -121,7 +136,7 @@ impl<'a> Lag<'a> {
 
 /// The partition and offset of the first unread record of each lag, for looking up timestamps. Only
 /// the `RECORDS_MAX` largest lags are included.
-pub(super) fn unread(lags: &[Lag<'_>]) -> Vec<(TopicPartition, Offset)> {
+fn unread(lags: &[Lag<'_>]) -> Vec<(TopicPartition, Offset)> {
     let mut behind: Vec<&Lag<'_>> = lags.iter().filter(|lag| lag.records > 0).collect();
     behind.sort_by_key(|lag| core::cmp::Reverse(lag.records));
     let mut records: Vec<_> = behind.iter().take(RECORDS_MAX).map(|lag| lag.next).collect();

@@ -9,6 +9,7 @@ mod client_metrics;
 mod clock;
 mod connect;
 mod exposition;
+mod figures;
 mod file;
 mod freeing;
 mod lag;
@@ -35,11 +36,16 @@ use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::store;
 use millstream_wire::{protocol, types};
 
-pub use admin::Admin;
+pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};
 pub use blocking::{for_ring, perform};
 pub use broker::{Broker, StartError, Stopper};
 pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};
+pub use figures::{
+    ConnectedClient, FigureQuery, GroupFigures, GroupLag, HistoryPoint, NodeHistory,
+    ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
+    TopicFigures, TopicLoad,
+};
 pub use file::{Closer, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
 pub use log_level::follow_log_level;

@@ -1,17 +1,21 @@
 //! Collects status reports from all cores. Reports are copies, so a core never waits for a reader.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::client_metrics::ClientMetrics;
+use super::clock;
+use super::figures::{BrokerPulse, History};
 use super::security::Security;
 use super::wake::Waker;
 use crate::balance::home;
+use crate::metadata::Broker;
 use crate::metrics::Histogram;
-use crate::shard::{Report, Stage};
-use crate::types::{Offset, ShardId, Timestamp, TopicPartition};
+use crate::shard::{Report, ReportScope, Shard, Stage};
+use crate::types::{Now, Offset, ShardId, Timestamp, TopicPartition};
 
 /// Delay before the reports are requested again if partitions were moving between shards. It is
 /// roughly the duration of such a transfer.
@@ -48,13 +52,20 @@ pub struct SendCounts {
     pub zero_copy_fallbacks: u64,
 }
 
+/// The state of a core that [`Observer::read`] works on.
+pub(super) struct CoreView<'a> {
+    pub(super) shard: &'a mut Shard,
+    pub(super) now: Now,
+    pub(super) busy_nanos: u64,
+}
+
 /// A query to a core, with the channel for its reply.
-#[derive(Debug)]
 pub(super) enum Question {
     /// Asks for the shard's lifecycle stage. Unlike a full report, this is always cheap.
     Stage(Sender<Stage>),
-    /// A full report.
-    Report(Sender<Arc<CoreReport>>),
+    Report(ReportScope, Sender<Arc<CoreReport>>),
+    /// Runs on the core's thread, and sends its own reply.
+    Read(Box<dyn FnOnce(CoreView<'_>) + Send>),
     /// The timestamp of the first record at or after each of these offsets.
     Timestamps(Vec<(TopicPartition, Offset)>, Sender<(ShardId, Vec<Option<Timestamp>>)>),
 }
@@ -66,6 +77,9 @@ pub struct Observer {
     /// Metrics pushed by clients.
     pub(super) client_metrics: ClientMetrics,
     pub(super) security: Arc<Security>,
+    history: Arc<Mutex<History>>,
+    /// Set when somebody asks for figures that include the lag of groups.
+    pub(super) is_watched: Arc<AtomicBool>,
 }
 
 impl Observer {
@@ -82,7 +96,8 @@ impl Observer {
                 ((sender, waker.clone()), receiver)
             })
             .unzip();
-        (Self { cores, client_metrics, security }, questions)
+        let (history, is_watched) = (Arc::default(), Arc::default());
+        (Self { cores, client_metrics, security, history, is_watched }, questions)
     }
 
     /// The least advanced stage of all cores. `None` if a core does not reply within `patience`,
@@ -93,10 +108,18 @@ impl Observer {
 
     /// The reports of all cores, in shard order. `None` if a core does not reply within `patience`.
     pub fn report(&self, patience: Duration) -> Option<Vec<Arc<CoreReport>>> {
+        self.report_on(&ReportScope::All, patience)
+    }
+
+    pub(super) fn report_on(
+        &self,
+        scope: &ReportScope,
+        patience: Duration,
+    ) -> Option<Vec<Arc<CoreReport>>> {
         let end = Instant::now() + patience;
         loop {
             let left = end.checked_duration_since(Instant::now())?;
-            let mut reports = self.ask(left, Question::Report)?;
+            let mut reports = self.ask(left, |answer| Question::Report(scope.clone(), answer))?;
             // A partition that is moving between shards may be in two reports or in none. Retry
             // until all shards report the same version of the partition-to-shard assignment.
             let version = reports.first()?.shard.placement_version;
@@ -106,6 +129,49 @@ impl Observer {
             }
             std::thread::sleep(TRANSFER_PAUSE);
         }
+    }
+
+    /// Calls `read` on every core, and returns the results in the order of the cores. The cores
+    /// serve no client meanwhile, so it must be short.
+    pub(super) fn read<T: Send + 'static>(
+        &self,
+        patience: Duration,
+        read: impl Fn(CoreView<'_>) -> T + Clone + Send + 'static,
+    ) -> Option<Vec<T>> {
+        let question = |answer: Sender<(ShardId, T)>| {
+            let read = read.clone();
+            Question::Read(Box::new(move |core| drop(answer.send((core.shard.id(), read(core))))))
+        };
+        let mut results = self.ask(patience, question)?;
+        results.sort_by_key(|(shard, _)| *shard);
+        Some(results.into_iter().map(|(_, result)| result).collect())
+    }
+
+    pub(super) fn pulse(&self, patience: Duration) -> Option<BrokerPulse> {
+        let cores = self.read(patience, |core| (core.shard.pulse(core.now), core.busy_nanos))?;
+        Some(BrokerPulse::of(clock::now(), cores))
+    }
+
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The registered brokers, as this node knows them.
+    pub fn brokers(&self, patience: Duration) -> Option<Vec<Broker>> {
+        let of_first = |core: CoreView<'_>| {
+            let image = core.shard.cluster_image().unwrap_or(core.shard.image());
+            image
+                .brokers
+                .values()
+                .take_while(|_| core.shard.id() == ShardId::FIRST)
+                .cloned()
+                .collect()
+        };
+        self.read(patience, of_first)?.into_iter().next()
+    }
+
+    pub fn security(&self) -> &Security {
+        &self.security
     }
 
     /// The timestamp of the first record at or after each offset. Results that take longer than

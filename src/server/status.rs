@@ -161,6 +161,19 @@ pub struct SlowStatus {
     pub requests: u64,
 }
 
+impl SlowStatus {
+    /// The nanoseconds of each stage but the one in which the broker waits at the client's request, as
+    /// in a fetch that waits for new data.
+    pub fn own_stages(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        Times::STAGES.into_iter().zip(self.stage_nanos).filter(|(stage, _)| *stage != "wait")
+    }
+
+    /// The request's duration without the time that the client asked to wait.
+    pub fn own_nanos(&self) -> u64 {
+        self.own_stages().fold(0, |sum, (_, nanos)| sum.saturating_add(nanos))
+    }
+}
+
 /// Default of `requests` for brokers that do not send that field.
 fn one() -> u64 {
     1
@@ -246,7 +259,7 @@ impl CoreStatus {
         Self {
             turns: (&report.turns).into(),
             connections: shard.connections,
-            partitions: shard.partitions.len(),
+            partitions: shard.partition_count,
             received_bytes: shard.metrics.received_bytes,
             sent_bytes: shard.metrics.sent_bytes,
             waiting_requests: shard.waiting_requests,

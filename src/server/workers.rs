@@ -45,6 +45,20 @@ pub(super) enum Done {
     Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
     Login { connection: u64, done: LoginDone },
     Resolved(Arc<NameLookup>),
+    Figures { reply: Reply, document: Option<Arc<str>> },
+}
+
+/// Brings a result to a core from a thread outside the pools.
+#[derive(Debug)]
+pub(super) struct Doorbell(Sender<Done>, Waker);
+
+impl Doorbell {
+    /// The result is dropped if the core has exited.
+    pub(super) fn ring(&self, done: Done) {
+        if self.0.send(done).is_ok() {
+            self.1.wake();
+        }
+    }
 }
 
 type Order = (Work, Sender<Done>, Waker);
@@ -206,6 +220,10 @@ impl Door {
         if let Err(error) = thread::Builder::new().name("lookup".to_owned()).spawn(run) {
             finish(lookups, NameLookup { host, result: Err(error.to_string()) });
         }
+    }
+
+    pub(super) fn bell(&self) -> Doorbell {
+        Doorbell(self.results.clone(), self.waker.clone())
     }
 
     pub(super) fn done(&mut self) -> Option<Done> {

@@ -4,6 +4,6 @@ pub mod client;
 pub mod load;
 pub mod verification;
 
-use millstream_base::{acl, config, record};
+use millstream_base::{acl, config, record, spread};
 use millstream_security as security;
 use millstream_wire::{prng, protocol, types};

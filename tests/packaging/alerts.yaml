@@ -123,6 +123,12 @@ MillstreamHangingTransaction:
   minute: 1
   labels: *node
   summary: A transaction on a blocks read_committed consumers
+MillstreamObjectiveBurns:
+  fires: {'millstream_objective_burn_rate{topic="orders",objective="ack.p99<5ms"}': 2.1x10}
+  quiet: {'millstream_objective_burn_rate{topic="orders",objective="ack.p99<5ms"}': 1.9x10}
+  minute: 10
+  labels: {job: millstream, instance: a, topic: orders, objective: ack.p99<5ms}
+  summary: a misses ack.p99<5ms more than twice as often as allowed
 MillstreamGroupBehind:
   fires: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 301x10}
   quiet: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 299x10}

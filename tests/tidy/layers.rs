@@ -6,7 +6,7 @@ use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
     &["types", "limits", "prng", "planted"],
-    &["acl", "secrets"],
+    &["acl", "secrets", "spread"],
     &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["protocol", "log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
@@ -20,6 +20,8 @@ const LAYERS: &[&[&str]] = &[
     &["shard"],
     &["security", "migration"],
     &["runtime", "sim", "client"],
+    &["insight"],
+    &["web"],
     &["cli", "main", "lib"],
 ];
 

@@ -4,8 +4,8 @@ use syn::visit::{self, Visit};
 
 use crate::source::{Source, line};
 
-/// Modules that may do I/O: TLS and SASL, the runtime, the client, and the command line.
-const WITH_IO: &[&str] = &["security", "runtime", "client", "cli", "main"];
+/// Modules that may do I/O: TLS and SASL, the runtime, the client, the console and the command line.
+const WITH_IO: &[&str] = &["security", "runtime", "client", "insight", "web", "cli", "main"];
 
 const BANNED: &[&[&str]] = &[
     &["std", "time", "Instant"],

@@ -131,6 +131,13 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} blocks read_committed consumers"
           description: Find and abort it with `millstream transactions`.
+      - alert: MillstreamObjectiveBurns
+        expr: millstream_objective_burn_rate{job=~"millstream.*"} > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} misses {{ $labels.objective }} more than twice as often as allowed"
+          description: "`millstream slo` names the topic, the cause and the remedy."
       - alert: MillstreamGroupBehind
         expr: max by (job, group, topic) (millstream_group_lag_seconds{job=~"millstream.*"}) > 300
         for: 10m

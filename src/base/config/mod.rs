@@ -15,6 +15,7 @@ mod iso_duration;
 mod layers;
 mod listener;
 mod nearest;
+mod objective;
 mod properties;
 mod providers;
 mod quota;
@@ -26,9 +27,10 @@ mod value;
 
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
-    Assignor, AuditSettings, AuthorizerSettings, BrokerSettings, ClassicGroups, ClusterSettings,
-    CompactionSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine,
-    NetworkSettings, OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
+    Assignor, AuditSettings, AuthorizerSettings, BALANCING, BalancingMeasure, BalancingSettings,
+    BrokerSettings, ClassicGroups, ClusterSettings, CompactionSettings, ConsoleSettings,
+    ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine, NetworkSettings,
+    OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
     ReplicationSettings, Resolved, SecuritySettings, ShareCoordinatorSettings, ShareGroups,
     Sources, StorageSettings, StreamsGroups, TokenSettings, TopicCreation, TransactionSettings,
     Validation,
@@ -41,8 +43,9 @@ pub use definitions::{
     topic_settings, undeclared_broker_settings,
 };
 pub use describe::{
-    Described, ID_SHORTAGE, MAINTENANCE, NO_EFFECT, Source, Synonym, VERSION, describe_broker,
-    describe_broker_defaults, describe_client_metrics, describe_group, describe_topic,
+    Described, FIGURES, ID_SHORTAGE, MAINTENANCE, NO_EFFECT, Source, Synonym, VERSION,
+    describe_broker, describe_broker_defaults, describe_client_metrics, describe_group,
+    describe_topic,
 };
 pub use error::{Notice, Place, SettingError, SettingErrors};
 pub use group::{
@@ -51,6 +54,7 @@ pub use group::{
 };
 pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
 pub use nearest::nearest;
+pub use objective::{LatencyObjective, OBJECTIVES};
 pub use properties::{Properties, PropertiesError, Property};
 pub use providers::{Surroundings, provided_values};
 pub use quota::{check_quota, quota};

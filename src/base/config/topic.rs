@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::alteration::fitting;
 use super::broker::BrokerSettings;
@@ -9,6 +10,7 @@ use super::definition::{Definition, Inherited};
 use super::definitions;
 use super::error::{self, Place, SettingError};
 use super::layers::Layers;
+use super::objective::{self, LatencyObjective, OBJECTIVES};
 use super::reader::{self, Found, Reader};
 use crate::types::{CollectTree as _, NodeId, PartitionIndex};
 
@@ -145,6 +147,10 @@ pub struct TopicSettings {
     pub follower_throttled: ThrottledReplicas,
     /// Whether share groups may write their dead letters to the topic.
     pub takes_dead_letters: bool,
+    pub objectives: Arc<[LatencyObjective]>,
+    /// Set if the topic has its own `latency.objectives`. Otherwise its requests count towards the
+    /// broker's.
+    pub has_own_objectives: bool,
 }
 
 impl TopicSettings {
@@ -198,6 +204,8 @@ impl TopicSettings {
                 "follower.replication.throttled.replicas",
             )?,
             takes_dead_letters: reader.boolean("errors.deadletterqueue.group.enable")?,
+            objectives: objective::read(&reader)?,
+            has_own_objectives: overrides.contains_key(OBJECTIVES),
         })
     }
 }

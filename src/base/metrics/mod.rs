@@ -1,12 +1,14 @@
 //! Per-shard metrics: plain integers that only the owning shard updates. To get a rate, read a
 //! counter twice.
 
+mod attainment;
 mod histogram;
 mod slow;
 mod times;
 
 use std::collections::BTreeMap;
 
+pub use self::attainment::{Attainment, ByCause, Circumstances, DelayCause};
 pub use self::histogram::Histogram;
 pub use self::slow::{SlowRequest, SlowRequests, add_by_stall};
 pub use self::times::{Stall, Stamps, Times};

@@ -13,6 +13,7 @@ use crate::handlers::delegation_tokens::is_refused_by_broker;
 use crate::metadata::Image;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
+use crate::request::UsedTopics;
 use crate::request::context::{Frame, Software};
 use crate::types::{ClientFault, ConnectionId, Instant, Principal, Requester};
 
@@ -78,6 +79,7 @@ pub struct Session {
     pub client: Arc<str>,
     /// The client's software, once reported.
     pub software: Option<Box<Software>>,
+    pub topics: UsedTopics,
     /// Set after a producer or consumer request. Tracked only in a cluster.
     pub has_carried_data: bool,
     /// Set after the first Fetch, which shows whether the peer is a follower.
@@ -95,6 +97,7 @@ impl Session {
             login: None,
             client,
             software: None,
+            topics: UsedTopics::default(),
             has_carried_data: false,
             has_fetched: false,
         }
@@ -157,6 +160,7 @@ impl Session {
             requester: &self.requester,
             listener,
             software,
+            topics: &self.topics,
             body,
         }
     }

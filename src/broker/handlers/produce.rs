@@ -34,6 +34,7 @@ use crate::request::error::{
     append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
 };
 use crate::request::leader_hints::LeaderHints;
+use crate::request::{AcknowledgedTopic, TopicUse};
 use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
 use crate::types::{
     ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
@@ -277,7 +278,10 @@ impl Produce {
             (topics.by_name(data.name), ErrorCode::UnknownTopicOrPartition)
         };
         let topic = match entry {
-            Some(entry) => TopicRef::Known(Arc::clone(&entry.topic)),
+            Some(entry) => {
+                ctx.note_use(frame, (entry.topic.id, TopicUse::Produce));
+                TopicRef::Known(Arc::clone(&entry.topic))
+            }
             None => TopicRef::Unknown { name: data.name.to_owned(), id: data.topic_id },
         };
         self.topics.push(Target { topic, items_start: self.items.len() });
@@ -537,7 +541,41 @@ impl Produce {
             .collect()
     }
 
+    /// Lists the topics whose latency objectives this request counts towards. A batch that was
+    /// invalid or sent to the wrong broker does not count.
+    #[inline(never)]
+    fn note_acknowledged(&self, ctx: &mut Context<'_>) {
+        use ErrorCode::{
+            KafkaStorageError, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut,
+        };
+        ctx.watch.acknowledged.clear();
+        for (at, target) in self.topics.iter().enumerate() {
+            let TopicRef::Known(topic) = &target.topic else { continue };
+            let end = self.topics.get(at + 1).map_or(self.items.len(), |next| next.items_start);
+            let (mut counts, mut is_refused, mut awaits_followers) = (false, false, false);
+            for item in &self.items[target.items_start..end] {
+                match item.outcome.as_ref().and_then(|it| Some(it.as_ref().err()?.code)) {
+                    None | Some(RequestTimedOut) => {}
+                    Some(NotEnoughReplicas | NotEnoughReplicasAfterAppend | KafkaStorageError) => {
+                        is_refused = true
+                    }
+                    Some(_) => continue,
+                }
+                let state =
+                    usize::try_from(item.partition).ok().and_then(|it| topic.partitions.get(it));
+                awaits_followers |=
+                    self.acks == -1 && state.is_some_and(|it| it.in_sync_replicas.len() > 1);
+                counts = true;
+            }
+            let acknowledged = AcknowledgedTopic { id: topic.id, is_refused, awaits_followers };
+            ctx.watch.acknowledged.extend(counts.then_some(acknowledged));
+        }
+    }
+
     pub(crate) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+        if ctx.topics.has_objectives() {
+            self.note_acknowledged(ctx);
+        }
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
             if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
         let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self

@@ -57,5 +57,5 @@ pub(crate) fn policy<'a>(
         free_bytes: it.space.map_or(0, |space| space.free_bytes),
         is_full: it.is_full,
     });
-    Policy { settings, broker, log_directories: candidates.collect() }
+    Policy { settings, broker, voters: &[], log_directories: candidates.collect() }
 }

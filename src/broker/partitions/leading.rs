@@ -11,8 +11,8 @@ use crate::log::{Part, ReadEnd, ReadLimits};
 use crate::metadata::METADATA_VERSION;
 use crate::planted::{Bug, planted};
 use crate::replication::{
-    FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, ReplicationThrottle,
-    SpaceWatch,
+    FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, MoveThrottle, MovingReplica,
+    ReplicationThrottle, SpaceWatch,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
 use crate::types::{Instant, Offset, TopicPartition};
@@ -44,6 +44,7 @@ pub struct Leading {
     /// any shard.
     pub sessions: FollowerSessions,
     pub throttle: ReplicationThrottle,
+    pub moves: MoveThrottle,
     pub space: SpaceWatch,
     /// Wake-ups for the shard to deliver.
     pub wakes: Vec<FollowerWake>,
@@ -51,10 +52,13 @@ pub struct Leading {
     pub bytes_out: u64,
     /// Time of the next check for lagging followers.
     pub next_check: Instant,
+    pub usage_reported_at: Instant,
     deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
     /// Pending reads that count against the replication throttle, each with a flag that is set if
     /// its follower is in sync.
     throttled_reads: Vec<(Reply, bool)>,
+    /// Pending reads that count against `moves`.
+    move_reads: Vec<(Reply, MovingReplica)>,
 }
 
 impl Leading {
@@ -80,10 +84,17 @@ impl Leading {
     }
 
     pub(super) fn read_ended(&mut self, now: Instant, reply: Reply, answer: &ReadAnswer) {
-        let Some(at) = self.throttled_reads.iter().rposition(|it| it.0 == reply) else { return };
-        let (_, is_in_sync) = self.throttled_reads.swap_remove(at);
-        if let Ok(ReadDone::Parts(parts)) = answer {
-            self.throttle.charge(now, parts.iter().map(Part::len).sum(), is_in_sync);
+        let bytes = || match answer {
+            Ok(ReadDone::Parts(parts)) => parts.iter().map(Part::len).sum(),
+            _ => 0,
+        };
+        if let Some(at) = self.throttled_reads.iter().rposition(|it| it.0 == reply) {
+            let (_, is_in_sync) = self.throttled_reads.swap_remove(at);
+            self.throttle.charge(now, bytes(), is_in_sync);
+        }
+        if let Some(at) = self.move_reads.iter().rposition(|it| it.0 == reply) {
+            let (_, replica) = self.move_reads.swap_remove(at);
+            self.moves.charge(now, replica, bytes(), bytes());
         }
     }
 }
@@ -154,9 +165,12 @@ impl Partitions<'_> {
         let throttle = &mut self.leading.throttle;
         let is_throttled = is_throttled && throttle.is_set();
         let is_paused = is_throttled && !is_awaited && throttle.pause(self.now.instant).is_some();
+        let replica = (id, follower.node);
+        let is_move_paused = if is_awaited { None } else { self.is_move_paused(slot, replica) };
         let partition = self.store.partition(slot);
         let (offset, end) = (read.position.offset, partition.end());
-        if offset == end.offset || read.bytes_max == 0 || is_paused {
+        if offset == end.offset || read.bytes_max == 0 || is_paused || is_move_paused == Some(true)
+        {
             return Some(self.watch_for_follower(slot, read, reply));
         }
         let limits = ReadLimits {
@@ -169,10 +183,20 @@ impl Partitions<'_> {
             self.watch_for_follower(slot, read, reply);
         }
         self.leading.throttled_reads.extend(is_throttled.then_some((reply, is_awaited)));
+        self.leading.move_reads.extend(is_move_paused.map(|_| (reply, replica)));
         match self.store.read(slot, limits, reply) {
             ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
             ReadOutcome::Pending => None,
         }
+    }
+
+    /// Whether the copy for a new replica has to wait. `None` if no throttle of moves applies to it.
+    fn is_move_paused(&mut self, slot: u32, replica: MovingReplica) -> Option<bool> {
+        let now = self.now.instant;
+        let rate = MoveThrottle::rate(&self.settings.balancing, self.store.is_yielding(now))?;
+        self.image.partition(replica.0).filter(|it| it.adding_replicas.contains(&replica.1))?;
+        let end = self.store.partition(slot).log.appended_bytes();
+        Some(self.leading.moves.pause(now, rate, replica, end).is_some())
     }
 
     /// Validates a follower's fetch with the checks of Kafka's `Partition.fetchRecords`, in the

@@ -221,6 +221,8 @@ pub enum Answer {
     Size(Result<PartitionSize, AskError>),
     /// Answers [`Ask::Producers`], sorted by producer id.
     Producers(Result<Vec<ActiveProducer>, AskError>),
+    /// The driver's answer to a query for the broker's figures.
+    Figures(Option<Arc<str>>),
 }
 
 impl From<AppendError> for Answer {

@@ -1,7 +1,7 @@
 //! The topics of the metadata image, each with its effective settings on this broker.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::config::{self, BrokerSettings, Described, Timestamps, TopicSettings, describe_topic};
@@ -130,9 +130,22 @@ impl TopicEntry {
 pub struct Topics {
     by_id: Map<Uuid, TopicEntry>,
     by_name: Map<Arc<str>, Uuid>,
+    /// The topics that have latency objectives of their own.
+    with_objectives: BTreeSet<Uuid>,
+    has_objectives: bool,
 }
 
 impl Topics {
+    /// Whether the broker or any topic has a latency objective.
+    #[inline]
+    pub fn has_objectives(&self) -> bool {
+        self.has_objectives
+    }
+
+    pub fn with_objectives(&self) -> impl Iterator<Item = &TopicEntry> {
+        self.with_objectives.iter().filter_map(|id| self.by_id(*id))
+    }
+
     pub fn by_id(&self, id: Uuid) -> Option<&TopicEntry> {
         self.by_id.get(&id)
     }
@@ -152,6 +165,7 @@ impl Topics {
     /// Updates the `changed` topics from `image`.
     pub fn update(&mut self, image: &Image, changed: &[Uuid], broker: &BrokerSettings) {
         for id in changed {
+            self.with_objectives.remove(id);
             let Some(topic) = image.topic(*id) else {
                 if let Some(gone) = self.by_id.remove(id)
                     && self.by_name.get(&gone.topic.name) == Some(id)
@@ -161,6 +175,7 @@ impl Topics {
                 continue;
             };
             let settings = TopicSettings::resolve_fitting(&topic.settings, broker);
+            self.with_objectives.extend(settings.has_own_objectives.then_some(*id));
             let entry = TopicEntry {
                 topic: Arc::clone(topic),
                 settings: Arc::new(settings),
@@ -169,6 +184,8 @@ impl Topics {
             self.by_id.insert(*id, entry);
             self.by_name.insert(Arc::clone(&topic.name), *id);
         }
+        self.has_objectives =
+            !self.with_objectives.is_empty() || !broker.topic_defaults.objectives.is_empty();
     }
 
     /// Returns a topic's settings as reported to clients, sorted by name.

@@ -39,6 +39,8 @@ pub enum Lane {
     Controller(u8),
     /// AlterPartition requests.
     InSync,
+    /// Reports of the sizes of partitions, for balancing.
+    Usage,
     Fetcher(NodeId),
     /// Fetches of intact copies of damaged batches.
     Repair,

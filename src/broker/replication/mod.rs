@@ -5,6 +5,7 @@ mod fetcher;
 mod follower;
 mod in_sync;
 mod leader;
+mod move_throttle;
 mod requests;
 mod space;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub use self::fetcher::{FetcherCall, FetcherContext, FollowerStep, OffsetLookup,
 pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, LeaderFacts, LeaderPolicy, Leadership};
+pub use self::move_throttle::{MoveThrottle, MovingReplica};
 pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;
 pub use self::throttle::ReplicationThrottle;

@@ -57,7 +57,12 @@ pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leader
     let (broker_id, broker_epoch) = (own.node.get(), own.broker_epoch.get());
     Call::new(
         2..=3,
-        &AlterPartitionRequest { broker_id, broker_epoch, topics: Array::new(&topics) },
+        &AlterPartitionRequest {
+            broker_id,
+            broker_epoch,
+            topics: Array::new(&topics),
+            ..Default::default()
+        },
     )
 }
 

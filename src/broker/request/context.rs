@@ -9,6 +9,7 @@ use super::authorizer::Authorizer;
 use super::responder::Responder;
 use super::shared_responses::SharedResponses;
 use super::subscriptions::{PushedMetrics, Subscriptions};
+use super::watch::{RequestWatch, UsedTopics};
 use crate::balance::{Placement, ShardVotes};
 use crate::calls;
 use crate::calls::ProducerIds;
@@ -101,6 +102,7 @@ pub struct Context<'a> {
     pub subscriptions: &'a mut Subscriptions,
     /// Metrics pushed by clients, which the shard forwards.
     pub pushed_metrics: &'a mut Vec<PushedMetrics>,
+    pub watch: &'a mut RequestWatch,
     /// Allocated producer ids that are not in use yet.
     pub producer_ids: &'a mut ProducerIds,
     /// The buffer for the response.
@@ -178,6 +180,7 @@ pub struct Frame<'a> {
     pub listener: &'a Arc<str>,
     /// The client's software, if it was reported on this connection.
     pub software: Option<&'a Software>,
+    pub topics: &'a UsedTopics,
     pub body: &'a [u8],
 }
 

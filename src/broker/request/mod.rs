@@ -14,6 +14,7 @@ pub(crate) mod replicas;
 pub(crate) mod responder;
 pub(crate) mod shared_responses;
 pub(crate) mod subscriptions;
+pub(crate) mod watch;
 
 pub use self::access::{Access, PendingWrites, Subject};
 pub use self::authorizer::Authorizer;
@@ -22,3 +23,4 @@ pub use self::coordinator_topics::CoordinatorKind;
 pub use self::responder::Responder;
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::subscriptions::{PushedMetrics, Subscriptions};
+pub use self::watch::{AcknowledgedTopic, FigureOrder, RequestWatch, TopicUse, UsedTopics};

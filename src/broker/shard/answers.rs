@@ -329,6 +329,7 @@ impl Shard {
                 self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
             }
             Message::DirectoryFull { id, is_full } => self.parts.leading.space.count(id, is_full),
+            Message::Yield(until) => self.parts.store.yield_until(until),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
             Message::Used { usage } => {

@@ -330,6 +330,10 @@ impl Connections {
         holders.into_iter().map(|(_, id)| id).collect()
     }
 
+    pub(super) fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.connections.iter().map(|(_, (_, open))| &open.session)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.connections.len()
     }

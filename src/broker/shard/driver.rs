@@ -4,15 +4,17 @@
 use std::sync::Arc;
 
 use super::report::Reporter;
-use super::{Effect, Report, Shard, Stage};
+use super::{Effect, Pulse, Report, ReportScope, Shard, Stage, TopicClient, pulse};
 use crate::balance::Placement;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::consensus::Quorum;
+use crate::coordinator::group::{Groups, Rebalance};
 use crate::gate::Party;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::node::ClusterNode;
+use crate::protocol::ApiKey;
 use crate::quota::Limits;
 use crate::replication::ReplicationFigures;
 use crate::store::{Store, StoreFigures};
@@ -115,6 +117,7 @@ impl Shard {
     /// Charges the duration of an event loop iteration to the clients whose requests it handled.
     pub fn turn_took(&mut self, now: Now, nanos: u64) {
         self.throttle.turn_took(now, nanos);
+        self.objectives.turn_took(now.instant, nanos);
     }
 
     pub fn store_figures(&self) -> &StoreFigures {
@@ -163,7 +166,12 @@ impl Shard {
 
     /// Builds a report. The cost is linear in the number of partitions and committed offsets.
     pub fn report(&mut self, now: Now) -> Report {
+        self.report_on(now, &ReportScope::All)
+    }
+
+    pub fn report_on(&mut self, now: Now, scope: &ReportScope) -> Report {
         let mut reporter = Reporter {
+            scope,
             history: &mut self.history,
             parts: &mut self.parts,
             connections: &self.connections,
@@ -176,6 +184,38 @@ impl Shard {
             timing: &self.timing,
         };
         reporter.report(now)
+    }
+
+    pub fn pulse(&mut self, now: Now) -> Pulse {
+        let (store, figures) = (&self.parts.store, self.parts.store.figures());
+        let produce = self.metrics.apis().find(|(key, _)| *key == ApiKey::Produce.key());
+        Pulse {
+            acknowledgements: produce.map(|(_, api)| api.total.clone()).unwrap_or_default(),
+            commits: figures.commit_time.clone(),
+            written_bytes: figures.appended_bytes.saturating_sub(self.following.bytes_in),
+            sent_bytes: self
+                .metrics
+                .sent_bytes
+                .wrapping_sub(self.parts.leading.bytes_out)
+                .cast_signed(),
+            disks: store.directories().filter_map(|it| it.space).collect(),
+            objectives: self.objectives.tallies(&self.parts),
+            is_yielding: store.is_yielding(now.instant),
+        }
+    }
+
+    pub fn clients_of(&self, topic: &str) -> Vec<TopicClient> {
+        let topic = self.parts.image.topic_named(topic);
+        topic.map(|it| pulse::clients_of(&self.connections, it.id)).unwrap_or_default()
+    }
+
+    /// The last rebalances of a group that this shard coordinates.
+    pub fn rebalances_of(&self, group: &str) -> Vec<Rebalance> {
+        self.coordinators
+            .machines::<Groups>()
+            .flat_map(|it| it.rebalances(group))
+            .cloned()
+            .collect()
     }
 
     pub fn replication_figures(&self) -> ReplicationFigures {

@@ -7,7 +7,7 @@ use crate::audit::AuditBatch;
 use crate::io::DiskRequest;
 use crate::partitions::Job;
 use crate::peers::{DialTarget, PeerEffect, Peers};
-use crate::request::PushedMetrics;
+use crate::request::{FigureOrder, PushedMetrics};
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 
@@ -47,6 +47,8 @@ pub enum Effect {
     Timestamps(Vec<Option<Timestamp>>),
     /// Publish the metrics that a client has pushed.
     ClientMetrics(Box<PushedMetrics>),
+    /// Gather figures of all shards, and reply with [`Input::Figures`](super::Input::Figures).
+    Figures(Box<FigureOrder>),
     /// Write a log line.
     Log(Event),
     /// Accept connections on the controller listeners from now on; only the first shard has them.

@@ -102,6 +102,11 @@ pub enum Input {
         reply: Reply,
         result: JobResult,
     },
+    /// The answer to [`Effect::Figures`](super::Effect::Figures); `None` if there is none.
+    Figures {
+        reply: Reply,
+        document: Option<Arc<str>>,
+    },
     /// Look up the timestamp of the first record at or after each of these offsets.
     LookUp(Vec<(TopicPartition, Offset)>),
     Replication(TopicPartition, ReplicationInput),

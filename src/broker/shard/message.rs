@@ -13,7 +13,7 @@ use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::quota::{Usage, Verdict};
 use crate::request::ClusterView;
 use crate::store::{Reply, Sources};
-use crate::types::{ConnectionId, Lsn, TopicPartition, Uuid};
+use crate::types::{ConnectionId, Instant, Lsn, TopicPartition, Uuid};
 use crate::wal::Replayed;
 
 #[derive(Debug)]
@@ -97,6 +97,8 @@ pub enum Message {
         id: Uuid,
         is_full: bool,
     },
+    /// A latency objective burns on the sender: background work yields until this instant.
+    Yield(Instant),
     /// Shut down. A cluster node has already left its cluster by now.
     Stop,
     /// Accept connections.

@@ -21,7 +21,9 @@ mod input;
 mod logins;
 mod message;
 mod moves;
+mod objectives;
 mod parts;
+mod pulse;
 mod recovery;
 mod refusals;
 mod replica_host;
@@ -47,6 +49,7 @@ use self::delivery::Delivery;
 use self::effect::Effects;
 use self::images::PendingImages;
 use self::logins::Logins;
+use self::objectives::Objectives;
 use self::parts::Parts;
 use self::recovery::Startup;
 use self::replica_host::{Following, ShardHealth};
@@ -62,13 +65,14 @@ use crate::io::FileName;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::node::{Boot, ClusterNode, Director, Journal};
-use crate::partitions::{AppendOrder, FetchSessions, Leading, Outbound, Topics};
+use crate::partitions::{Answer, AppendOrder, FetchSessions, Leading, Outbound, Topics};
 use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::quota::Windows;
 use crate::request::{
-    Authorizer, ClusterView, Identity, Mutations, Responder, SharedResponses, Subscriptions,
+    Authorizer, ClusterView, Identity, Mutations, RequestWatch, Responder, SharedResponses,
+    Subscriptions,
 };
 use crate::secrets::SecretSource;
 use crate::store::{Owner, Store, StoreConfig, StoreEvent};
@@ -80,10 +84,12 @@ pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
 pub use self::logins::LoginCheck;
 pub use self::message::Message;
+pub use self::objectives::ObjectiveTally;
+pub use self::pulse::{Pulse, TopicClient};
 pub use self::replica_host::ReplicationInput;
 pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
-    Report, SharePartitionReport, ShareReport, Stage, UnstablePartition,
+    Report, ReportScope, SharePartitionReport, ShareReport, Stage, UnstablePartition,
 };
 
 /// Batches in flight to other cores may use 1/4 of the request memory.
@@ -144,6 +150,7 @@ pub struct Shard {
 
     metrics: Metrics,
     timing: Timing,
+    objectives: Objectives,
     lookups: Lookups,
     history: ReportHistory,
 
@@ -200,6 +207,7 @@ impl Shard {
                 leading: Leading::default(),
                 subscriptions: Subscriptions::default(),
                 pushed_metrics: Vec::new(),
+                watch: RequestWatch::default(),
                 producer_ids: ProducerIds::default(),
                 responder: Responder::default(),
                 shared_responses: SharedResponses::default(),
@@ -230,6 +238,7 @@ impl Shard {
             health: ShardHealth::default(),
             metrics: Metrics::default(),
             timing: Timing::default(),
+            objectives: Objectives::default(),
             lookups: Lookups::default(),
             history: ReportHistory::default(),
             director,
@@ -274,6 +283,9 @@ impl Shard {
             Input::Message { from, message } => self.message(now, from, message),
             Input::Computed { id, reply, result } => self.computed(now, id, reply, result),
             Input::Replication(id, input) => self.replication(now, id, input),
+            Input::Figures { reply, document } => {
+                self.deliver(now, reply, Answer::Figures(document))
+            }
             Input::LookUp(records) => self.lookups.push(records),
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),

@@ -15,7 +15,7 @@ use crate::partitions::{
 };
 use crate::prng::Prng;
 use crate::request::{
-    Authorizer, ClusterView, Context, Identity, Mutations, PushedMetrics, Responder,
+    Authorizer, ClusterView, Context, Identity, Mutations, PushedMetrics, RequestWatch, Responder,
     SharedResponses, Subscriptions,
 };
 use crate::secrets::SecretSource;
@@ -40,6 +40,7 @@ pub(super) struct Parts {
     pub(super) leading: Leading,
     pub(super) subscriptions: Subscriptions,
     pub(super) pushed_metrics: Vec<PushedMetrics>,
+    pub(super) watch: RequestWatch,
     pub(super) producer_ids: ProducerIds,
     pub(super) responder: Responder,
     pub(super) shared_responses: SharedResponses,
@@ -104,6 +105,7 @@ impl Parts {
             leading: &mut self.leading,
             subscriptions: &mut self.subscriptions,
             pushed_metrics: &mut self.pushed_metrics,
+            watch: &mut self.watch,
             producer_ids: &mut self.producer_ids,
             responder: &mut self.responder,
             shared_responses: &mut self.shared_responses,

@@ -1,7 +1,7 @@
 //! Snapshots of a shard's state, for monitoring.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Connections, Coordinators, Delivery, Following, Parts, Timing};
@@ -36,6 +36,16 @@ pub enum Stage {
     Starting,
     /// Accepting connections.
     Serving,
+}
+
+/// Selects the long lists of a [`Report`].
+#[derive(Clone, Debug)]
+pub enum ReportScope {
+    All,
+    /// No groups, and only the partitions of these topics, without their `appended_bytes`.
+    Topics(Arc<BTreeSet<String>>),
+    /// The same with all groups.
+    TopicsAndGroups(Arc<BTreeSet<String>>),
 }
 
 /// Snapshot of a shard's metrics and state.
@@ -75,7 +85,9 @@ pub struct Report {
     /// The reports of all shards together list each partition exactly once if their versions are
     /// equal.
     pub placement_version: Option<u64>,
-    /// The partitions that the shard owns.
+    /// The number of partitions that the shard owns.
+    pub partition_count: usize,
+    /// Those of them that the scope selects.
     pub partitions: Vec<PartitionReport>,
     /// The groups that the shard coordinates.
     pub groups: Vec<GroupReport>,
@@ -245,6 +257,7 @@ impl ReportHistory {
 
 /// The state that a [`Report`] is built from.
 pub(super) struct Reporter<'a> {
+    pub(super) scope: &'a ReportScope,
     pub(super) history: &'a mut ReportHistory,
     pub(super) parts: &'a mut Parts,
     pub(super) connections: &'a Connections,
@@ -261,24 +274,16 @@ impl Reporter<'_> {
     pub(super) fn report(&mut self, now: Now) -> Report {
         let lent = self.parts.outbound.lent_bytes();
         let unstable = self.unstable_partitions(now);
-        let partitions = self.partition_reports(now);
+        let (partitions, groups) = match self.scope {
+            ReportScope::All => (self.partition_reports(now), self.group_reports()),
+            ReportScope::Topics(names) => (self.partitions_of(now, names), Vec::new()),
+            ReportScope::TopicsAndGroups(names) => {
+                (self.partitions_of(now, names), self.group_reports())
+            }
+        };
         let store = &self.parts.store;
         let (wal_commits, wal_written_bytes) = store.wal().written();
         let (waiting_appends, queued) = store.waiting_appends();
-        let devices = store.directories().map(|it| DeviceReport {
-            log_directory: it.directory.path.clone(),
-            free_bytes: it.space.map(|space| space.free_bytes),
-            is_full: it.is_full,
-            is_offline: false,
-        });
-        let brokers = self.parts.image.brokers.values();
-        let known = brokers.flat_map(|broker| &broker.log_directories);
-        let offline = known.filter(|it| !it.is_online).map(|it| DeviceReport {
-            log_directory: FileName::new(&it.path),
-            free_bytes: None,
-            is_full: false,
-            is_offline: true,
-        });
         Report {
             shard: self.parts.shard,
             metrics: self.metrics.clone(),
@@ -302,10 +307,14 @@ impl Reporter<'_> {
             wal_commit_time: store.figures().commit_time.clone(),
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),
-            devices: devices.chain(offline).collect(),
+            devices: self.device_reports(),
             placement_version: self.parts.placement.version(),
+            partition_count: match self.scope {
+                ReportScope::All => partitions.len(),
+                _ => store.partitions().count(),
+            },
             partitions,
-            groups: self.group_reports(),
+            groups,
             transactions: self.transaction_census(),
             share_states: self.share_state_census(),
             shares: self.delivery.report(self.parts),
@@ -316,6 +325,24 @@ impl Reporter<'_> {
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
         }
+    }
+
+    fn device_reports(&self) -> Vec<DeviceReport> {
+        let devices = self.parts.store.directories().map(|it| DeviceReport {
+            log_directory: it.directory.path.clone(),
+            free_bytes: it.space.map(|space| space.free_bytes),
+            is_full: it.is_full,
+            is_offline: false,
+        });
+        let brokers = self.parts.image.brokers.values();
+        let known = brokers.flat_map(|broker| &broker.log_directories);
+        let offline = known.filter(|it| !it.is_online).map(|it| DeviceReport {
+            log_directory: FileName::new(&it.path),
+            free_bytes: None,
+            is_full: false,
+            is_offline: true,
+        });
+        devices.chain(offline).collect()
     }
 
     fn broker_addresses(&self) -> Vec<(NodeId, String)> {
@@ -454,25 +481,41 @@ impl Reporter<'_> {
         let image = &self.parts.image;
         let known = self.parts.store.partitions().filter_map(|partition| {
             // A partition that is being deleted no longer has a name.
-            let topic = Arc::clone(image.topic(partition.id.topic)?);
-            Some(PartitionReport {
-                topic,
-                partition: partition.id.partition,
-                log_start_offset: partition.log.start_offset(),
-                high_watermark: partition.high_watermark().offset,
-                size_bytes: partition.log.size_bytes(),
-                segments: partition.log.segments(),
-                appended_bytes: if is_alone {
-                    partition.log.appended_bytes()
-                } else {
-                    appended_bytes(partition)
-                },
-                is_leader: is_alone || partition.is_leader(),
-                removed: partition.log.removed(),
-                dirty_ratio: partition.dirty_ratio(now.trusted),
-            })
+            let report =
+                PartitionReport::of(now, image.topic(partition.id.topic)?, partition, is_alone);
+            let appended_bytes =
+                if is_alone { partition.log.appended_bytes() } else { appended_bytes(partition) };
+            Some(PartitionReport { appended_bytes, ..report })
         });
         known.collect()
+    }
+
+    fn partitions_of(&self, now: Now, names: &BTreeSet<String>) -> Vec<PartitionReport> {
+        let Parts { image, store, settings, .. } = &*self.parts;
+        let reports = names.iter().filter_map(|name| image.topic_named(name)).flat_map(|topic| {
+            let here = topic.states().filter_map(|(id, _)| Some(store.partition(store.slot(id)?)));
+            here.map(|partition| {
+                PartitionReport::of(now, topic, partition, settings.cluster.is_none())
+            })
+        });
+        reports.collect()
+    }
+}
+
+impl PartitionReport {
+    fn of(now: Now, topic: &Arc<Topic>, partition: &Partition, is_alone: bool) -> Self {
+        Self {
+            topic: Arc::clone(topic),
+            partition: partition.id.partition,
+            log_start_offset: partition.log.start_offset(),
+            high_watermark: partition.high_watermark().offset,
+            size_bytes: partition.log.size_bytes(),
+            segments: partition.log.segments(),
+            appended_bytes: 0,
+            is_leader: is_alone || partition.is_leader(),
+            removed: partition.log.removed(),
+            dirty_ratio: partition.dirty_ratio(now.trusted),
+        }
     }
 }
 

@@ -311,6 +311,9 @@ impl Shard {
         open.pending_writes.begin_appends(context.silent_appends);
         let (votes, session) = (context.votes, &mut open.affinity.fetch_session);
         *session = context.fetch_session.unwrap_or(*session);
+        while let Some(used) = context.watch.new_topics.pop() {
+            open.session.topics.insert(used);
+        }
         if !matches!(handled, Handled::NoRoom | Handled::Close(_) | Handled::Refuse(..)) {
             open.session.know_client(asked.client_id);
             self.throttle.charge_request(now, &open.session, &asked, frame.len());
@@ -341,14 +344,19 @@ impl Shard {
                 let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
                 let turn = open.pipeline.begin();
                 self.timing.answered_at_once(now, (connection, asked.api), Some(open), frame.len());
-                self.respond(now, connection, turn, asked.api);
+                self.respond(now, (connection, turn), asked.api, None);
             }
             Handled::Silent => {
                 let open = self.connections.get_mut(connection);
                 self.timing.answered_at_once(now, (connection, asked.api), open, frame.len());
                 self.throttle_silently(now, connection, asked.api);
             }
-            Handled::Pending(kind) => self.wait(now, connection, asked, kind, frame.len()),
+            Handled::Pending(kind) => {
+                self.wait(now, connection, asked, kind, frame.len());
+                if let Some(order) = self.parts.watch.figure_orders.pop() {
+                    self.effects.push(Effect::Figures(Box::new(order)));
+                }
+            }
             Handled::NoRoom => return self.wait_for_room(now, connection),
             Handled::Close(problem) => {
                 self.refuse_request(now, connection, (ClientFault::Malformed, problem), frame);
@@ -460,10 +468,21 @@ impl Shard {
     }
 
     /// Sends the frame in the responder as the response to the request at position `turn` in the
-    /// connection's pipeline.
-    fn respond(&mut self, now: Now, connection: ConnectionId, turn: Turn, api: ApiKey) {
+    /// connection's pipeline. `stamps` is `None` if the request did not wait.
+    fn respond(
+        &mut self,
+        now: Now,
+        (connection, turn): (ConnectionId, Turn),
+        api: ApiKey,
+        stamps: Option<&Stamps>,
+    ) {
         let Self { connections, parts, metrics, .. } = self;
-        self.throttle.throttle_answer(now, (connection, api), connections, parts, metrics);
+        let quota_wait =
+            self.throttle.throttle_answer(now, (connection, api), connections, parts, metrics);
+        if !parts.watch.acknowledged.is_empty() && api == ApiKey::Produce {
+            let stamps = stamps.copied().unwrap_or_else(|| self.timing.stamps_of_last(now));
+            self.objectives.judge(now.instant, &stamps, quota_wait, parts, &mut self.effects);
+        }
         if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {
             self.note_large_response(connection, api);
         }
@@ -512,7 +531,9 @@ impl Shard {
         open.written(gate::access(api));
         match settled {
             Settled::Waiting => unreachable!("handled above"),
-            Settled::Responded => self.respond(now, connection, turn, api),
+            Settled::Responded => {
+                self.respond(now, (connection, turn), api, Some(&operation.stamps))
+            }
             Settled::Silent => {
                 open.pipeline.respond(turn, None, &mut open.outbox);
                 self.flush(connection);

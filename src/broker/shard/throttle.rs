@@ -149,7 +149,7 @@ impl Throttle {
     }
 
     /// If the client is over its quota, sets the throttle time in the pending response and stops
-    /// reading from the connection for that long.
+    /// reading from the connection for that long. Returns that time.
     #[inline]
     pub(super) fn throttle_answer(
         &mut self,
@@ -158,17 +158,18 @@ impl Throttle {
         connections: &mut Connections,
         parts: &mut Parts,
         metrics: &mut Metrics,
-    ) {
+    ) -> Duration {
         if self.quotas.is_empty() {
-            return;
+            return Duration::ZERO;
         }
-        let Some(open) = connections.get_mut(connection) else { return };
+        let Some(open) = connections.get_mut(connection) else { return Duration::ZERO };
         let wait = self.wait_for_quota(now, &open.session, api, parts.responder.len(), parts);
         if !wait.is_zero() {
             metrics.throttled += 1;
             parts.responder.set_throttle_time(wait);
             self.mute(now, connection, open, wait);
         }
+        wait
     }
 
     /// Like [`Self::throttle_answer`], for a request without a response.

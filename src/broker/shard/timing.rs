@@ -4,7 +4,7 @@ use super::connections::{Connection, Connections};
 use crate::gate::Operation;
 use crate::metrics::{Metrics, SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
-use crate::types::{ConnectionId, Now};
+use crate::types::{ConnectionId, Instant, Now};
 
 /// A request that was completed immediately, during the input that delivered it.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +66,13 @@ impl Timing {
         let since = open.and_then(|open| open.without_room_since.take());
         let room = since.map_or(0, |since| now.instant.since(since).as_nanos() as u64);
         self.at_once.push(AtOnce { api, connection, bytes, room });
+    }
+
+    /// The stages of the request that [`Timing::answered_at_once`] has recorded last.
+    pub(super) fn stamps_of_last(&self, now: Now) -> Stamps {
+        let room = self.at_once.last().map_or(0, |it| it.room);
+        let received = Instant::new(now.instant.get().saturating_sub(room));
+        Stamps { received, begun: now.instant, ..Stamps::default() }
     }
 
     /// Records the latency of a request that had to wait.

@@ -10,7 +10,7 @@ use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::doctor::evidence::{AdminPorts, Evidence, NodeFigures};
+use super::examination::{AdminPorts, NodeFigures, gather};
 use super::{doctor, status};
 use crate::cli::json::Json;
 use crate::cli::output::print;
@@ -18,6 +18,7 @@ use crate::cli::{Bootstrap, CliError, timestamp, units};
 use crate::client::configs::{self, Resource, Setting};
 use crate::client::groups::{self, ListedGroup};
 use crate::client::{Cluster, nodes};
+use crate::insight::doctor::Evidence;
 
 /// The number of bytes that are taken from the end of a log file.
 const LOG_BYTES_MAX: u64 = 16 << 20;
@@ -55,9 +56,9 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), CliError> {
         let end = read_end(path).map_err(|error| CliError::io(path.display(), &error))?;
         files.0.insert(format!("logs/{at}-{name}"), end);
     }
-    let evidence = Evidence::gather(&args.bootstrap, &args.ports)?;
+    let (evidence, figures) = gather(&args.bootstrap, &args.ports, true)?;
     let mut missing = evidence.unchecked.clone();
-    files.add_evidence(&evidence, &mut missing);
+    files.add_evidence(&evidence, &figures, &mut missing);
     let cluster = &mut nodes::impatient(&args.bootstrap.cluster()?);
     files.add_topics(cluster, &evidence, &mut missing);
     match groups::list(cluster) {
@@ -118,7 +119,12 @@ impl BundleFiles {
         self.0.insert(name.to_owned(), bytes);
     }
 
-    fn add_evidence(&mut self, evidence: &Evidence, missing: &mut Vec<String>) {
+    fn add_evidence(
+        &mut self,
+        evidence: &Evidence,
+        figures: &[NodeFigures],
+        missing: &mut Vec<String>,
+    ) {
         self.add_json("status.json", &status::as_json(&evidence.overview));
         self.add_text("doctor.txt", doctor::text(evidence));
         for (node, settings) in &evidence.settings {
@@ -143,7 +149,7 @@ impl BundleFiles {
                 &Json::list(directories),
             );
         }
-        for NodeFigures { node, port, status } in &evidence.figures {
+        for NodeFigures { node, port, status } in figures {
             let status = serde_json::to_string(status).expect("numbers and texts");
             self.add_text(&format!("node{node}/status.json"), status);
             match port.page("/metrics") {

@@ -313,6 +313,13 @@ impl DevArgs {
                 [DevPort::Clients, DevPort::Admin].map(|it| self.addresses(it).join(","));
             (format!("MILLSTREAM_BOOTSTRAP={clients}"), format!("  millstream top --admin {admin}"))
         };
+        let first = self.address(1, DevPort::Admin);
+        let console = match self.secure {
+            true => {
+                format!("The console is at https://{first}/; {ADMIN_PROPERTIES} has the login.")
+            }
+            false => format!("The console is at http://{first}/"),
+        };
         let lines = [
             format!(
                 "Millstream {}, a cluster of {}: started in {} ms",
@@ -320,7 +327,8 @@ impl DevArgs {
                 units::count(self.nodes.into(), "node"),
                 took.as_millis()
             ),
-            table.render(2) + "Try next, in another terminal:",
+            table.render(2) + &console,
+            "Try next, in another terminal:".to_owned(),
             format!("  export {export}"),
             "  millstream cluster status --watch".to_owned(),
             "  millstream verify --duration 30     and kill a node meanwhile".to_owned(),

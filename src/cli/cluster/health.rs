@@ -10,13 +10,13 @@ use std::time::Instant;
 
 use clap::Args;
 
-use super::overview::Overview;
 use super::status::partition_counts;
 use crate::cli::json::Json;
-use crate::cli::moves::{CopyMeter, by_name};
 use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::{ClientError, Cluster, nodes, quorum};
+use crate::insight::copy_meter::CopyMeter;
+use crate::insight::overview::{Overview, by_name};
 
 /// The pause between two checks of `--wait`.
 const PAUSE: Duration = Duration::from_millis(500);

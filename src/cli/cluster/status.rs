@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use super::overview::{Ailment, Overview};
 use crate::cli::json::Json;
-use crate::cli::moves::{self, CopyMeter};
+use crate::cli::moves;
 use crate::cli::output::{print, print_json};
 use crate::cli::refresh::Refresher;
 use crate::cli::{Bootstrap, CliError, stalls, units};
@@ -15,6 +14,8 @@ use crate::client::groups::NamedPartition;
 use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{NodeDetails, NodeStatus};
 use crate::client::quorum::{QuorumInfo, QuorumReplica};
+use crate::insight::copy_meter::CopyMeter;
+use crate::insight::overview::{Ailment, Overview};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of partitions or topics per list in the text output. The JSON output lists all.

@@ -75,7 +75,7 @@ pub struct ConsumeArgs {
         short = 'o',
         alias = "offset",
         value_name = "PLACE",
-        add = From::completions(),
+        add = crate::cli::from::completions(),
         allow_hyphen_values = true
     )]
     from: Option<From>,

@@ -14,7 +14,8 @@ use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError};
 use crate::client::groups::{NamedPartition, delete, list};
-use crate::client::{ClientError, Cluster, OffsetAt, offsets};
+use crate::client::{ClientError, Cluster};
+use crate::insight::positions;
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
 
@@ -171,32 +172,10 @@ pub(super) fn extents(
     cluster: &mut Cluster,
     partitions: impl IntoIterator<Item = NamedPartition>,
 ) -> Result<BTreeMap<NamedPartition, (Offset, Offset)>, ClientError> {
-    let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(topic).or_default().push(index);
-    }
     let mut progress = Progress::new();
-    let count = topics.len();
-    let mut extents = BTreeMap::new();
-    for (at, (name, wanted)) in topics.into_iter().enumerate() {
-        progress.show("reading topics", at, count);
-        let mut topic = match cluster.topic(&name, false) {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
-            other => other?,
-        };
-        let led = topic.partitions.iter().filter(|info| info.leader >= 0).map(|info| info.index);
-        let led: Vec<i32> = led.filter(|index| wanted.contains(index)).collect();
-        let mut at = |at| {
-            let patience = cluster.patience();
-            offsets(cluster, &mut topic, &led, at, patience)
-        };
-        let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
-        for (index, start) in starts {
-            let end = ends.get(&index).copied().unwrap_or(start);
-            extents.insert((name.clone(), index), (start, end));
-        }
-    }
-    Ok(extents)
+    positions::extents(cluster, partitions, &mut |done, all| {
+        progress.show("reading topics", done, all)
+    })
 }
 
 /// Prints the offsets of the groups by partition, or their members.

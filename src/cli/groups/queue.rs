@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::leaders::Leaders;
-use super::standing::ages;
 use super::{extents, with_remedy};
 use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::client::Cluster;
 use crate::client::groups::{Group, NamedPartition};
 use crate::client::share_groups::{self, ShareProgress};
+use crate::insight::positions::ages;
 use crate::runtime::SharePartitionStatus;
 use crate::types::Offset;
 

@@ -69,7 +69,7 @@ pub(super) struct ResetArgs {
 struct TargetArgs {
     /// `beginning`, `end`, an offset, -N for N records before the end, a time such as
     /// 2026-01-31T12:00:00Z, or @ and milliseconds since 1970
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, add = From::completions())]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, add = crate::cli::from::completions())]
     to: Option<From>,
     /// Move forward by N records, or back by -N
     #[arg(long, value_name = "N", allow_hyphen_values = true)]

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use super::Product;
 use crate::cli::CliError;
-use crate::cli::cluster::overview::Overview;
 use crate::cli::json::Json;
-use crate::cli::moves::CopyMeter;
 use crate::client::configs::{self, Resource};
 use crate::client::nodes::{self, NodeSoftware};
 use crate::client::{Cluster, features};
+use crate::insight::copy_meter::CopyMeter;
+use crate::insight::overview::Overview;
 use crate::metadata::KRAFT_VERSION;
 use crate::migration::{first_release_with, oldest_kafka_for};
 

@@ -55,7 +55,7 @@ pub struct ProduceArgs {
     #[arg(long, value_name = "TEXT")]
     key_prefix: Option<Separator>,
     /// A header for every record; may be given several times
-    #[arg(long = "header", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "header", value_name = "KEY=VALUE", value_parser = crate::cli::units::key_and_value)]
     headers: Vec<(String, String)>,
     /// Compression of batches: none, gzip, snappy, lz4 or zstd
     #[arg(long, value_name = "CODEC", default_value = "none", value_parser = codec,
@@ -123,18 +123,6 @@ pub(super) fn codecs() -> Vec<CompletionCandidate> {
 /// Fails if the name is unknown.
 pub(super) fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "one of none, gzip, snappy, lz4, zstd".to_owned())
-}
-
-/// Splits `key=value`.
-///
-/// # Errors
-///
-/// Fails if the `=` is missing or the key is empty.
-pub(super) fn key_and_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("write KEY=VALUE".to_owned()),
-    }
 }
 
 /// Produces all records of the input.

@@ -85,6 +85,15 @@ impl Voice {
     }
 }
 
+/// A browser cannot open the wildcard address.
+fn browsable(admin: SocketAddr) -> String {
+    if admin.ip().is_unspecified() {
+        format!("localhost:{}", admin.port())
+    } else {
+        admin.to_string()
+    }
+}
+
 fn greeting(
     start: &Start,
     all: &OpenListeners,
@@ -111,6 +120,7 @@ fn greeting(
         address => format!(" --bootstrap {address}"),
     };
     let scheme = if start.settings.operation.admin_has_tls { "https" } else { "http" };
+    let console = admin.filter(|_| start.settings.operation.console.is_enabled);
     let watched = match admin {
         Some(admin) => format!("at {scheme}://{admin} with /metrics, /health and /ready"),
         None => "none".to_owned(),
@@ -127,6 +137,9 @@ fn greeting(
         format!("  data         in {}", start.directories()),
         format!("  durability   writes are {acknowledged}"),
         format!("  admin port   {watched}"),
+        console.map_or(String::new(), |admin| {
+            format!("  console      at {scheme}://{}/", browsable(admin))
+        }),
         if is_slow { SLOWER.to_owned() } else { String::new() },
     ];
     let hints = [

@@ -18,6 +18,7 @@ mod takeover;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 
 use clap::Args;
@@ -32,7 +33,8 @@ use self::signals::Signals;
 use self::start::Start;
 use super::check::{self, Grade};
 use crate::config::{LogFormat, OperationSettings};
-use crate::runtime::{Admin, Broker, Claim, Observer, StartError};
+use crate::runtime::{Admin, Broker, Claim, Observer, Site, StartError};
+use crate::web::Console;
 
 /// Run a broker
 ///
@@ -140,6 +142,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
     leaders::log_in_as(settings);
+    crate::client::silence_notices();
     let admin = admin(&settings.operation, broker.observer(), voice);
     match broker.wait_until_serving() {
         Ok(()) => {}
@@ -189,7 +192,14 @@ fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Opti
     }
     let served = Admin::bind(wanted, !settings.admin_is_chosen).and_then(|admin| {
         let address = admin.address()?;
-        admin.serve(observer, leaders::ask)?;
+        let console = settings
+            .console
+            .is_enabled
+            .then(|| Arc::new(Console::new(observer.clone())) as Arc<dyn Site>);
+        if console.is_some() {
+            observer.clone().keep_lag_history(leaders::ask)?;
+        }
+        admin.serve(observer, leaders::ask, console)?;
         Ok(address)
     });
     let failed = |error| {

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::admin_port::AdminPortOptions;
 use super::refresh::Refresher;
-use super::slowlog::{own_nanos, places};
+use super::slowlog::places;
 use super::table::Table;
 use super::{CliError, timestamp, units};
 use crate::metrics::Histogram;
@@ -103,13 +103,13 @@ fn view(before: &Status, now: &Status, admin: &str) -> String {
     view += "\n";
     view += &apis(before, now, seconds);
     let mut slow: Vec<_> = now.slow.iter().collect();
-    slow.sort_by_key(|slow| core::cmp::Reverse(own_nanos(slow)));
+    slow.sort_by_key(|slow| core::cmp::Reverse(slow.own_nanos()));
     let mut table =
         Table::new(&["SLOWEST LATELY", "TOOK", "WHERE", "REQUESTS", "CLIENT", "SIZE", "AT"]);
     for slow in slow.into_iter().take(SLOW) {
         table.row(vec![
             slow.api.clone(),
-            units::nanos(own_nanos(slow)),
+            units::nanos(slow.own_nanos()),
             places(slow),
             slow.requests.to_string(),
             slow.client.escape_debug().to_string(),

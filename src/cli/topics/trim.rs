@@ -28,7 +28,7 @@ pub(super) struct TrimArgs {
     topic: TopicArg,
     /// Delete records before this: `end`, an offset, -N to keep the last N of each partition, a time
     /// such as 2026-01-31T12:00:00Z, or @ and milliseconds since 1970
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, add = From::completions())]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, add = crate::cli::from::completions())]
     before: From,
     /// Only this partition; may be given several times
     #[arg(long, value_name = "N")]

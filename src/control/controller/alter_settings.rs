@@ -3,7 +3,7 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
-use super::{Answer, Batch, Decision, Policy, TOO_LARGE};
+use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings};
 use crate::config::{
     self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
     altered_list, check_alterable,
@@ -118,7 +118,7 @@ fn alter(
 ) -> Result<(Settings, Settings), AlterSettingsError> {
     check_resource(image, policy, alteration)?;
     check_changes(alteration)?;
-    let before = own_settings(image, alteration)?;
+    let before = stored_settings(image, alteration)?;
     let mut after = if alteration.replaces { Settings::new() } else { before.clone() };
     for change in &alteration.changes {
         let name = &change.name;
@@ -128,6 +128,9 @@ fn alter(
         }
     }
     check_settings(image, policy, alteration, &after)?;
+    let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
+    own_settings::check(image, policy, new.map(|(name, _)| name))
+        .map_err(AlterSettingsError::Setting)?;
     Ok((before, after))
 }
 
@@ -196,7 +199,7 @@ fn check_changes(alteration: &Alteration) -> Result<(), AlterSettingsError> {
     }
 }
 
-fn own_settings(image: &Image, alteration: &Alteration) -> Result<Settings, AlterSettingsError> {
+fn stored_settings(image: &Image, alteration: &Alteration) -> Result<Settings, AlterSettingsError> {
     let Alteration { resource_type, resource, .. } = alteration;
     if *resource_type == resource_type::TOPIC {
         let topic = image.topic_named(resource);

@@ -234,6 +234,8 @@ fn plan(
     }
     TopicSettings::resolve(&settings, policy.settings)
         .map_err(|error| CreateTopicError::Setting(error.to_string()))?;
+    super::own_settings::check(image, policy, settings.keys())
+        .map_err(CreateTopicError::Setting)?;
     Ok(Plan { replicas, settings })
 }
 

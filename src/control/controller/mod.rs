@@ -13,6 +13,7 @@ mod delete_topics;
 mod features;
 mod maintenance;
 mod move_partitions;
+mod own_settings;
 mod placement;
 mod reachability;
 mod security;
@@ -30,7 +31,7 @@ use crate::types::{NodeId, ProducerId, TopicPartition, Uuid};
 
 pub use self::active::{
     ActiveController, BrokerBeat, BrokerStanding, ControlError, ElectionKind, InSyncProposal,
-    NOT_CONTROLLER, ProbeResult, check_reassignment,
+    NOT_CONTROLLER, PartitionUsage, ProbeResult, UsageReport, check_reassignment,
 };
 pub use self::alter_quotas::{QUOTA_ENTITY_TYPES, QuotaAlteration};
 pub use self::alter_settings::{AlterSettingsError, Alteration, SettingChange, without_effect};
@@ -195,6 +196,8 @@ pub struct Policy<'a> {
     pub settings: &'a BrokerSettings,
     /// This node's id. On a standalone broker, all partitions are placed here.
     pub broker: NodeId,
+    /// The voters of the quorum; empty on a standalone broker.
+    pub voters: &'a [NodeId],
     /// This node's log directories that accept new partitions, in configuration order.
     pub log_directories: Vec<Candidate>,
 }

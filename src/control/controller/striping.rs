@@ -46,6 +46,10 @@ impl<'a> Striping<'a> {
         self
     }
 
+    pub(super) fn broker_ids(&self) -> Vec<NodeId> {
+        self.loads.iter().map(|(broker, _)| broker.id).collect()
+    }
+
     pub(super) fn brokers(&self) -> usize {
         self.loads.len()
     }

@@ -46,6 +46,7 @@ impl Cluster {
     /// Decides a command, then encodes, decodes and applies its records as the log would.
     fn command(&mut self, command: &Command) -> (Answer, usize) {
         let policy = Policy {
+            voters: &[],
             settings: &self.settings,
             broker: NodeId::new(1),
             log_directories: self.directories.clone(),

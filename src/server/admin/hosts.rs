@@ -7,6 +7,9 @@ use millstream_security::tls::TlsServer;
 
 use crate::config::BrokerSettings;
 
+pub(super) const UNKNOWN: &str =
+    "this host name is unknown to the admin port: add it to admin.allowed.hosts";
+
 pub(super) fn is_allowed(header: &str, settings: &BrokerSettings, tls: Option<&TlsServer>) -> bool {
     let operation = &settings.operation;
     // Scrapers reach a configured address under names that the broker cannot know.
@@ -14,6 +17,11 @@ pub(super) fn is_allowed(header: &str, settings: &BrokerSettings, tls: Option<&T
     {
         return true;
     }
+    is_known(header, settings, tls)
+}
+
+/// Whether `header` is an address, or a name that the operator has given to this node.
+pub(super) fn is_known(header: &str, settings: &BrokerSettings, tls: Option<&TlsServer>) -> bool {
     let header = header.to_ascii_lowercase();
     let host = without_port(&header);
     // Nobody can register an address or a name without a dot as a domain.
@@ -25,13 +33,13 @@ pub(super) fn is_allowed(header: &str, settings: &BrokerSettings, tls: Option<&T
     let listeners = settings.listeners.iter().chain(controllers);
     let own =
         listeners.flat_map(|it| it.advertised.iter().chain([&it.endpoint])).map(|it| &*it.host);
-    let listed = operation.admin_hosts.iter().map(|it| without_port(it));
+    let listed = settings.operation.admin_hosts.iter().map(|it| without_port(it));
     let mut known = own.chain(listed).chain(["localhost", "*.localhost"]);
     known.any(|pattern| matches(&pattern.to_ascii_lowercase(), host))
         || tls.is_some_and(|tls| tls.covers(host))
 }
 
-fn without_port(authority: &str) -> &str {
+pub(super) fn without_port(authority: &str) -> &str {
     match authority.strip_prefix('[') {
         Some(bracketed) => bracketed.split_once(']').map_or(authority, |(host, _)| host),
         None => authority.split_once(':').map_or(authority, |(host, _)| host),

@@ -198,6 +198,13 @@ impl AdminLogins {
         self.record(&Requester { principal, host }, login(mechanism, Some(cause)));
     }
 
+    pub(super) fn report_success(&self, host: IpAddr, user: &str, mechanism: &str) {
+        self.record(
+            &Requester { principal: Principal::user(bounded(user)), host },
+            login(mechanism, None),
+        );
+    }
+
     fn record(&self, who: &Requester, event: AuditEvent) {
         let mut buffer = lock(&self.audit);
         if buffer.deadline().is_none() {

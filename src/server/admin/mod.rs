@@ -1,9 +1,10 @@
-//! The admin HTTP port: metrics, liveness and readiness. It runs on its own thread, which queries
+//! The admin HTTP port: metrics, liveness, readiness and the console. It runs on its own thread, which queries
 //! the cores and shares no state with them.
 
 mod hosts;
 mod login;
 mod pages;
+mod site;
 
 use std::convert::Infallible;
 use std::io;
@@ -25,6 +26,7 @@ use tokio_rustls::TlsAcceptor;
 
 use self::login::{AdminLogins, CERTIFICATE};
 use self::pages::words;
+pub use self::site::{Site, SiteLogin, SiteRequest, SiteResponse};
 use super::lag::AskLeaders;
 use super::observer::Observer;
 use crate::types::Principal;
@@ -78,11 +80,17 @@ impl Admin {
     /// # Errors
     ///
     /// Fails if the thread or its runtime cannot be started.
-    pub fn serve(self, observer: Observer, leaders: AskLeaders) -> io::Result<()> {
+    pub fn serve(
+        self,
+        observer: Observer,
+        leaders: AskLeaders,
+        site: Option<Arc<dyn Site>>,
+    ) -> io::Result<()> {
         self.0.set_nonblocking(true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let logins = AdminLogins::new(Arc::clone(&observer.security));
-        let port = Arc::new(AdminService { observer: Arc::new(observer), leaders, logins });
+        let (observer, is_on_loopback) = (Arc::new(observer), self.address()?.ip().is_loopback());
+        let port = Arc::new(AdminService { observer, leaders, logins, site, is_on_loopback });
         let serve = move || {
             let ended = runtime.block_on(accept(self.0, port));
             tracing::error!(target: TARGET, error = %ended, "admin port closed");
@@ -96,6 +104,8 @@ struct AdminService {
     observer: Arc<Observer>,
     leaders: AskLeaders,
     logins: AdminLogins,
+    site: Option<Arc<dyn Site>>,
+    is_on_loopback: bool,
 }
 
 /// The other end of a connection.
@@ -188,6 +198,9 @@ impl AdminService {
         request: Request<Incoming>,
         client: &AdminClient,
     ) -> Response<Full<Bytes>> {
+        if let Some(site) = self.site.as_ref().filter(|_| !pages::is_own(request.uri().path())) {
+            return self.answer_site(site, request, client).await;
+        }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return words(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here");
         }
@@ -201,9 +214,7 @@ impl AdminService {
         // A load balancer probes a configured address under any name.
         let is_probe = is_health_check && settings.operation.admin_is_chosen;
         if !has_known_host && !is_probe {
-            let advice =
-                "this host name is unknown to the admin port: add it to admin.allowed.hosts";
-            return words(StatusCode::FORBIDDEN, advice);
+            return words(StatusCode::FORBIDDEN, hosts::UNKNOWN);
         }
         let authorization = request.headers().get(AUTHORIZATION).map(|it| it.as_bytes());
         let admitted = match settings.operation.admin_needs_login {

@@ -8,7 +8,7 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode, Uri};
 
-use crate::lag::{AskLeaders, Lag, RemoteLogs, unread};
+use crate::lag::{AskLeaders, Lag};
 use crate::observer::Observer;
 use crate::shard::Stage;
 use crate::status::Status;
@@ -16,8 +16,6 @@ use crate::{clock, exposition};
 
 /// Timeout for a core's reply. A core this slow is not serving clients either.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Timeout for the timestamp lookups that give consumer lag in seconds. Late results are omitted.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
 const VERDICT_AGE_MAX: Duration = Duration::from_millis(200);
 /// Query parameter of `/metrics` that omits the `kafka_*` metrics, which add seven samples per
 /// partition.
@@ -26,6 +24,11 @@ const WITHOUT_KAFKA_NAMES: &str = "exclude=kafka";
 /// Whether `path` is a health check, which needs no login.
 pub(super) fn is_health_check(path: &str) -> bool {
     matches!(path, "/health" | "/ready" | "/in-sync")
+}
+
+/// Whether `path` is one of the pages that this module answers.
+pub(super) fn is_own(path: &str) -> bool {
+    is_health_check(path) || matches!(path, "/metrics" | "/status")
 }
 
 /// The page at `uri`. Without `has_details`, a health check gives only its verdict.
@@ -114,11 +117,11 @@ fn metrics(
     has_kafka_names: bool,
 ) -> Option<Response<Full<Bytes>>> {
     let reports = observer.report(PATIENCE)?;
-    let remote = RemoteLogs::gather(&reports, leaders, LOOKUP_PATIENCE);
-    let lags = Lag::all(&reports, &remote);
-    let mut timestamps = observer.timestamps(&unread(&lags), LOOKUP_PATIENCE);
-    timestamps.extend(remote.timestamps);
+    let (lags, timestamps) = Lag::measure(observer, &reports, leaders);
     let mut text = exposition::text(&reports, &lags, &timestamps, clock::now().timestamp);
+    let pulse = observer.pulse(PATIENCE)?;
+    let figures = observer.history().objectives(&pulse);
+    text += &exposition::objectives(&pulse, &figures);
     if has_kafka_names {
         text += &exposition::kafka_names(&reports, &lags);
     }

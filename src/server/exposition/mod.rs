@@ -5,6 +5,7 @@ mod cluster;
 mod dead_letters;
 mod groups;
 mod kafka;
+mod objectives;
 mod process;
 mod security;
 mod share_delivery;
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::client_metrics::{Families, Family};
+use super::figures::{BrokerPulse, ObjectiveFigures};
 use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
 use crate::metrics::{Histogram, Metrics, Times};
@@ -64,6 +66,12 @@ pub(super) fn text(
 pub(super) fn kafka_names(reports: &[Arc<CoreReport>], lags: &[Lag<'_>]) -> String {
     let mut page = Page::default();
     page.kafka(reports, lags);
+    page.0
+}
+
+pub(super) fn objectives(pulse: &BrokerPulse, figures: &ObjectiveFigures) -> String {
+    let mut page = Page::default();
+    page.objectives(pulse, figures);
     page.0
 }
 

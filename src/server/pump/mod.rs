@@ -1,6 +1,7 @@
 //! The event loop of one core. The loop passes events to the core's shard and executes the shard's
 //! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
+mod questions;
 mod securing;
 mod sending;
 
@@ -23,9 +24,10 @@ use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
 use super::connect::{ConnectFailure, OpenedSocket, Securing};
+use super::figures::FigureQueue;
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
-use super::observer::{CoreReport, Question};
+use super::observer::Question;
 use super::read_pacer::PublishedLoad;
 use super::ring::{Completion, Ring};
 use super::security::Security;
@@ -82,6 +84,7 @@ pub(super) struct Core {
     pub(super) questions: Receiver<Question>,
     /// Queue to the client metrics thread. Pushes are dropped when it is full.
     pub(super) client_metrics: SyncSender<PushedMetrics>,
+    pub(super) figures: FigureQueue,
     pub(super) security: Arc<Security>,
 }
 
@@ -305,40 +308,6 @@ impl Pump {
         now
     }
 
-    fn answer_questions(&mut self, now: Now) {
-        if self.core.shard.placement().version().is_none() {
-            // Answer later: partitions are moving between shards. The observer would discard a
-            // report built now, and building it would slow the move.
-            return;
-        }
-        let mut report = None;
-        while let Ok(question) = self.core.questions.try_recv() {
-            // Send errors are ignored, because the observer may have timed out.
-            match question {
-                Question::Stage(answer) => drop(answer.send(self.core.shard.stage())),
-                Question::Report(answer) => {
-                    // Build one report for all queries of this turn.
-                    let report = report.get_or_insert_with(|| {
-                        Arc::new(CoreReport {
-                            shard: self.core.shard.report(now),
-                            turns: self.turns.clone(),
-                            sent: self.sending.counts,
-                            messages: self.core.mesh.messages,
-                            wakeups: self.core.mesh.wakeups,
-                            read_failures: self.read_failures,
-                            security: Arc::clone(&self.core.security),
-                        })
-                    });
-                    drop(answer.send(Arc::clone(report)));
-                }
-                Question::Timestamps(records, answer) => {
-                    self.lookups.push_back(answer);
-                    self.core.shard.handle(now, Input::LookUp(records));
-                }
-            }
-        }
-    }
-
     fn has_work(&mut self) -> bool {
         let stop = self.core.stop.load(Ordering::SeqCst) && !self.stop_seen;
         stop || self.accepting || self.core.mesh.has_work() || self.core.door.has_work()
@@ -426,6 +395,7 @@ impl Pump {
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
             Done::Resolved(lookup) => Input::Resolved(lookup),
+            Done::Figures { reply, document } => Input::Figures { reply, document },
         };
         self.core.shard.handle(now, input);
     }
@@ -651,6 +621,7 @@ impl Pump {
                 let _ = asker.send((self.core.shard.id(), timestamps));
             }
             Effect::ClientMetrics(pushed) => drop(self.core.client_metrics.try_send(*pushed)),
+            Effect::Figures(order) => self.order_figures(*order),
             Effect::Log(event) => {
                 self.read_failures += u64::from(matches!(event, Event::LogDamaged { .. }));
                 self.log.write(now.instant, event);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use millstream_security::SecurityError;
 use millstream_security::connector::Connector;
-use millstream_security::sasl::SaslServer;
+use millstream_security::sasl::{Credentials as _, SaslServer};
 use millstream_security::tls::TlsServer;
 
 pub(crate) use self::audit_log::AuditLog;
@@ -211,7 +211,7 @@ impl Security {
     }
 
     /// `None` if those connections are plaintext.
-    pub(crate) fn connector(&self, is_for_controllers: bool) -> Option<Arc<Connector>> {
+    pub fn connector(&self, is_for_controllers: bool) -> Option<Arc<Connector>> {
         let all = &self.configurations;
         let connector = if is_for_controllers { &all.to_controllers } else { &all.to_brokers };
         connector.as_ref().map(Renewable::get)
@@ -222,6 +222,15 @@ impl Security {
         let listeners = all.tls.iter().map(|(name, it)| (name.as_str(), it));
         let admin_port = all.admin_port.iter().map(|it| (ADMIN_LISTENER, it));
         listeners.chain(admin_port).map(|(name, it)| (name, it.get().expires))
+    }
+
+    pub fn settings(&self) -> Arc<BrokerSettings> {
+        self.latest().0
+    }
+
+    /// Whether the metadata has a credential of `user` for the SCRAM mechanism with this code.
+    pub fn has_scram_credential(&self, mechanism: i8, user: &str) -> bool {
+        self.latest().1.is_some_and(|it| StoredCredentials(&it).scram(mechanism, user).is_some())
     }
 
     /// The current settings, and the ACLs and credentials once they are loaded.

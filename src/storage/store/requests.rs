@@ -92,6 +92,16 @@ impl Store {
         })
     }
 
+    /// Slows compaction, scrubbing and moves down to a floor until `until`.
+    pub fn yield_until(&mut self, until: Instant) {
+        self.scheduler.yields_until = self.scheduler.yields_until.max(until);
+    }
+
+    #[inline]
+    pub fn is_yielding(&self, now: Instant) -> bool {
+        now < self.scheduler.yields_until
+    }
+
     pub(super) fn tick_scheduler(&mut self, now: Instant) {
         let is_late = self.stopping || self.waits_for_checkpoint() || self.checkpoint_is_late();
         self.scheduler.tick(now, self.awaits_commit(), is_late);

@@ -23,6 +23,8 @@ const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
 const MAINTENANCE_OTHER_BYTES_SHARE: usize = 4;
 /// Maintenance has no deadline, so its fixed credit per grant is only 1/4 of `piece_bytes`.
 const MAINTENANCE_PIECE_SHARE: usize = 4;
+/// The bytes per second that maintenance still gets while it yields to a latency objective.
+const MAINTENANCE_FLOOR: u64 = 4 << 20;
 /// While no commit is in flight, the fixed credit (`piece_bytes`) is granted at this interval.
 const GAP: Duration = Duration::from_millis(1);
 /// After this long without a commit, background requests run at full speed.
@@ -57,8 +59,14 @@ pub(super) struct DiskScheduler {
     /// than the credit.
     log_credit: i64,
     maintenance_credit: i64,
-    /// The credit for maintenance that appends have earned since the last grant.
+    /// The credit for maintenance that appends to compacted or moving partitions have earned since
+    /// the last grant.
     earned_bytes: usize,
+    /// The same for appends to other partitions, which earn nothing while maintenance yields.
+    shared_bytes: usize,
+    /// Until this instant, maintenance gets only [`MAINTENANCE_FLOOR`] and its `earned_bytes`.
+    pub(super) yields_until: Instant,
+    last_grant: Instant,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
     busy_until: Instant,
@@ -78,6 +86,9 @@ impl DiskScheduler {
             log_credit: 0,
             maintenance_credit: 0,
             earned_bytes: 0,
+            shared_bytes: 0,
+            yields_until: Instant::new(0),
+            last_grant: Instant::new(0),
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
             is_pacing: false,
@@ -107,21 +118,26 @@ impl DiskScheduler {
     /// compacted or moving, so maintenance must keep up with it.
     #[inline]
     pub(super) fn appended(&mut self, bytes: usize, is_maintained: bool) {
-        self.earned_bytes += match is_maintained {
-            true => bytes * MAINTENANCE_CREDIT_PER_BYTE,
-            false => bytes / MAINTENANCE_OTHER_BYTES_SHARE,
-        };
+        match is_maintained {
+            true => self.earned_bytes += bytes * MAINTENANCE_CREDIT_PER_BYTE,
+            false => self.shared_bytes += bytes / MAINTENANCE_OTHER_BYTES_SHARE,
+        }
     }
 
     /// Grants new credit. Unused credit expires. If it accumulated, background requests could later
     /// run in one large burst and delay a commit.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
-        let maintenance =
-            self.piece_bytes / MAINTENANCE_PIECE_SHARE + std::mem::take(&mut self.earned_bytes);
+        let mut granted =
+            self.piece_bytes / MAINTENANCE_PIECE_SHARE + std::mem::take(&mut self.shared_bytes);
+        if now < self.yields_until {
+            let nanos = now.since(self.last_grant).min(IDLE).as_nanos() as u64;
+            granted = granted.min((nanos * MAINTENANCE_FLOOR / 1_000_000_000) as usize);
+        }
+        let maintenance = granted + std::mem::take(&mut self.earned_bytes);
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
-        self.next_grant = now.after(GAP);
+        (self.last_grant, self.next_grant) = (now, now.after(GAP));
     }
 
     /// Updates the pacing state; call it at the end of each event loop turn. `is_late` means that
@@ -238,8 +254,8 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// The megabytes that maintenance reads during 100 commits of 1 MiB.
-    fn maintenance_reads(is_maintained: bool) -> usize {
+    /// The megabytes that maintenance reads during 100 commits of 1 MiB in one second.
+    fn maintenance_reads(is_maintained: bool, yields: bool) -> usize {
         let open =
             DiskOp::Open { path: FileName::new("a"), mode: OpenMode::ReadOnly, create: false };
         let Ok(DiskDone::Opened { file, .. }) = AnsweringDisk::new(0).answer(open) else {
@@ -250,10 +266,11 @@ mod tests {
             let op = DiskOp::Read { file: file.clone(), position: 0, len: MIB };
             scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token, op });
         }
-        for _ in 0..100 {
+        scheduler.yields_until = Instant::new(if yields { u64::MAX } else { 0 });
+        for now in (1..=100).map(|commit| Instant::new(commit * 10_000_000)) {
             scheduler.appended(MIB, is_maintained);
-            scheduler.committed(MIB, Instant::new(0));
-            scheduler.tick(Instant::new(0), true, false);
+            scheduler.committed(MIB, now);
+            scheduler.tick(now, true, false);
             scheduler.release(&mut released);
         }
         released.len()
@@ -261,7 +278,13 @@ mod tests {
 
     #[test]
     fn maintenance_is_slow_beside_other_topics_and_keeps_up_with_its_own() {
-        assert!((30..35).contains(&maintenance_reads(false)));
-        assert!((300..320).contains(&maintenance_reads(true)));
+        assert!((30..35).contains(&maintenance_reads(false, false)));
+        assert!((300..320).contains(&maintenance_reads(true, false)));
+    }
+
+    #[test]
+    fn maintenance_yields_down_to_its_floor_and_still_keeps_up_with_its_own_topics() {
+        assert!((4..=5).contains(&maintenance_reads(false, true)));
+        assert!((300..306).contains(&maintenance_reads(true, true)));
     }
 }

@@ -30,6 +30,24 @@ const SEARCH_FETCH_BYTES: [i32; 8] =
 /// future, so the computed record age is zero.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
+/// Bounds the memory of a [`Fetcher`]. A first batch that exceeds the first two is still returned.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    pub response_bytes: i32,
+    pub partition_bytes: i32,
+    pub decompressed_bytes: usize,
+}
+
+impl FetchLimits {
+    fn of_response(bytes: i32) -> Self {
+        Self {
+            response_bytes: bytes,
+            partition_bytes: bytes.min(PARTITION_BYTES_MAX),
+            decompressed_bytes: DECOMPRESSED_BYTES_MAX,
+        }
+    }
+}
+
 /// The range of offsets to read from one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
@@ -72,6 +90,7 @@ pub struct Fetcher {
     spans: Vec<Span>,
     patience: Patience,
     warnings: Vec<String>,
+    limits: FetchLimits,
     /// True if the last poll made progress.
     is_busy: bool,
 }
@@ -85,7 +104,16 @@ impl Fetcher {
         timeout: Duration,
     ) -> Self {
         let (patience, warnings) = (Patience::new(timeout), Vec::new());
-        Self { cluster, topics, spans, patience, warnings, is_busy: false }
+        let limits = FetchLimits::of_response(RESPONSE_BYTES_MAX);
+        Self { cluster, topics, spans, patience, warnings, limits, is_busy: false }
+    }
+
+    pub fn set_limits(&mut self, limits: FetchLimits) {
+        self.limits = limits;
+    }
+
+    pub fn into_cluster(self) -> Cluster {
+        self.cluster
     }
 
     /// Returns the spans with their current positions.
@@ -130,7 +158,7 @@ impl Fetcher {
         let mut in_flight = Vec::new();
         for (leader, spans) in by_leader {
             let (cluster, topics) = (&mut self.cluster, &self.topics);
-            match send(cluster, topics, leader, &spans, wait, RESPONSE_BYTES_MAX) {
+            match send(cluster, topics, leader, &spans, wait, self.limits) {
                 Ok(pending) => in_flight.push((leader, pending)),
                 Err(error) => failure = Some(self.failed(leader, error)),
             }
@@ -215,7 +243,15 @@ impl Fetcher {
         let mut scratch = Vec::new();
         let mut aborted = AbortedFilter::new(data);
         for batch in &mut batches {
-            if take_batch(name, &batch, &mut aborted, span, &mut scratch, take)? == Flow::Enough {
+            if take_batch(
+                name,
+                &batch,
+                &mut aborted,
+                span,
+                (&mut scratch, self.limits.decompressed_bytes),
+                take,
+            )? == Flow::Enough
+            {
                 return Ok(Flow::Enough);
             }
         }
@@ -239,7 +275,10 @@ impl Fetcher {
             let patience = cluster.patience();
             offsets(cluster, info, &[partition], at, patience)
         };
-        let (start, end) = (at(OffsetAt::Start)?[&partition], at(OffsetAt::End)?[&partition]);
+        let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
+        let Some((&start, &end)) = starts.get(&partition).zip(ends.get(&partition)) else {
+            return Ok(());
+        };
         let name = &self.topics[topic].name;
         let Some(span) = find(&mut self.spans, topic, partition) else { return Ok(()) };
         let from = span.position;
@@ -313,7 +352,14 @@ pub fn old_format(
 ) -> Result<Option<u8>, ClientError> {
     let (leader, span) =
         (topic.leader(partition), Span { topic: 0, partition, position, end: None });
-    let pending = send(cluster, core::slice::from_ref(topic), leader, &[span], Duration::ZERO, 1)?;
+    let pending = send(
+        cluster,
+        core::slice::from_ref(topic),
+        leader,
+        &[span],
+        Duration::ZERO,
+        FetchLimits::of_response(1),
+    )?;
     let answer = cluster.node(leader)?.receive(pending)?;
     let response: FetchResponse<'_> = answer.decode()?;
     let Some(data) = response.responses.iter().flat_map(|topic| topic.partitions).next() else {
@@ -338,7 +384,14 @@ fn first_timestamp(
     let (leader, mut skipped) = (topic.leader(span.partition), None);
     for bytes_max in SEARCH_FETCH_BYTES {
         let topics = core::slice::from_ref(topic);
-        let pending = send(cluster, topics, leader, &[span], Duration::ZERO, bytes_max)?;
+        let pending = send(
+            cluster,
+            topics,
+            leader,
+            &[span],
+            Duration::ZERO,
+            FetchLimits::of_response(bytes_max),
+        )?;
         let answer = cluster.node(leader)?.receive(pending)?;
         let response: FetchResponse<'_> = answer.decode()?;
         let data = response.responses.iter().flat_map(|topic| topic.partitions).next();
@@ -360,22 +413,21 @@ fn first_timestamp(
     Ok(skipped)
 }
 
-/// Sends a Fetch for the spans to a leader. The response is limited to `bytes_max`, except that a
-/// larger first batch is still returned.
+/// Sends a Fetch for the spans to a leader.
 fn send(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
     leader: i32,
     spans: &[Span],
     wait: Duration,
-    bytes_max: i32,
+    limits: FetchLimits,
 ) -> Result<Pending, ClientError> {
     let mut partitions: BTreeMap<usize, Vec<FetchPartition>> = BTreeMap::new();
     for span in spans {
         partitions.entry(span.topic).or_default().push(FetchPartition {
             partition: span.partition,
             fetch_offset: span.position.get(),
-            partition_max_bytes: bytes_max.min(PARTITION_BYTES_MAX),
+            partition_max_bytes: limits.partition_bytes,
             ..Default::default()
         });
     }
@@ -392,7 +444,7 @@ fn send(
         replica_id: -1,
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
-        max_bytes: bytes_max,
+        max_bytes: limits.response_bytes,
         isolation_level: cluster.reads_committed().into(),
         session_epoch: -1,
         topics: Array::new(&topics),
@@ -409,7 +461,7 @@ fn take_batch(
     batch: &Batch<'_>,
     aborted: &mut AbortedFilter,
     span: &mut Span,
-    scratch: &mut Vec<u8>,
+    (scratch, bytes_max): (&mut Vec<u8>, usize),
     take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
 ) -> Result<Flow, ClientError> {
     let header = batch.header();
@@ -418,7 +470,7 @@ fn take_batch(
         return Err(fault());
     }
     if !aborted.hides(header) {
-        for record in batch.records(DECOMPRESSED_BYTES_MAX, scratch).map_err(|_| fault())? {
+        for record in batch.records(bytes_max, scratch).map_err(|_| fault())? {
             let record = record.map_err(|_| fault())?;
             let behind = span.end.is_some_and(|end| record.offset >= end);
             if record.offset < span.position || behind {

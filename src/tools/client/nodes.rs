@@ -9,7 +9,7 @@ use super::configs::{self, Resource};
 use super::log_directories::{self, LogDirectory};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{Answer, ClientError, Cluster};
-use crate::config::{ID_SHORTAGE, MAINTENANCE, VERSION};
+use crate::config::{FIGURES, ID_SHORTAGE, MAINTENANCE, VERSION};
 use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
@@ -131,6 +131,11 @@ pub fn impatient(cluster: &Cluster) -> Cluster {
     apart
 }
 
+/// Runs `ask` with a short timeout. A client whose timeout is short already keeps its connections.
+pub fn briefly<T>(cluster: &mut Cluster, ask: impl FnOnce(&mut Cluster) -> T) -> T {
+    if cluster.timeout() <= NODE_TIMEOUT { ask(cluster) } else { ask(&mut impatient(cluster)) }
+}
+
 /// Queries every node. An unresponsive node appears in the result with its error.
 ///
 /// # Errors
@@ -139,7 +144,15 @@ pub fn impatient(cluster: &Cluster) -> Cluster {
 pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
     let (id, elected, _) = cluster.identity()?;
     let brokers = registered(cluster)?;
-    let cluster = &mut impatient(cluster);
+    Ok(briefly(cluster, |cluster| status_of(cluster, id, elected, brokers)))
+}
+
+fn status_of(
+    cluster: &mut Cluster,
+    id: Option<String>,
+    elected: i32,
+    brokers: BTreeMap<i32, RegisteredBroker>,
+) -> ClusterStatus {
     // KRaft brokers report an arbitrary node as the controller, so prefer the quorum's leader.
     let (controller, quorum) = match cluster.through_failover(quorum::describe) {
         Ok(quorum) => (quorum.leader, Some(quorum)),
@@ -164,7 +177,7 @@ pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
         }
     }
     let controller = Some(controller).filter(|node| *node >= 0);
-    Ok(ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() })
+    ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() }
 }
 
 /// Builds the status of a controller-only node from the quorum leader's description. The node is
@@ -197,15 +210,7 @@ pub fn own_settings(
     (node, address): (i32, &str),
     names: Option<&[&str]>,
 ) -> Result<BTreeMap<String, String>, ClientError> {
-    let name = node.to_string();
-    let resources = [DescribeConfigsResource {
-        resource_type: Resource::Broker(node).kind(),
-        resource_name: &name,
-        configuration_keys: names.map(Array::new),
-    }];
-    let request =
-        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
-    let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
+    let answer = describe_node(cluster, (node, address), names)?;
     let mut values = BTreeMap::new();
     for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
         answer.check(result.error_code, || format!("could not describe node {node}"))?;
@@ -217,6 +222,46 @@ pub fn own_settings(
         values.extend(set.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     Ok(values)
+}
+
+fn describe_node(
+    cluster: &mut Cluster,
+    (node, address): (i32, &str),
+    names: Option<&[&str]>,
+) -> Result<Answer, ClientError> {
+    let name = node.to_string();
+    let resources = [DescribeConfigsResource {
+        resource_type: Resource::Broker(node).kind(),
+        resource_name: &name,
+        configuration_keys: names.map(Array::new),
+    }];
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
+    cluster.ask_at_most(address, i16::MAX, &request)
+}
+
+/// Returns a broker's JSON document for `query`. It is empty if the broker offers no figures.
+///
+/// # Errors
+///
+/// Fails if the broker does not respond, or refuses the query.
+pub fn figures(
+    cluster: &mut Cluster,
+    node: (i32, &str),
+    query: &str,
+) -> Result<String, ClientError> {
+    let answer = describe_node(cluster, node, Some(&[&format!("{FIGURES}{query}")]))?;
+    let mut document = String::new();
+    for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
+        if result.error_code != 0 {
+            let what = format!("could not read the figures of node {}", node.0);
+            return Err(ClientError::refused(what, result.error_code, result.error_message));
+        }
+        document.extend(
+            result.configs.iter().filter(|it| it.name == FIGURES).filter_map(|it| it.value),
+        );
+    }
+    Ok(document)
 }
 
 /// Asks a broker listener or a controller listener which program the node runs.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::coordinator::{Coordinated, find_coordinator};
 use super::groups::NamedPartition;
 use super::transactor::Transactor;
-use super::{ClientError, Cluster, TransactionOptions};
+use super::{ClientError, Cluster, TopicInfo, TransactionOptions};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
@@ -274,6 +274,43 @@ pub fn hanging_in(
     let place = |open: &PartitionTransaction| (open.partition.1, open.start_offset);
     still_open.retain(|open| suspects.iter().any(|suspect| place(suspect) == place(open)));
     Ok(still_open)
+}
+
+/// Like [`hanging_in`] for many topics. One request to each leader finds those with open transactions.
+///
+/// # Errors
+///
+/// Fails if a broker or coordinator does not respond.
+pub fn hanging_among(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+) -> Result<Vec<PartitionTransaction>, ClientError> {
+    let mut led: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
+    for (name, info) in
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)))
+    {
+        led.entry(info.leader).or_default().entry(name).or_default().push(info.index);
+    }
+    let mut suspects = BTreeSet::new();
+    for (leader, partitions) in &led {
+        let topics = partitions
+            .iter()
+            .map(|(name, all)| TopicRequest { name, partition_indexes: Array::new(all) });
+        let topics: Vec<_> = topics.collect();
+        let answer =
+            cluster.ask_node(*leader, &DescribeProducersRequest { topics: Array::new(&topics) })?;
+        for topic in answer.decode::<DescribeProducersResponse<'_>>()?.topics {
+            // The closer look retries a partition that has failed, or reports its error.
+            let needs_look = topic.partitions.iter().any(|partition| {
+                partition.error_code != 0
+                    || partition.active_producers.iter().any(|it| it.current_txn_start_offset >= 0)
+            });
+            suspects.extend(needs_look.then(|| topic.name.to_owned()));
+        }
+    }
+    let hanging: Result<Vec<_>, _> =
+        suspects.iter().map(|name| hanging_in(cluster, name)).collect();
+    Ok(hanging?.concat())
 }
 
 /// Fences the producer of a transactional id, and waits for its transaction to end. An open

@@ -6,6 +6,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::report::{Distribution, NOT_CONSUMED, Part};
+use crate::config::LatencyObjective;
 
 /// Fraction of the offered rate that must be acknowledged for a run to pass.
 const KEPT: f64 = 0.98;
@@ -71,29 +72,9 @@ impl FromStr for Objective {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        const HELP: &str = "write ack.p99<5ms, e2e.p99.9<20ms or e2e.max<1s";
-        let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
-        let parts = compact.split_once('<').and_then(|(what, limit)| {
-            let (measure, quantile) = what.split_once('.')?;
-            Some((measure, quantile, limit))
-        });
-        let (measure, quantile, limit) = parts.ok_or(HELP)?;
-        let measure = match measure {
-            "ack" => Measure::Ack,
-            "e2e" => Measure::EndToEnd,
-            _ => return Err(HELP.to_owned()),
-        };
-        let percent = match quantile {
-            "max" => Some(100.0),
-            _ => quantile.strip_prefix('p').and_then(|number| number.parse::<f64>().ok()),
-        };
-        let percent = percent.filter(|percent| (0.0..=100.0).contains(percent)).ok_or(HELP)?;
-        let units = [("ms", 1.0), ("us", 1e-3), ("s", 1e3)];
-        let limit = units.iter().find_map(|(unit, factor)| {
-            limit.strip_suffix(unit)?.parse::<f64>().ok().map(|number| number * factor)
-        });
-        let limit_ms = limit.filter(|limit| limit.is_finite() && *limit > 0.0).ok_or(HELP)?;
-        Ok(Self { measure, share: percent / 100.0, limit_ms, text: compact })
+        let LatencyObjective { is_end_to_end, share, limit_ms, text } = text.parse()?;
+        let measure = if is_end_to_end { Measure::EndToEnd } else { Measure::Ack };
+        Ok(Self { measure, share, limit_ms, text: text.to_string() })
     }
 }
 

@@ -56,7 +56,10 @@ impl Outline {
     }
 
     fn ours(&mut self, depth: usize, found: &Struct, all: &[Struct], context: Versions) {
-        for field in &found.fields {
+        // Kafka skips our own tagged fields.
+        let is_own =
+            |field: &&Field| field.name.starts_with("millstream_") && field.tag >= Some(10_000);
+        for field in found.fields.iter().filter(|field| !is_own(field)) {
             let Some(present) = field.versions.intersection(context) else { continue };
             self.field(depth, &field.name, &our_type(field), present, &notes(field, context));
             if let Type::Struct(name) = field.kind.element() {

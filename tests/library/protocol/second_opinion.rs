@@ -39,7 +39,9 @@ fn words(value: &impl Debug) -> Vec<String> {
         }
         rest = &rest[length..];
     }
-    while let Some(at) = words.iter().position(|word| word == "unknown_tagged_fields") {
+    // Each codec has an empty collection that the other lacks.
+    let is_unshared = |word: &String| word == "unknown_tagged_fields" || word == "millstream_usage";
+    while let Some(at) = words.iter().position(is_unshared) {
         words.drain(at..at + 3);
     }
     words

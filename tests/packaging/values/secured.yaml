@@ -15,6 +15,7 @@ metrics:
   prometheusRule: {enabled: true, labels: {release: monitoring}, disabled: [MillstreamClientsRejected]}
   dashboard: {enabled: true}
 config:
+  latency.objectives: ack.p99<60s
   wal.bytes.max: 33554432
   socket.request.max.bytes: 4194304
   offsets.topic.num.partitions: 3

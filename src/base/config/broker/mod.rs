@@ -2,6 +2,7 @@
 //! and dynamic alterations.
 
 mod alone;
+mod balancing;
 mod cluster;
 mod coordination;
 mod directories;
@@ -18,12 +19,13 @@ mod storage;
 
 use std::collections::BTreeMap;
 
+pub use self::balancing::{BALANCING, BalancingMeasure, BalancingSettings};
 pub use self::cluster::{ClusterSettings, RUNS_STANDALONE};
 pub use self::coordination::{
     Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups, TransactionSettings,
 };
 pub use self::network::NetworkSettings;
-pub use self::operation::{LogFormat, OperationSettings};
+pub use self::operation::{ConsoleSettings, LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;
 pub use self::replicas::ReplicationSettings;
 pub use self::security::{
@@ -73,6 +75,7 @@ pub struct BrokerSettings {
     /// Set if the settings name other nodes or lack the broker role: the node cannot run standalone.
     pub needs_other_nodes: bool,
     pub replication: ReplicationSettings,
+    pub balancing: BalancingSettings,
     pub network: NetworkSettings,
     pub security: SecuritySettings,
     /// The data directories, at least one.
@@ -236,6 +239,7 @@ impl BrokerSettings {
             cluster,
             needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
             replication: replicas::read(&reader, notices)?,
+            balancing: balancing::read(&reader)?,
             security: security::read(&reader, &layers, &listeners, notices)?,
             listeners: listeners.for_clients,
             storage: storage::read(&reader, network.request_bytes_max)?,

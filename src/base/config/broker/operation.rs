@@ -6,6 +6,8 @@ use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 use crate::config::security_options::Secret;
 
+const RECORDS: &str = "console.records.enable";
+
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogFormat {
@@ -13,6 +15,14 @@ pub enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ConsoleSettings {
+    pub is_enabled: bool,
+    /// `None` leaves it to the viewer's login and to the address of the admin port.
+    pub shows_records: Option<bool>,
+    pub allows_changes: bool,
 }
 
 /// Settings for the admin port and for logging.
@@ -28,6 +38,7 @@ pub struct OperationSettings {
     pub admin_token: Option<Secret>,
     /// The names in `admin.allowed.hosts`.
     pub admin_hosts: Vec<String>,
+    pub console: ConsoleSettings,
     pub log_format: LogFormat,
     /// Minimum level that is logged, as a `tracing` level name.
     pub log_level: String,
@@ -45,6 +56,13 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingErro
             .filter(|it| !it.is_empty())
             .map(Secret),
         admin_hosts: reader.list("admin.allowed.hosts")?,
+        console: ConsoleSettings {
+            is_enabled: reader.boolean("console.enable")?,
+            shows_records: (!reader.is_null(RECORDS))
+                .then(|| reader.boolean(RECORDS))
+                .transpose()?,
+            allows_changes: reader.boolean("console.changes.enable")?,
+        },
         log_format: if json { LogFormat::Json } else { LogFormat::Text },
         log_level: reader.text("log.level")?,
         is_in_maintenance: reader.boolean("maintenance.enable")?,

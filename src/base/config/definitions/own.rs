@@ -29,6 +29,37 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "A bearer token that the admin port accepts as a login, for example from Prometheus."),
     row("admin.allowed.hosts", List, Some(""), ItemsOrNone, ReadOnly, Effective,
         "Further host names under which the admin port may be requested."),
+    row("console.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
+        "Whether the admin port serves the web console, and the node keeps an hour of its groups' \
+         lag for it."),
+    row("console.records.enable", Boolean, None, Any, ReadOnly, Effective,
+        "Whether the console shows records; if unset, it shows them after a login, or if the admin \
+         port is on loopback."),
+    row("console.changes.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether viewers of the console may create topics, change settings, produce, reset offsets \
+         and move partitions."),
+    row("latency.objectives", List, Some(""), ItemsOrNone, ClusterWide, Effective,
+        "Up to four limits on the time until a produce request is acknowledged, such as \
+         ack.p99<5ms, for all topics that have none of their own."),
+    row("replica.balancing", Text, Some("off"), OneOf(&["off", "bytes", "load"]), ClusterWide,
+        Effective,
+        "Whether the controller moves replicas to even out the brokers' bytes on disk or bytes \
+         written per second, and replaces the replicas of dead brokers."),
+    row("replica.balancing.bytes.per.second", Long, Some("52428800"), from(1024), ClusterWide,
+        Effective,
+        "The rate at which a broker sends, and receives, the old records of moving partitions \
+         while replica.balancing is on."),
+    row("replica.balancing.replace.delay.ms", Long, Some("1800000"), between(-1, 1 << 38),
+        ClusterWide, Effective,
+        "How long a broker must be down before replica.balancing replaces its replicas; -1 means \
+         never."),
+    row("replica.balancing.interval.ms", Int, Some("30000"), from(100), ClusterWide, Effective,
+        "How often brokers report the sizes of their partitions, and the controller compares the \
+         brokers."),
+    row("replica.balancing.base.bytes", Long, Some("16777216"), between(0, 1 << 40), ClusterWide,
+        Effective,
+        "The weight that each replica has in addition to its size, so that empty partitions are \
+         spread too; a thousandth of it is added to a write rate."),
     row("super.users", Text, Some(""), Any, ReadOnly, Effective,
         "The principals that may do everything, separated by semicolons."),
     row("allow.everyone.if.no.acl.found", Boolean, Some("false"), Any, ReadOnly, Effective,
@@ -100,4 +131,8 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
         Effective,
         "Whether a write is acknowledged once it is on disk, or milliseconds earlier, once it is \
          in memory."),
+    inheriting("latency.objectives", List, Some(""), ItemsOrNone, &[same("latency.objectives")],
+        Effective,
+        "Up to four limits on the time until a produce request is acknowledged, such as \
+         ack.p99<5ms."),
 ];

@@ -1,9 +1,12 @@
 //! AlterPartition and AssignReplicasToDirs: brokers report changes of their replicas.
 
 use super::InOffice;
-use crate::controller::{ActiveController, ControlError, InSyncProposal};
+use crate::controller::{
+    ActiveController, ControlError, InSyncProposal, PartitionUsage, UsageReport,
+};
 use crate::protocol::messages::alter_partition::{
-    AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, TopicResult,
+    AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, ShardUsage,
+    TopicResult,
 };
 use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
@@ -34,6 +37,9 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     let response =
         AlterPartitionResponse { error_code: error_code(&controller), ..Default::default() };
     let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    for usage in request.millstream_usage {
+        controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
+    }
     let mut decided = Vec::new();
     for topic in request.topics {
         let partitions = topic.partitions.iter();
@@ -48,6 +54,20 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     });
     let topics: Vec<_> = topics.collect();
     ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
+}
+
+fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {
+    let bytes = |count: i64| u64::try_from(count).ok();
+    let partitions = usage.led.iter().map(|it| PartitionUsage {
+        id: TopicPartition {
+            topic: it.topic_id,
+            partition: PartitionIndex::new(it.partition_index),
+        },
+        size_bytes: bytes(it.size_bytes).unwrap_or(0),
+        appended_bytes: bytes(it.appended_bytes).unwrap_or(0),
+    });
+    let disk = bytes(usage.free_bytes).zip(bytes(usage.total_bytes));
+    UsageReport { disk, partitions: partitions.collect() }
 }
 
 /// Applies one partition's change. Returns the partition's result with an empty `isr`, and the

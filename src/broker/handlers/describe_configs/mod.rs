@@ -5,6 +5,7 @@
 //! `RUST_LOG` is read once at startup. Unlike in Kafka, the response size is bounded, and only the
 //! first occurrence of a repeated resource is described.
 
+mod figures;
 mod id_shortage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 && ctx.holds_on_cluster(frame.requester, AclOperation::DescribeConfigs) =>
         {
             id_shortage::handle(ctx, frame)
+        }
+        Ok(request) if let Some(query) = figures::query(ctx, &request) => {
+            figures::handle(ctx, frame, query)
         }
         _ => serve(ctx, frame, ctx.settings),
     }
@@ -411,8 +415,8 @@ mod tests {
             asked(4, 2, "orders", keys, |result| {
                 let names: Vec<_> = result.configs.iter().map(|row| row.name).collect();
                 assert!(names.is_sorted());
-                // Kafka 4.3 has 33 topic settings; Millstream adds one, and one of Kafka 4.4.
-                assert_eq!(names.len(), 35);
+                // Kafka 4.3 has 33 topic settings; Millstream adds two, and one of Kafka 4.4.
+                assert_eq!(names.len(), 36);
                 assert!(names.contains(&"ack.durability"));
                 let row = result.configs.iter().find(|row| row.name == "retention.ms").unwrap();
                 assert_eq!((row.value, row.config_source), (Some("1000"), 1));

@@ -29,6 +29,7 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::record::{Codec, Compression};
+use crate::request::TopicUse;
 use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{ask_error_code, session_error_code};
@@ -197,6 +198,9 @@ where
     };
     if ctx.has_authorizer() {
         fetch.authorize(ctx, frame.requester);
+    }
+    for id in fetch.items.iter().filter_map(|item| item.id) {
+        ctx.note_use(frame, (id.topic, TopicUse::Consume));
     }
     if fetch.read(ctx) == Progress::Waiting {
         return Handled::Pending(Box::new(fetch).into());

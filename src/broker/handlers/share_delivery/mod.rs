@@ -24,6 +24,7 @@ use crate::partitions::delivery::{
 use crate::protocol::messages::share_acknowledge::ShareAcknowledgeRequest;
 use crate::protocol::messages::share_fetch::ShareFetchRequest;
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::TopicUse;
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
@@ -73,6 +74,7 @@ fn begin_fetch(
     check_partition_count(request.forgotten_topics_data.iter().map(|it| it.partitions.len()))?;
     let (mut named, mut acknowledged, mut has_batches) = (Vec::new(), BTreeMap::new(), false);
     for topic in request.topics {
+        note_use(ctx, frame, topic.topic_id);
         for partition in topic.partitions {
             let id = partition_id(topic.topic_id, partition.partition_index);
             let batches = partition.acknowledgement_batches.iter();
@@ -101,6 +103,16 @@ fn begin_fetch(
     };
     let terms = Some(terms).filter(|_| epoch != CLOSING_EPOCH && !request.is_renew_ack);
     Ok(ShareExchange::begin(ctx, frame, (key, epoch, call), acknowledged, terms))
+}
+
+fn note_use(ctx: &mut Context<'_>, frame: &Frame<'_>, topic: Uuid) {
+    let (topics, used) = (ctx.topics, (topic, TopicUse::Consume));
+    if !frame.topics.has(used)
+        && let Some(entry) = topics.by_id(topic)
+        && ctx.sees(frame.requester, AclOperation::Read, AclResource::Topic, &entry.topic.name)
+    {
+        ctx.note_use(frame, used);
+    }
 }
 
 fn begin_acknowledge(

@@ -162,7 +162,7 @@ impl Shard {
             && view.controller != self.parts.cluster.controller
         {
             self.caller().hang_up(|lane, address| {
-                matches!(lane, Lane::Heartbeat | Lane::Controller(_) | Lane::InSync)
+                matches!(lane, Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage)
                     && address != active
             });
         }
@@ -232,6 +232,8 @@ impl Shard {
                         });
                     }
                 }
+                // The next report makes up for one that has failed.
+                Lane::Usage => {}
                 Lane::Letters(_) => {
                     self.with_delivery(now, |host| host.letters_produced(token, result))
                 }

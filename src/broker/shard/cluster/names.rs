@@ -40,7 +40,7 @@ impl Caller<'_> {
         match lane {
             Lane::Fetcher(leader) => Some(leader),
             Lane::Quorum(_) => self.node?.quorum.controller_at(to),
-            Lane::Heartbeat | Lane::Controller(_) | Lane::InSync => {
+            Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage => {
                 let controller = self.parts.cluster.controller.as_ref();
                 controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
             }

@@ -12,7 +12,7 @@ use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
 use crate::protocol::messages::list_offsets::ListOffsetsResponse;
 use crate::protocol::{CallResponse, CallResult, ErrorCode, Records};
 use crate::replication::{
-    FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, OffsetLookup,
+    FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, MoveThrottle, OffsetLookup,
     ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
 };
 use crate::shard::{Effects, Parts};
@@ -33,7 +33,8 @@ pub(in crate::shard) struct Following {
     fetchers: BTreeMap<NodeId, ReplicaFetcher>,
     leaders: Map<TopicPartition, (NodeId, LeaderEpoch)>,
     pub(super) throttle: ReplicationThrottle,
-    bytes_in: u64,
+    pub(super) moves: MoveThrottle,
+    pub(in crate::shard) bytes_in: u64,
     last_token: u64,
 }
 
@@ -105,6 +106,7 @@ struct FetcherHost<'a> {
     leader: NodeId,
     fetcher: &'a mut ReplicaFetcher,
     throttle: &'a mut ReplicationThrottle,
+    moves: &'a mut MoveThrottle,
     bytes_in: &'a mut u64,
     parts: &'a mut Parts,
     effects: &'a mut Effects,
@@ -112,9 +114,18 @@ struct FetcherHost<'a> {
 
 impl ReplicaHost<'_> {
     fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
-        let Following { fetchers, throttle, bytes_in, .. } = &mut *self.following;
+        let Following { fetchers, throttle, moves, bytes_in, .. } = &mut *self.following;
         let (fetcher, parts) = (fetchers.get_mut(&leader)?, &mut *self.parts);
-        Some(FetcherHost { now, leader, fetcher, throttle, bytes_in, parts, effects: self.effects })
+        Some(FetcherHost {
+            now,
+            leader,
+            fetcher,
+            throttle,
+            moves,
+            bytes_in,
+            parts,
+            effects: self.effects,
+        })
     }
 
     pub(super) fn tick_following(&mut self, now: Now) {
@@ -191,8 +202,8 @@ impl FetcherHost<'_> {
                 return;
             }
             let position = self.log(slot).position(committed.start);
-            let may_pause = position.offset < committed.end && self.throttling(id) == Some(false);
-            let step = match self.throttle.pause(now).filter(|_| may_pause) {
+            let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
+            let step = match pause.flatten() {
                 Some(pause) => FollowerStep::PauseUntil(now.after(pause.min(THROTTLE_PAUSE_MAX))),
                 None => FollowerStep::Fetch(position),
             };
@@ -217,6 +228,24 @@ impl FetcherHost<'_> {
                 !state.in_sync_replicas.contains(&own) && !state.eligible_leaders.contains(&own)
             });
         FollowerLog::of(partition, is_dispensable)
+    }
+
+    /// How long a replica that lags behind the leader's high watermark `end` has to wait.
+    fn pause(&mut self, id: TopicPartition, end: Offset) -> Option<Duration> {
+        let (now, own) = (self.now.instant, self.parts.identity.node);
+        let throttled = self.throttle.pause(now).filter(|_| self.throttling(id) == Some(false));
+        let moving = self
+            .move_rate(id)
+            .and_then(|rate| self.moves.pause(now, rate, (id, own), end.get().unsigned_abs()));
+        throttled.max(moving)
+    }
+
+    /// The broker's rate for moves, if it applies to this replica.
+    fn move_rate(&self, id: TopicPartition) -> Option<u64> {
+        let Parts { settings, store, image, identity, .. } = &*self.parts;
+        let rate = MoveThrottle::rate(&settings.balancing, store.is_yielding(self.now.instant))?;
+        let state = image.partition(id).filter(|it| it.adding_replicas.contains(&identity.node))?;
+        (!state.in_sync_replicas.contains(&identity.node)).then_some(rate)
     }
 
     /// Returns `None` if the replica is not subject to the replication throttle, and otherwise
@@ -331,12 +360,19 @@ impl FetcherHost<'_> {
         if !batches.is_empty() && store.is_ending_move(slot) {
             return self.back_off(id, &"it is being moved to another log directory");
         }
+        let before = store.partition(slot).end().offset;
         if store.append_fetched(slot, batches, response_bytes, self.now).is_err() {
             return self.back_off(id, &"this node's disk is full");
         }
         *self.bytes_in += batches.len() as u64;
         if let Some(is_in_sync) = self.throttling(id) {
             self.throttle.charge(self.now.instant, batches.len() as u64, is_in_sync);
+        }
+        if self.move_rate(id).is_some() {
+            let offsets =
+                self.parts.store.partition(slot).end().offset.get().abs_diff(before.get());
+            let replica = (id, self.parts.identity.node);
+            self.moves.charge(self.now.instant, replica, offsets.max(1), batches.len() as u64);
         }
         self.fetcher.progressed(id);
     }

@@ -6,6 +6,7 @@ mod leading;
 mod repair;
 mod roles;
 mod space;
+mod usage;
 
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
@@ -43,7 +44,7 @@ pub(super) fn deadline(
     health: &ShardHealth,
     parts: &Parts,
 ) -> Option<Instant> {
-    let others = [following.deadline(), parts.store.scrubbing_deadline()];
+    let others = [following.deadline(), parts.store.scrubbing_deadline(), usage::deadline(parts)];
     let due = leading::deadline(parts).min(health.deadline(parts));
     parts.is_running().then(|| others.into_iter().flatten().fold(due, Instant::min))
 }
@@ -56,6 +57,9 @@ impl ReplicaHost<'_> {
     /// Sends the calls of leaders and followers that are due, and advances the scrub.
     pub(super) fn tick(&mut self, now: Now) {
         self.alter_partitions(now);
+        if usage::deadline(self.parts).is_some_and(|due| due <= now.instant) {
+            self.report_usage(now);
+        }
         self.tick_following(now);
         self.parts.store.tick_scrubbing(now.instant);
     }

@@ -150,5 +150,30 @@ impl Roles<'_> {
         };
         self.parts.leading.throttle.set_rate(now.instant, share(settings.leader_rate, led));
         self.following.throttle.set_rate(now.instant, share(settings.follower_rate, followed));
+        self.share_move_rate();
+    }
+
+    /// Tells the throttles of moves which replicas this shard sends and receives.
+    fn share_move_rate(&mut self) {
+        let Parts { image, settings, topics, placement, shard, identity, leading, .. } =
+            &mut *self.parts;
+        let may_throttle = settings.balancing.measure.is_some() || topics.has_objectives();
+        let (mut sent, mut received) = (Vec::new(), Vec::new());
+        for (id, state) in image.topics().take_while(|_| may_throttle).flat_map(|it| it.states()) {
+            for node in
+                state.adding_replicas.iter().filter(|it| !state.in_sync_replicas.contains(it))
+            {
+                sent.extend((state.leader == identity.node).then_some((id, *node)));
+                received.extend((*node == identity.node).then_some((id, *node)));
+            }
+        }
+        for (throttle, mut replicas) in
+            [(&mut leading.moves, sent), (&mut self.following.moves, received)]
+        {
+            let all = replicas.len();
+            replicas.retain(|(id, _)| placement.owner(*id) == *shard);
+            replicas.sort_unstable();
+            throttle.set_moves(&replicas, all);
+        }
     }
 }

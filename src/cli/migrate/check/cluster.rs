@@ -9,6 +9,7 @@ use crate::cli::output::Progress;
 use crate::cli::{CliError, stalls, units};
 use crate::client::configs::{self, in_sync_minimums};
 use crate::client::{ClientError, Cluster, TopicInfo, nodes};
+use crate::config::OBJECTIVES;
 use crate::metadata::{METADATA_VERSION, metadata_level};
 use crate::migration::{Obstacle, ObstacleKind, features_beyond_kafka, features_beyond_millstream};
 
@@ -34,7 +35,8 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
     Ok(report)
 }
 
-/// The topics whose guarantee changes under Kafka, which has no `ack.durability`.
+/// The topics whose guarantee changes under Kafka, which has neither `ack.durability` nor
+/// `latency.objectives`.
 fn durability(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<Obstacle>, ClientError> {
     let settings = configs::topic_settings(cluster, topics, DURABILITY)?;
     let own = settings.iter().filter(|(_, (_, is_own))| *is_own).map(|(name, _)| &**name);
@@ -42,19 +44,24 @@ fn durability(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<Obstacl
         settings.get(&topic.name).is_some_and(|(value, _)| value != "memory")
             && topic.partitions.iter().any(|it| it.replicas.len() == 1)
     });
-    let own = named(own).map(|names| {
+    let dropped = |setting: &str, names: &str| {
         let problem = format!(
-            "{DURABILITY} is set for {names}: Kafka drops it, or refuses to change their settings"
+            "{setting} is set for {names}: Kafka drops it, or refuses to change their settings"
         );
-        (problem, format!("run `millstream configs delete --topic TOPIC {DURABILITY}`"))
-    });
+        (problem, format!("run `millstream configs delete --topic TOPIC {setting}`"))
+    };
+    let own = named(own).map(|names| dropped(DURABILITY, &names));
     let exposed = named(exposed.map(|topic| &*topic.name)).map(|names| {
         let problem =
             format!("Kafka will acknowledge the only copy of {names} before it is on disk");
         (problem, "add replicas, or set flush.messages=1".to_owned())
     });
+    let objectives = configs::topic_settings(cluster, topics, OBJECTIVES)?;
+    let objectives = objectives.iter().filter(|(_, (_, is_own))| *is_own);
+    let objectives =
+        named(objectives.map(|(name, _)| &**name)).map(|names| dropped(OBJECTIVES, &names));
     let warning = |(problem, cure)| Obstacle::new(ObstacleKind::Setting, problem, cure);
-    Ok(own.into_iter().chain(exposed).map(warning).collect())
+    Ok(own.into_iter().chain(objectives).chain(exposed).map(warning).collect())
 }
 
 fn subject(fleet: &Fleet) -> String {

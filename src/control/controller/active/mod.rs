@@ -5,6 +5,7 @@
 //! metadata log, holds each response until they are committed, and drops the controller when the
 //! node loses leadership.
 
+mod balancing;
 mod election;
 mod error;
 mod lost_replicas;
@@ -19,6 +20,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::balancing::ReplicaBalancer;
+pub use self::balancing::{PartitionUsage, UsageReport};
 use self::election::ElectionSettings;
 pub use self::error::{ControlError, NOT_CONTROLLER};
 pub use self::partitions::{ElectionKind, InSyncProposal};
@@ -74,6 +77,7 @@ pub struct ActiveController {
     changed_at: Instant,
     rebalance_at: Option<Instant>,
     token_sweep: TokenSweep,
+    balancer: ReplicaBalancer,
 }
 
 /// Leaves out the queued batches, whose records may be credentials.
@@ -120,6 +124,7 @@ impl ActiveController {
             last_tick: now.instant,
             idle_since: (log_end, now.instant),
             token_sweep: TokenSweep::default(),
+            balancer: ReplicaBalancer::new(settings.balancing),
         };
         if loader.is_in_transaction() {
             controller.write(vec![RecordEncoder::abort_transaction()]);
@@ -132,6 +137,7 @@ impl ActiveController {
         controller.pin_in_sync_min();
         controller.settle_partitions(None);
         controller.inherit_sessions(now.instant);
+        controller.configure_balancer(settings);
         controller
     }
 
@@ -176,6 +182,7 @@ impl ActiveController {
             let interval = self.settings.leader_rebalance.filter(|_| is_done).unwrap_or_default();
             self.rebalance_at = Some(now.after(interval.max(REBALANCE_PAUSE)));
         }
+        self.tick_balancer(now);
         if self.idle_since.0 != self.next_offset {
             (self.idle_since, self.changed_at) = ((self.next_offset, now), now);
         } else if self.no_op_at().is_some_and(|due| due <= now) {
@@ -188,7 +195,7 @@ impl ActiveController {
     pub fn deadline(&self) -> Option<Instant> {
         let sweep_at = self.token_sweep.deadline(self.head());
         let all = [self.sessions_deadline(), self.rebalance_at, self.no_op_at(), sweep_at];
-        all.into_iter().flatten().min()
+        all.into_iter().flatten().chain(self.balancer.deadline()).min()
     }
 
     /// When the next `NoOp` record is due. These records keep an idle log growing, so that a stuck
@@ -212,7 +219,8 @@ impl ActiveController {
             let others = election::without(&self.voters, &[self.node]);
             features::decide(image, &others, updates, *validate_only)
         } else {
-            let policy = Policy { settings, broker: self.node, log_directories: Vec::new() };
+            let (broker, voters) = (self.node, &self.voters);
+            let policy = Policy { settings, broker, voters, log_directories: Vec::new() };
             super::decide(image, &policy, &mut self.prng, command)
         };
         self.write_records(&decision.records);
@@ -222,6 +230,12 @@ impl ActiveController {
         if has_new_rules && !decision.records.is_empty() {
             self.pin_in_sync_min();
             self.settle_partitions(None);
+        }
+        let is_for_brokers = |record: &MetadataRecord| {
+            matches!(record, MetadataRecord::Setting { resource_type: resource_type::BROKER, .. })
+        };
+        if decision.records.iter().any(is_for_brokers) {
+            self.configure_balancer(settings);
         }
         decision.answer
     }

@@ -12,7 +12,7 @@ use super::timers::Timer;
 use super::turn::Turn;
 use super::{
     AppendFailure, ConsumerHeartbeat, ConsumerHeartbeatRequest, Effect, GroupError, Groups,
-    JoinRefused, JoinRequest, LeaveRequest, Left, Refused, ReplyId, Request, Response,
+    JoinRefused, JoinRequest, LeaveRequest, Left, Rebalance, Refused, ReplyId, Request, Response,
     StreamsHeartbeat, StreamsHeartbeatRequest, SyncRequest, TopicScreen,
 };
 use crate::types::Now;
@@ -74,6 +74,17 @@ impl Groups {
             _ if is_new_protocol => {
                 self.serve_members(now, &id, VecDeque::from([(request, reply)]), out);
             }
+            group if matches!(request, Request::Join(_) | Request::Leave(_)) => {
+                let classic = group.and_then(Group::classic);
+                let is_known =
+                    |id: &str| classic.as_ref().is_some_and(|it| it.members.get(id).is_some());
+                let rebalance = Rebalance::by_request(now, &request, is_known);
+                let before = self.rebalances_begun(&id);
+                self.serve_classic(now, request, reply, out);
+                if self.rebalances_begun(&id) > before {
+                    self.rebalances.add(&id, rebalance);
+                }
+            }
             _ => self.serve_classic(now, request, reply, out),
         }
     }
@@ -88,7 +99,7 @@ impl Groups {
         let (groups, mut turn) = self.split(now, out);
         let new = || Group::new(Arc::clone(id));
         let group = groups.entry(Arc::clone(id)).or_insert_with(new);
-        let mut draft = Draft::default();
+        let (mut draft, mut begun) = (Draft::default(), None);
         group.finish_state_job(&mut turn, &mut draft, &mut requests);
         while !draft.is_full()
             && let Some((request, reply)) = requests.pop_front()
@@ -97,9 +108,14 @@ impl Groups {
             else {
                 continue;
             };
-            let records = draft.record_count();
+            let (records, before) = (draft.record_count(), group.kind.rebalances_begun());
             match group.answer_member(&mut turn, &mut draft, &request) {
-                Some(response) => draft.answers.push((reply, response)),
+                Some(response) => {
+                    if begun.is_none() && group.kind.rebalances_begun() > before {
+                        begun = Some(Rebalance::by_request(now, &request, |_| false));
+                    }
+                    draft.answers.push((reply, response));
+                }
                 None => {
                     draft.converts = draft.record_count() > records;
                     requests.push_front((request, reply));
@@ -108,6 +124,7 @@ impl Groups {
             }
         }
         let rest = group.submit(&mut turn, draft, requests);
+        begun.into_iter().for_each(|rebalance| self.rebalances.add(id, rebalance));
         self.drop_if_vacant(id);
         for (request, reply) in rest {
             self.serve_member(now, request, reply, out);

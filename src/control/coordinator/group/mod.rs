@@ -22,6 +22,7 @@ mod member_requests;
 mod offsets;
 mod ownership;
 mod pending;
+mod rebalances;
 mod records;
 mod refusal;
 mod report;
@@ -39,6 +40,7 @@ mod timers;
 mod turn;
 
 pub use self::error::{GroupError, Refused};
+pub use self::rebalances::Rebalance;
 pub use self::report::GroupReport;
 pub use self::request::{
     CommitPartition, CommitRequest, CommitTopic, ConsumerHeartbeatRequest, DeleteOffsetsRequest,
@@ -75,6 +77,7 @@ use self::append::{Append, Appends, OffsetChange};
 use self::cluster::Cluster;
 use self::kind::{Group, Kind};
 use self::pending::PendingIndex;
+use self::rebalances::RebalanceLog;
 use self::records::Replayed;
 use self::timers::{Timer, Timers};
 use crate::coordinator::share::ShareRequest;
@@ -123,6 +126,7 @@ pub struct Groups {
     timers: Timers,
     appends: Appends,
     pending: PendingIndex,
+    rebalances: RebalanceLog,
     /// The last group visited by the expiration scan in progress.
     expired_until: Option<Arc<str>>,
 }
@@ -140,6 +144,7 @@ impl Groups {
             timers: Timers::default(),
             appends: Appends::default(),
             pending: PendingIndex::default(),
+            rebalances: RebalanceLog::default(),
             expired_until: None,
         }
     }

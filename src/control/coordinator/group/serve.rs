@@ -15,8 +15,8 @@ use super::timers::Timer;
 use super::turn::Turn;
 use super::{
     AppendFailure, CommitRequest, DeleteOffsetsRequest, DescribedGroup, Effect, FetchGroup,
-    FetchedGroup, GroupError, GroupState, Groups, ListRequest, ListedGroup, NEXT_TURN, Refused,
-    ReplyId, Request, Response, TransactionalProducer, commit, expiration,
+    FetchedGroup, GroupError, GroupState, Groups, ListRequest, ListedGroup, NEXT_TURN, Rebalance,
+    Refused, ReplyId, Request, Response, TransactionalProducer, commit, expiration,
 };
 use crate::planted::{Bug, planted};
 use crate::types::Now;
@@ -356,6 +356,7 @@ impl Groups {
         if group.changing.is_some() {
             return turn.set_timer(timer.clone(), CHANGING_WAIT);
         }
+        let before = group.kind.rebalances_begun();
         match (&mut group.kind, timer) {
             (Kind::Consumer(_), timer) => group.consumer_due(&mut turn, timer),
             (Kind::Streams(_), timer) => group.streams_due(&mut turn, timer),
@@ -364,6 +365,9 @@ impl Groups {
             (Kind::Classic(group), Timer::Sync(_)) => group.sync_timed_out(&mut turn),
             (Kind::Classic(group), Timer::Member(_, id)) => group.session_ended(&mut turn, id),
             (Kind::Classic(_), timer) => unreachable!("{timer:?} is of the other protocol"),
+        }
+        if group.kind.rebalances_begun() > before {
+            self.rebalances.add(id, Rebalance::by_timer(now, timer));
         }
         self.drop_if_vacant(id);
     }

@@ -75,7 +75,7 @@ fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
 }
 
 /// A new nonce or salt.
-pub(super) fn random_text() -> String {
+pub(crate) fn random_text() -> String {
     base36(&random::<17>())
 }
 

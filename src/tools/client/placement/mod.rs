@@ -115,10 +115,8 @@ impl PlacementGoal {
         Ok(moves)
     }
 
-    /// Counts the other replicas in the same rack as `node`.
     fn rack_mates(&self, node: i32, replicas: &[i32]) -> usize {
-        let Some(rack) = self.racks.get(&node) else { return 0 };
-        replicas.iter().filter(|it| **it != node && self.racks.get(it) == Some(rack)).count()
+        crate::spread::rack_mates(&self.racks, node, replicas)
     }
 
     fn best_addition(&self, replicas: &[i32], load: &BrokerCounts) -> Option<i32> {

@@ -1,20 +1,11 @@
-//! Evens out the bytes or the load of brokers by moving and exchanging replicas.
-//!
-//! Each step narrows the gap between two brokers, so the sum of the squares of the brokers' weights
-//! falls and planning ends. The plan for a balanced cluster is empty.
+//! Plans by the bytes or the load of partitions, instead of their number.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::PlacementGoal;
 use crate::client::groups::NamedPartition;
 use crate::client::reassignments::ReplicaMove;
-
-/// The brokers are even if they differ by at most this part of the lightest one's weight. A step
-/// must also narrow a gap by this part to be worth its copying.
-const TOLERANCE_DIVISOR: u64 = 10;
-/// The finer tolerance between two brokers while the whole is uneven. The heaviest broker may reach
-/// the lightest only through a third one, as with leaderships within a rack.
-const PAIR_TOLERANCE_DIVISOR: u64 = 25;
+use crate::spread::{Duty, SpreadTerms, WeighedReplicas};
 
 /// The cost of each partition to a broker that holds a replica of it.
 #[derive(Clone, Debug, Default)]
@@ -27,173 +18,39 @@ pub struct PartitionWeights {
     pub weighs_leaders: bool,
 }
 
-/// Whether a step moves replicas or leaderships.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Duty {
-    Replica,
-    Leadership,
-}
-
-/// A partition's weight, and its index in the plan.
-type WeighedPartition = (u64, usize);
-
-struct WeightBalancer<'a> {
-    goal: &'a PlacementGoal,
-    duty: Duty,
-    moves: &'a mut [ReplicaMove],
-    totals: BTreeMap<i32, u64>,
-    held: BTreeMap<i32, BTreeSet<WeighedPartition>>,
-}
-
 impl PartitionWeights {
     pub fn of(&self, partition: &NamedPartition) -> u64 {
         self.of_partitions.get(partition).copied().unwrap_or(0)
     }
 
     pub(super) fn balance(&self, goal: &PlacementGoal, moves: &mut [ReplicaMove]) {
-        WeightBalancer::new(goal, self, Duty::Replica, moves).run();
+        self.even_out(goal, Duty::Replica, moves);
         if self.weighs_leaders {
-            WeightBalancer::new(goal, self, Duty::Leadership, moves).run();
+            self.even_out(goal, Duty::Leadership, moves);
         } else {
             while goal.shift_leaders(moves) {}
         }
     }
-}
 
-impl<'a> WeightBalancer<'a> {
-    fn new(
-        goal: &'a PlacementGoal,
-        weights: &PartitionWeights,
-        duty: Duty,
-        moves: &'a mut [ReplicaMove],
-    ) -> Self {
-        let (mut totals, mut held) = (BTreeMap::new(), BTreeMap::new());
-        for &node in &goal.targets {
-            let fixed = weights.fixed.get(&node).filter(|_| duty == Duty::Replica);
-            totals.insert(node, fixed.copied().unwrap_or(0));
-            held.insert(node, BTreeSet::new());
-        }
-        let mut balancer = Self { goal, duty, moves, totals, held };
-        for at in 0..balancer.moves.len() {
-            let ReplicaMove { partition, to, .. } = &balancer.moves[at];
-            let (weight, mut holders) = (weights.of(partition), to.clone());
-            holders.retain(|node| weight > 0 && goal.targets.contains(node));
-            holders.retain(|node| duty == Duty::Replica || to.first() == Some(node));
-            for node in holders {
-                balancer.give(node, (weight, at));
-            }
-        }
-        balancer
-    }
-
-    fn run(&mut self) {
-        while self.step() {}
-    }
-
-    /// Narrows the gap of one uneven pair of brokers, the widest first. Returns false if all are
-    /// even, or no gap can be narrowed.
-    fn step(&mut self) -> bool {
-        let mut order: Vec<(u64, i32)> = self.totals.iter().map(|(id, sum)| (*sum, *id)).collect();
-        order.sort_unstable();
-        let spread = order.first().zip(order.last());
-        if spread.is_none_or(|(least, most)| most.0 - least.0 <= least.0 / TOLERANCE_DIVISOR) {
-            return false;
-        }
-        for &(more, heavy) in order.iter().rev() {
-            for &(less, light) in &order {
-                let gap = more.saturating_sub(less);
-                if gap > less / PAIR_TOLERANCE_DIVISOR
-                    && (self.fill(heavy, light, gap) || self.exchange(heavy, light, gap))
-                {
-                    return true;
-                }
-            }
-        }
-        false
-    }
-
-    /// Hands over partitions, the heaviest first, while neither broker passes the mean. If that
-    /// gains too little, the two brokers meet in their middle.
-    fn fill(&mut self, heavy: i32, light: i32, gap: u64) -> bool {
-        let mean = self.totals.values().sum::<u64>() / self.totals.len() as u64;
-        let (above, below) =
-            (self.totals[&heavy].saturating_sub(mean), mean.saturating_sub(self.totals[&light]));
-        let movable = self.movable(heavy, light);
-        for room in [above.min(below), gap / 2] {
-            let (mut chosen, mut moved) = (Vec::new(), 0);
-            for partition in movable.iter().rev() {
-                // The last hundredth would be filled with partitions that hardly count.
-                if moved + partition.0 <= room && moved < room - room / 100 {
-                    moved += partition.0;
-                    chosen.push(*partition);
-                }
-            }
-            if 2 * moved > gap / TOLERANCE_DIVISOR {
-                chosen.into_iter().for_each(|partition| self.hand_over(partition, heavy, light));
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Hands over the one partition, alone or for a lighter one, that comes closest to closing the
-    /// gap.
-    fn exchange(&mut self, heavy: i32, light: i32, gap: u64) -> bool {
-        let returnable = self.movable(light, heavy);
-        let pairs = self.movable(heavy, light).into_iter().flat_map(|given| {
-            let ideal = given.0.saturating_sub(gap / 2);
-            let next = returnable.partition_point(|it| it.0 < ideal);
-            let previous = next.checked_sub(1).map(|at| returnable[at]);
-            [None, previous, returnable.get(next).copied()].map(|taken| (given, taken))
-        });
-        let gap_after = |(given, taken): &(WeighedPartition, Option<WeighedPartition>)| {
-            (gap + 2 * taken.map_or(0, |it| it.0)).abs_diff(2 * given.0)
+    fn even_out(&self, goal: &PlacementGoal, duty: Duty, moves: &mut [ReplicaMove]) {
+        let fixed = |node: &i32| self.fixed.get(node).filter(|_| duty == Duty::Replica);
+        let fixed = goal.targets.iter().map(|it| (*it, fixed(it).copied().unwrap_or(0))).collect();
+        let weighed = |it: &ReplicaMove| WeighedReplicas {
+            weight: self.of(&it.partition),
+            nodes: it.to.clone(),
         };
-        let best = pairs.min_by_key(|pair| (gap_after(pair), pair.1.is_some()));
-        let Some((given, taken)) = best.filter(|it| gap_after(it) < gap - gap / TOLERANCE_DIVISOR)
-        else {
-            return false;
-        };
-        self.hand_over(given, heavy, light);
-        taken.into_iter().for_each(|taken| self.hand_over(taken, light, heavy));
-        true
-    }
-
-    /// The partitions that broker `from` may hand to broker `to`, the lightest first.
-    fn movable(&self, from: i32, to: i32) -> Vec<WeighedPartition> {
-        let may_move = |(_, at): &WeighedPartition| {
-            let replicas = &self.moves[*at].to;
-            if self.duty == Duty::Leadership {
-                return replicas.contains(&to);
-            }
-            let others: Vec<i32> = replicas.iter().copied().filter(|it| *it != from).collect();
-            !others.contains(&to)
-                && self.goal.rack_mates(to, &others) <= self.goal.rack_mates(from, &others)
-        };
-        self.held[&from].iter().copied().filter(may_move).collect()
-    }
-
-    fn give(&mut self, node: i32, partition: WeighedPartition) {
-        *self.totals.entry(node).or_default() += partition.0;
-        self.held.entry(node).or_default().insert(partition);
-    }
-
-    fn hand_over(&mut self, partition: WeighedPartition, from: i32, to: i32) {
-        *self.totals.entry(from).or_default() -= partition.0;
-        self.held.entry(from).or_default().remove(&partition);
-        self.give(to, partition);
-        for node in &mut self.moves[partition.1].to {
-            if *node == from {
-                *node = to;
-            } else if *node == to {
-                *node = from;
-            }
-        }
+        let mut partitions: Vec<_> = moves.iter().map(weighed).collect();
+        let terms =
+            SpreadTerms { duty, racks: &goal.racks, is_sample: false, steps_max: usize::MAX };
+        terms.even_out(fixed, &mut partitions);
+        moves.iter_mut().zip(partitions).for_each(|(it, planned)| it.to = planned.nodes);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::super::tests::{goal, topic};
     use super::*;
     use crate::client::TopicInfo;

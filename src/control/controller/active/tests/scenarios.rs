@@ -553,7 +553,8 @@ fn a_standalone_broker_leads_its_partitions_again_in_the_cluster_that_it_founds(
     let broker = bench.process(9);
     let log_directories =
         vec![Candidate { id: broker.log_directories[0].id, free_bytes: 1, is_full: false }];
-    let policy = Policy { settings: &bench.settings, broker: broker.id, log_directories };
+    let policy =
+        Policy { settings: &bench.settings, broker: broker.id, voters: &[], log_directories };
     let topics = vec![NewTopic {
         name: "t".into(),
         partitions: 1,

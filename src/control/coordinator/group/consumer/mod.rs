@@ -107,7 +107,7 @@ impl ConsumerGroup {
         }
     }
 
-    pub(super) fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 

@@ -69,7 +69,7 @@ impl ShareGroup {
         }
     }
 
-    fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 

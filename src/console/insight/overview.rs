@@ -1,11 +1,11 @@
-//! Collects the cluster state that `cluster status` shows and `cluster health` checks.
+//! Collects the state of nodes, partitions and moves.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 
-use crate::cli::moves::{CopyMeter, by_name};
-use crate::cli::stalls;
+use super::copy_meter::CopyMeter;
+use super::stalls;
 use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::log_directories::LogDirectory;
@@ -17,20 +17,20 @@ use crate::client::{
 };
 use crate::migration::Obstacle;
 
-pub(super) const FREE_SPACE: &str =
+pub const FREE_SPACE: &str =
     "free space on its disk, lower the retention of topics, or move partitions away";
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A partition's health problem, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::cli) enum Ailment {
+pub enum Ailment {
     Offline,
     BelowMinInSync,
     UnderReplicated,
 }
 
 impl Ailment {
-    pub(in crate::cli) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Offline => "offline",
             Self::BelowMinInSync => "below min.insync.replicas",
@@ -39,14 +39,14 @@ impl Ailment {
     }
 }
 
-pub(in crate::cli) struct NodeProblem {
+pub struct NodeProblem {
     /// The name of the check in `cluster doctor`.
-    pub(in crate::cli) subject: &'static str,
-    pub(in crate::cli) problem: String,
-    pub(in crate::cli) remedy: Remedy,
+    pub subject: &'static str,
+    pub problem: String,
+    pub remedy: Remedy,
 }
 
-pub(in crate::cli) enum Remedy {
+pub enum Remedy {
     /// Start this node, which is down.
     Start(i32),
     Steps(String),
@@ -59,25 +59,25 @@ impl NodeProblem {
 }
 
 /// Snapshot of a cluster's state.
-pub(in crate::cli) struct Overview {
-    pub(in crate::cli) status: ClusterStatus,
-    pub(in crate::cli) partitions: BTreeMap<NamedPartition, PartitionInfo>,
+pub struct Overview {
+    pub status: ClusterStatus,
+    pub partitions: BTreeMap<NamedPartition, PartitionInfo>,
     internal_topics: BTreeSet<String>,
     /// `min.insync.replicas` by topic.
-    pub(in crate::cli) minimums: BTreeMap<String, usize>,
+    pub minimums: BTreeMap<String, usize>,
     /// Unhealthy partitions, the most severe first.
-    pub(in crate::cli) ailing: Vec<(Ailment, NamedPartition)>,
-    pub(in crate::cli) moves: Vec<ReplicaMove>,
+    pub ailing: Vec<(Ailment, NamedPartition)>,
+    pub moves: Vec<ReplicaMove>,
     /// Copied and total bytes of each entry in `moves`. Empty if a broker did not report sizes.
-    pub(in crate::cli) sizes: Vec<(u64, u64)>,
-    pub(in crate::cli) meter: CopyMeter,
+    pub sizes: Vec<(u64, u64)>,
+    pub meter: CopyMeter,
     /// The reasons why some of the moves cannot end.
-    pub(in crate::cli) stalls: Vec<Obstacle>,
+    pub stalls: Vec<Obstacle>,
 }
 
 impl Overview {
     /// The state of a cluster without moves.
-    pub(in crate::cli) fn new(
+    pub fn new(
         status: ClusterStatus,
         topics: Vec<TopicInfo>,
         minimums: BTreeMap<String, usize>,
@@ -96,18 +96,19 @@ impl Overview {
         }
     }
 
-    pub(in crate::cli) fn gather(
-        cluster: &mut Cluster,
-        meter: CopyMeter,
-    ) -> Result<Self, ClientError> {
+    /// # Errors
+    ///
+    /// Fails if no broker responds.
+    pub fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
         // `node_problems` reports shared addresses, so suppress the client's own warning.
         cluster.set_warns_of_shared_address(false);
         let status = nodes::status(cluster)?;
         let topics = cluster.topics()?;
-        let cluster = &mut nodes::impatient(cluster);
-        let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
-        let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
-        let moves = moves.unwrap_or_default();
+        let (minimums, moves) = nodes::briefly(cluster, |cluster| {
+            let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
+            let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
+            (minimums, moves.unwrap_or_default())
+        });
         let mut overview = Self { moves, meter, ..Self::new(status, topics, minimums) };
         let internal = &overview.internal_topics;
         overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
@@ -119,7 +120,7 @@ impl Overview {
     /// Returns the unhealthy partitions among `partitions`, the most severe first. A replica on a
     /// node that is down counts as neither leader nor in sync, even if the controller has not
     /// updated the metadata yet.
-    pub(in crate::cli) fn ailing_among(
+    pub fn ailing_among(
         &self,
         partitions: &BTreeMap<NamedPartition, PartitionInfo>,
     ) -> Vec<(Ailment, NamedPartition)> {
@@ -144,16 +145,16 @@ impl Overview {
         ailing
     }
 
-    pub(in crate::cli) fn down_nodes(&self) -> BTreeSet<i32> {
+    pub fn down_nodes(&self) -> BTreeSet<i32> {
         self.status.nodes.iter().filter(|node| node.details.is_err()).map(|node| node.id).collect()
     }
 
-    pub(in crate::cli) fn is_internal(&self, topic: &str) -> bool {
+    pub fn is_internal(&self, topic: &str) -> bool {
         self.internal_topics.contains(topic)
     }
 
     /// Describes each node problem, with its cause or remedy.
-    pub(in crate::cli) fn node_problems(&self) -> Vec<String> {
+    pub fn node_problems(&self) -> Vec<String> {
         let line = |NodeProblem { problem, remedy, .. }| match remedy {
             Remedy::Steps(remedy) => format!("{problem}: {remedy}"),
             Remedy::Start(_) => problem,
@@ -161,7 +162,7 @@ impl Overview {
         self.each_node_problem().into_iter().map(line).collect()
     }
 
-    pub(in crate::cli) fn each_node_problem(&self) -> Vec<NodeProblem> {
+    pub fn each_node_problem(&self) -> Vec<NodeProblem> {
         let nodes = &self.status.nodes;
         let running = nodes.iter().filter(|node| node.is_broker && !node.is_fenced);
         let shared =
@@ -213,14 +214,14 @@ impl Overview {
     }
 
     /// Returns true if the node is listed as a voter and is able to vote while it runs.
-    pub(in crate::cli) fn votes(&self, node: &NodeStatus) -> bool {
+    pub fn votes(&self, node: &NodeStatus) -> bool {
         self.voter(node.id).is_some()
             && !self.is_former_controller(node)
             && self.lost_voters().all(|lost| lost != node.id)
     }
 
     /// Returns the running brokers whose online log directories are all cordoned.
-    pub(in crate::cli) fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
+    pub fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
         let is_cordoned = |node: &&NodeStatus| {
             let all = node.details.iter().flat_map(|details| &details.directories);
             let mut online = all.filter(|it| it.is_online).peekable();
@@ -229,14 +230,14 @@ impl Overview {
         self.status.nodes.iter().filter(is_cordoned).map(|node| node.id)
     }
 
-    pub(in crate::cli) fn brokers_in_maintenance(&self) -> impl Iterator<Item = i32> {
+    pub fn brokers_in_maintenance(&self) -> impl Iterator<Item = i32> {
         let has_maintenance =
             |node: &&NodeStatus| node.details.as_ref().is_ok_and(|it| it.is_in_maintenance);
         self.status.nodes.iter().filter(has_maintenance).map(|node| node.id)
     }
 
     /// Updates the progress of the reassignments.
-    pub(in crate::cli) fn measure(&mut self, cluster: &Cluster) {
+    pub fn measure(&mut self, cluster: &Cluster) {
         if !self.moves.is_empty() {
             let sizes = reassignments::copied_bytes(&mut nodes::impatient(cluster), &self.moves);
             self.sizes = sizes.unwrap_or_default();
@@ -249,7 +250,7 @@ impl Overview {
     }
 
     /// Takes a second sample of the reassignments, which their rate needs.
-    pub(in crate::cli) fn measure_again(&mut self, cluster: &Cluster) {
+    pub fn measure_again(&mut self, cluster: &Cluster) {
         if !self.moves.is_empty() {
             thread::sleep(SAMPLE_INTERVAL);
             self.measure(cluster);
@@ -257,18 +258,18 @@ impl Overview {
     }
 
     /// Counts the partitions with this ailment or a more severe one.
-    pub(in crate::cli) fn count(&self, ailment: Ailment) -> usize {
+    pub fn count(&self, ailment: Ailment) -> usize {
         self.ailing.partition_point(|(worst, _)| *worst <= ailment)
     }
 
     /// Formats the partition count of each ailment as one line.
-    pub(in crate::cli) fn counts(&self) -> String {
+    pub fn counts(&self) -> String {
         [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
             .map(|ailment| format!("{} {}", self.count(ailment), ailment.name()))
             .join(", ")
     }
 
-    pub(in crate::cli) fn is_available(&self) -> bool {
+    pub fn is_available(&self) -> bool {
         self.status.controller.is_some()
             && self.status.nodes.iter().all(|node| node.details.is_ok())
             && self.count(Ailment::Offline) == 0
@@ -277,7 +278,7 @@ impl Overview {
 
     /// Returns the voters that can no longer vote because their disk was replaced. Such a node has
     /// a new directory id, so the quorum lists it as an observer.
-    pub(in crate::cli) fn lost_voters(&self) -> impl Iterator<Item = i32> {
+    pub fn lost_voters(&self) -> impl Iterator<Item = i32> {
         self.status.quorum.iter().flat_map(|quorum| {
             let silent = quorum.voters.iter().filter(|voter| !voter.is_running());
             silent.map(|voter| voter.node).filter(|node| quorum.observer(*node).is_some())
@@ -285,36 +286,43 @@ impl Overview {
     }
 
     /// Returns the nodes that follow the metadata log but are neither brokers nor voters.
-    pub(in crate::cli) fn bare_observers(&self) -> impl Iterator<Item = i32> {
+    pub fn bare_observers(&self) -> impl Iterator<Item = i32> {
         let observers = self.status.quorum.iter().flat_map(|quorum| &quorum.observers);
         let running = observers.filter(|it| it.is_running()).map(|it| it.node);
         running.filter(|id| self.status.nodes.iter().all(|node| node.id != *id))
     }
 
-    pub(in crate::cli) fn single_replica_topics(&self) -> BTreeSet<&str> {
+    pub fn single_replica_topics(&self) -> BTreeSet<&str> {
         let single = self.partitions.iter().filter(|(_, info)| info.replicas.len() == 1);
         single.map(|((topic, _), _)| topic.as_str()).collect()
     }
 
-    pub(in crate::cli) fn leaders(&self, node: i32) -> usize {
+    pub fn leaders(&self, node: i32) -> usize {
         self.partitions.values().filter(|info| info.leader == node).count()
     }
 
-    pub(in crate::cli) fn replicas(&self, node: i32) -> usize {
+    pub fn replicas(&self, node: i32) -> usize {
         self.partitions.values().filter(|info| info.replicas.contains(&node)).count()
     }
 
-    pub(in crate::cli) fn voter(&self, node: i32) -> Option<&QuorumReplica> {
+    pub fn voter(&self, node: i32) -> Option<&QuorumReplica> {
         self.status.quorum.as_ref()?.voter(node)
     }
 
-    pub(in crate::cli) fn roles(&self, node: &NodeStatus) -> Vec<&'static str> {
+    pub fn roles(&self, node: &NodeStatus) -> Vec<&'static str> {
         let told = node.details.as_ref().ok().and_then(|details| details.has_controller_role);
         let is_controller =
             told == Some(true) || self.voter(node.id).is_some() && !self.is_former_controller(node);
         let roles = [node.is_broker.then_some("broker"), is_controller.then_some("controller")];
         roles.into_iter().flatten().collect()
     }
+}
+
+pub fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, PartitionInfo> {
+    let named = |TopicInfo { name, partitions, .. }| {
+        partitions.into_iter().map(move |info: PartitionInfo| ((name.clone(), info.index), info))
+    };
+    topics.into_iter().flat_map(named).collect()
 }
 
 fn disk_problem(directory: &LogDirectory) -> Option<NodeProblem> {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence, some_of};
-use crate::cli::cluster::overview::{Ailment, NodeProblem, Overview, Remedy};
-use crate::cli::units;
 use crate::client::reassignments::RATES;
+use crate::insight::overview::{Ailment, NodeProblem, Overview, Remedy};
+use crate::insight::units;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
     let overview = &evidence.overview;
@@ -90,7 +90,9 @@ fn partitions(overview: &Overview) -> Vec<Diagnosis> {
                 "start the brokers that are down. If all run, `millstream top` shows a slow one",
             ),
         };
-        let names = some_of(ailing.iter().map(|(_, (topic, index))| format!("{topic}-{index}")));
+        let mut places: Vec<_> = ailing.iter().map(|(_, place)| place).collect();
+        places.sort_by_key(|(topic, _)| topic.starts_with("__"));
+        let names = some_of(places.into_iter().map(|(topic, index)| format!("{topic}-{index}")));
         let (count, state) = (units::count(ailing.len() as u64, "partition"), ailing[0].0.name());
         severity.of("partitions", format!("{count} {state}, so {effect}: {names}"), remedy)
     };

@@ -1,22 +1,12 @@
-//! `millstream cluster doctor`. `evidence` asks the cluster, and the other modules judge the answers
-//! without I/O.
-
-mod capacity;
-mod consistency;
-pub(super) mod evidence;
-mod replication;
-#[cfg(test)]
-mod tests;
+//! `millstream cluster doctor`.
 
 use clap::Args;
 
-use self::evidence::Evidence;
+use super::examination::{AdminPorts, gather};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError, units};
-
-/// Maximum number of names in one finding.
-const NAMED_MAX: usize = 5;
+use crate::insight::doctor::{Diagnosis, Evidence, Severity, diagnose};
 
 /// Look for everything that is wrong or will go wrong, and name the remedy
 ///
@@ -34,61 +24,13 @@ pub(super) struct DoctorArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    ports: evidence::AdminPorts,
+    ports: AdminPorts,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Severity {
-    /// Clients fail or wait now, or will within days.
-    Problem,
-    /// The cluster works, but with less safety or speed than it could have.
-    Warning,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Diagnosis {
-    severity: Severity,
-    /// The name of the check, which scripts may rely on.
-    check: &'static str,
-    finding: String,
-    remedy: String,
-}
-
-impl Severity {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Problem => "problem",
-            Self::Warning => "warning",
-        }
-    }
-
-    fn of(self, check: &'static str, finding: String, remedy: impl Into<String>) -> Diagnosis {
-        Diagnosis { severity: self, check, finding, remedy: remedy.into() }
-    }
-}
-
-/// Joins the first few names, and counts the others.
-fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let mut names = names.into_iter();
-    let shown: Vec<String> = names.by_ref().take(NAMED_MAX).map(|it| it.as_ref().into()).collect();
-    match names.count() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
-}
-
-/// Returns all findings, the problems first.
-fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
-    let checks = [replication::check, consistency::check, capacity::check];
-    let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
-    all.sort_by_key(|diagnosis| diagnosis.severity);
-    all
-}
-
 pub(super) fn run(args: &DoctorArgs) -> Result<(), CliError> {
-    let evidence = Evidence::gather(&args.bootstrap, &args.ports)?;
+    let evidence = gather(&args.bootstrap, &args.ports, false)?.0;
     let printed = if args.json { print_json(&as_json(&evidence)) } else { print(text(&evidence)) };
     // A closed stdout must not hide the verdict.
     match diagnose(&evidence).first() {

@@ -10,7 +10,7 @@ const DAY_SECONDS: i64 = 86_400;
 
 /// Parses a time such as `2026-01-31T12:00:00Z`, optionally with fractional seconds or an offset
 /// such as `+02:00`. A date alone means midnight UTC.
-pub(super) fn parse(text: &str) -> Option<Timestamp> {
+pub fn parse(text: &str) -> Option<Timestamp> {
     let (date, time) = match text.split_once(['T', 't', ' ']) {
         Some((date, time)) => (date, Some(time)),
         None => (text, None),
@@ -88,7 +88,7 @@ fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Formats a time in UTC with milliseconds, or as `-` for `Timestamp::NONE`.
-pub(super) fn format(timestamp: Timestamp) -> String {
+pub fn format(timestamp: Timestamp) -> String {
     let millis = timestamp.get();
     if timestamp == Timestamp::NONE {
         return "-".to_owned();
@@ -111,7 +111,7 @@ pub(super) fn format(timestamp: Timestamp) -> String {
     text
 }
 
-pub(super) fn now() -> Timestamp {
+pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

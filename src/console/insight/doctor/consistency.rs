@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence, some_of};
-use crate::cli::{timestamp, units};
 use crate::client::configs::Setting;
 use crate::client::reassignments::RATES;
 use crate::config::{MAINTENANCE, VERSION};
+use crate::insight::{timestamp, units};
 
 const DAY_MILLIS: i64 = 24 * 3600 * 1000;
 const CERTIFICATE_WARNING_DAYS: i64 = 30;
@@ -21,6 +21,9 @@ const OF_ONE_NODE: &[&str] = &[
     "audit.log.file",
     "broker.id",
     "broker.rack",
+    "console.changes.enable",
+    "console.enable",
+    "console.records.enable",
     "cores",
     "memory.bytes",
     "node.id",

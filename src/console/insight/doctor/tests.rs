@@ -1,11 +1,11 @@
 use super::*;
-use crate::cli::cluster::overview::Overview;
 use crate::client::configs::Setting;
 use crate::client::log_directories::{LogDirectory, Replica};
 use crate::client::nodes::{ClusterStatus, NodeDetails, NodeStatus};
 use crate::client::reassignments::{RATES, ReplicaMove};
 use crate::client::transactions::PartitionTransaction;
 use crate::client::{PartitionInfo, TopicInfo};
+use crate::insight::overview::Overview;
 use crate::types::{Offset, Timestamp, Uuid};
 
 const DAY: i64 = 86_400_000;

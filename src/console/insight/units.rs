@@ -5,7 +5,7 @@ use core::time::Duration;
 use crate::config::{self, Kind};
 
 /// Formats a size in the largest binary unit that fits, with about three significant digits.
-pub(super) fn bytes(bytes: u64) -> String {
+pub fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let mut value = bytes as f64;
     let mut unit = 0;
@@ -18,12 +18,12 @@ pub(super) fn bytes(bytes: u64) -> String {
 }
 
 /// Formats nanoseconds like [`duration`].
-pub(super) fn nanos(nanos: u64) -> String {
+pub fn nanos(nanos: u64) -> String {
     duration(Duration::from_nanos(nanos))
 }
 
 /// Formats a duration in a suitable unit, with about three significant digits.
-pub(super) fn duration(duration: Duration) -> String {
+pub fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     let (value, unit) = match seconds {
         0.0 => return "0 s".to_owned(),
@@ -38,12 +38,12 @@ pub(super) fn duration(duration: Duration) -> String {
 }
 
 /// Formats a count with its noun: `1 record` or `2 records`.
-pub(super) fn count(number: u64, noun: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats node ids as a comma-separated list.
-pub(super) fn ids<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+pub fn ids<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
     ids.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -175,7 +175,7 @@ fn sum_of_terms(mut text: &str, factor: fn(&str) -> Option<u128>) -> Option<u128
 /// # Errors
 ///
 /// Fails if the unit does not suit the setting, or the result is not a 64-bit integer.
-pub(super) fn with_units_resolved(name: &str, value: &str) -> Result<String, String> {
+pub fn with_units_resolved(name: &str, value: &str) -> Result<String, String> {
     let definition = config::topic_setting(name)
         .or_else(|| config::broker_setting(name))
         .or_else(|| config::group_setting(name))
@@ -218,9 +218,25 @@ pub(super) fn with_units_resolved(name: &str, value: &str) -> Result<String, Str
     Ok(number.to_string())
 }
 
+/// Splits `KEY=VALUE`.
+///
+/// # Errors
+///
+/// Fails without an equals sign or a key.
+pub fn key_and_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("write KEY=VALUE".to_owned()),
+    }
+}
+
 /// Parses the `NAME=VALUE` of a setting on the command line, and resolves its unit.
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
-    let (name, value) = super::produce::key_and_value(text)?;
+///
+/// # Errors
+///
+/// As for [`key_and_value`] and [`with_units_resolved`].
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = key_and_value(text)?;
     let value = with_units_resolved(&name, &value)?;
     Ok((name, value))
 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence};
-use crate::cli::cluster::overview::{FREE_SPACE, Overview};
-use crate::cli::units;
 use crate::client::TopicInfo;
 use crate::client::log_directories::LogDirectory;
 use crate::client::placement::{PartitionWeights, PlacementGoal};
+use crate::insight::overview::{FREE_SPACE, Overview};
+use crate::insight::units;
 use crate::types::Uuid;
 
 const DISK_WARNING_PERCENT: i128 = 85;

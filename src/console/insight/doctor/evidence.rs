@@ -1,0 +1,146 @@
+//! Collects the answers that the doctor judges and `cluster bundle` packs. A question that fails
+//! is noted, and the others are still asked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::client::configs::{self, Resource, Setting};
+use crate::client::log_directories::{self, LogDirectory};
+use crate::client::reassignments::THROTTLED;
+use crate::client::transactions::{PartitionTransaction, hanging_among};
+use crate::client::{ClientError, Cluster, TopicInfo, nodes};
+use crate::insight::copy_meter::CopyMeter;
+use crate::insight::objectives::ClusterObjectives;
+use crate::insight::overview::Overview;
+use crate::insight::{figures, timestamp};
+use crate::runtime::{FigureQuery, NodeHistory, Status};
+use crate::types::Timestamp;
+
+/// Matches a URL. The groups leave out its login and its query, either of which may be a secret.
+static URL_SECRETS: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(://)(?:[^/\s]*@)?([^?\s,]*)(?:\?\S*)?").expect("it is valid"));
+
+pub struct Evidence {
+    pub(super) now: Timestamp,
+    pub overview: Overview,
+    /// The settings of each broker that has reported them, without secrets.
+    pub settings: BTreeMap<i32, Vec<Setting>>,
+    /// The directories of all running brokers, with their replicas.
+    pub directories: Vec<LogDirectory>,
+    /// The topics that name throttled replicas.
+    pub(super) throttled_topics: BTreeSet<String>,
+    pub(super) hanging: Vec<PartitionTransaction>,
+    /// When each certificate expires, by a description of its place.
+    pub(super) certificates: BTreeMap<String, Timestamp>,
+    /// The busy part of each core's time, by node.
+    pub core_loads: BTreeMap<i32, Vec<f64>>,
+    pub objectives: ClusterObjectives,
+    /// The checks that could not be made, each with the reason.
+    pub unchecked: Vec<String>,
+}
+
+impl Evidence {
+    pub(super) fn new(now: Timestamp, overview: Overview) -> Self {
+        Self {
+            now,
+            overview,
+            settings: BTreeMap::new(),
+            directories: Vec::new(),
+            throttled_topics: BTreeSet::new(),
+            hanging: Vec::new(),
+            certificates: BTreeMap::new(),
+            core_loads: BTreeMap::new(),
+            objectives: ClusterObjectives::default(),
+            unchecked: Vec::new(),
+        }
+    }
+
+    /// # Errors
+    ///
+    /// Fails if no broker responds.
+    pub fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
+        let overview = Overview::gather(cluster, meter)?;
+        let (mut evidence, topics) = (Self::new(timestamp::now(), overview), cluster.topics()?);
+        let running = evidence.overview.status.nodes.iter();
+        let running = running.filter(|it| it.is_broker && it.details.is_ok());
+        let running: Vec<(i32, String)> = running.map(|it| (it.id, it.address.clone())).collect();
+        nodes::briefly(cluster, |cluster| {
+            cluster.brokers()?;
+            for (node, address) in &running {
+                evidence.ask_broker(cluster, *node, address);
+            }
+            evidence.ask_about_topics(cluster, &topics);
+            Ok(evidence)
+        })
+    }
+
+    fn note<T>(&mut self, subject: &str, answer: Result<T, ClientError>) -> Option<T> {
+        answer.map_err(|error| self.unchecked.push(format!("{subject}: {}", error.cause()))).ok()
+    }
+
+    fn ask_broker(&mut self, cluster: &mut Cluster, node: i32, address: &str) {
+        let settings = configs::describe(cluster, &Resource::Broker(node));
+        if let Some(mut settings) = self.note(&format!("the settings of node {node}"), settings) {
+            for value in settings.iter_mut().filter_map(|it| it.value.as_mut()) {
+                *value = without_url_secrets(value);
+            }
+            self.settings.insert(node, settings);
+        }
+        let directories = log_directories::with_replicas(cluster, node, address);
+        let directories = self.note(&format!("the disks of node {node}"), directories);
+        self.directories.extend(directories.into_iter().flatten());
+        if let Some(expires) = cluster.node(node).ok().and_then(|it| it.certificate_expiry()) {
+            self.certificates.insert(format!("node {node} at {address}"), expires);
+        }
+        let asked = self.ask_for_figures(cluster, (node, address));
+        self.note(&format!("the cores and objectives of node {node}"), asked);
+    }
+
+    fn ask_about_topics(&mut self, cluster: &mut Cluster, topics: &[TopicInfo]) {
+        for name in THROTTLED {
+            let values = configs::topic_values(cluster, topics, name);
+            let values = self.note("throttles", values).into_iter().flatten();
+            self.throttled_topics.extend(values.filter(|it| !it.1.is_empty()).map(|it| it.0));
+        }
+        if !self.overview.is_available() {
+            let reason =
+                "hanging transactions: they cannot be told from open ones while nodes are down";
+            return self.unchecked.push(reason.to_owned());
+        }
+        self.hanging =
+            self.note("hanging transactions", hanging_among(cluster, topics)).unwrap_or_default();
+    }
+
+    /// Kafka and earlier releases have no figures to offer.
+    fn ask_for_figures(
+        &mut self,
+        cluster: &mut Cluster,
+        node: (i32, &str),
+    ) -> Result<(), ClientError> {
+        let Some(status) = figures::ask::<Status>(cluster, node, &FigureQuery::Status)? else {
+            return Ok(());
+        };
+        self.add_certificates(node.0, &status);
+        let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;
+        self.core_loads.extend(history.map(|it| (node.0, it.core_loads)));
+        self.objectives.add(
+            node.0,
+            figures::ask(cluster, node, &FigureQuery::Objectives)?.unwrap_or_default(),
+        );
+        Ok(())
+    }
+
+    pub fn add_certificates(&mut self, node: i32, status: &Status) {
+        for it in &status.certificates {
+            let place = format!("listener {} of node {node}", it.listener);
+            self.certificates.insert(place, Timestamp::new(it.expires_millis));
+        }
+    }
+}
+
+/// Removes the login and the query from each URL in a setting's value.
+pub fn without_url_secrets(value: &str) -> String {
+    URL_SECRETS.replace_all(value, "$1$2").into_owned()
+}

@@ -1,0 +1,63 @@
+//! Finds what is wrong with a cluster, for `cluster doctor` and the console's first page. `evidence`
+//! asks the cluster, and the other modules judge the answers without I/O.
+
+mod capacity;
+mod consistency;
+mod evidence;
+mod latency;
+mod replication;
+#[cfg(test)]
+mod tests;
+
+pub use self::evidence::{Evidence, without_url_secrets};
+
+/// Maximum number of names in one finding.
+const NAMED_MAX: usize = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Severity {
+    /// Clients fail or wait now, or will within days.
+    Problem,
+    /// The cluster works, but with less safety or speed than it could have.
+    Warning,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Diagnosis {
+    pub severity: Severity,
+    /// The name of the check, which scripts may rely on.
+    pub check: &'static str,
+    pub finding: String,
+    pub remedy: String,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Problem => "problem",
+            Self::Warning => "warning",
+        }
+    }
+
+    fn of(self, check: &'static str, finding: String, remedy: impl Into<String>) -> Diagnosis {
+        Diagnosis { severity: self, check, finding, remedy: remedy.into() }
+    }
+}
+
+/// Joins the first few names, and counts the others.
+fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut names = names.into_iter();
+    let shown: Vec<String> = names.by_ref().take(NAMED_MAX).map(|it| it.as_ref().into()).collect();
+    match names.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+/// Returns all findings, the problems first.
+pub fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
+    let checks = [replication::check, consistency::check, capacity::check, latency::check];
+    let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
+    all.sort_by_key(|diagnosis| diagnosis.severity);
+    all
+}

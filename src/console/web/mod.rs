@@ -1,0 +1,167 @@
+//! The web console: static pages, and a JSON API that asks the cluster as a Kafka client with the
+//! viewer's credentials. It runs inside the broker, where a panic would stop the process.
+
+mod assets;
+mod changes;
+mod document;
+mod failure;
+mod query;
+mod records;
+mod route;
+mod sessions;
+mod viewer;
+mod views;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use self::failure::ApiError;
+use self::query::UrlQuery;
+use self::route::{ClusterAccess, LoginForm};
+use self::sessions::Sessions;
+use self::viewer::{Rights, Viewer};
+use crate::runtime::{Observer, Site, SiteLogin, SiteRequest, SiteResponse};
+
+const JSON: &str = "application/json";
+
+/// The console of one node.
+#[derive(Debug)]
+pub struct Console {
+    observer: Observer,
+    sessions: Arc<Sessions>,
+    searches: records::SearchPlaces,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::invalid(format!("the request is malformed: {error}")))
+}
+
+impl Site for Console {
+    fn answer(&self, request: &SiteRequest) -> SiteResponse {
+        let Some(path) = request.path.strip_prefix("/api/") else {
+            return assets::answer(&request.path);
+        };
+        let mut login = None;
+        let (status, body) = match self.call(path, request, &mut login) {
+            Ok(body) => (200, body),
+            Err(error) => (error.status, error.to_json().to_string()),
+        };
+        SiteResponse { status, content_type: JSON, body: body.into_bytes(), login }
+    }
+}
+
+impl Console {
+    pub fn new(observer: Observer) -> Self {
+        Self { observer, sessions: Arc::default(), searches: records::SearchPlaces::default() }
+    }
+
+    fn call(
+        &self,
+        path: &str,
+        request: &SiteRequest,
+        login: &mut Option<SiteLogin>,
+    ) -> Result<String, ApiError> {
+        let access = ClusterAccess::new(&self.observer);
+        let document = match (path, request.body.as_deref()) {
+            ("session", None) => self.describe_session(&access, request),
+            ("login", Some(body)) => self.log_in(&access, &parse(body)?, request, login)?,
+            ("logout", Some(_)) => {
+                self.sessions.end(&request.session);
+                json!({})
+            }
+            (_, body) => {
+                let viewer = self.viewer(&access, request)?;
+                let answer = self.serve(
+                    &viewer,
+                    access.rights(&viewer, request.is_local),
+                    path,
+                    &request.query,
+                    body,
+                );
+                // The password has changed or the token has expired.
+                if answer.as_ref().is_err_and(ApiError::needs_login) {
+                    self.sessions.end(&request.session);
+                }
+                return answer;
+            }
+        };
+        Ok(document.to_string())
+    }
+
+    fn serve(
+        &self,
+        viewer: &Viewer,
+        rights: Rights,
+        path: &str,
+        query: &str,
+        body: Option<&[u8]>,
+    ) -> Result<String, ApiError> {
+        let Some(body) = body else {
+            return views::answer(
+                viewer,
+                rights,
+                path,
+                &UrlQuery::parse(query),
+                self.sessions.active_viewers(),
+            );
+        };
+        let document = if path == "records" {
+            rights.records.map_err(ApiError::forbidden)?;
+            records::search(viewer, &self.searches, &parse(body)?)?
+        } else {
+            rights.changes.map_err(ApiError::forbidden)?;
+            changes::make(viewer, path, body)?
+        };
+        Ok(document.to_string())
+    }
+
+    fn viewer(
+        &self,
+        access: &ClusterAccess<'_>,
+        request: &SiteRequest,
+    ) -> Result<Arc<Viewer>, ApiError> {
+        match self.sessions.find(&request.session) {
+            Some(viewer) => Ok(viewer),
+            None if access.needs_login() => Err(ApiError::no_login("log in first")),
+            None => Ok(self.sessions.share(access.without_user())),
+        }
+    }
+
+    fn describe_session(&self, access: &ClusterAccess<'_>, request: &SiteRequest) -> Value {
+        let viewer = self.viewer(access, request).ok().map(|viewer| {
+            let Rights { records, changes, .. } = access.rights(&viewer, request.is_local);
+            json!({
+                "name": viewer.identity.name(),
+                "has_session": self.sessions.find(&request.session).is_some(),
+                "records_refusal": records.err(),
+                "changes_refusal": changes.err(),
+            })
+        });
+        json!({ "version": env!("CARGO_PKG_VERSION"), "node": access.node(), "login": access.login_methods(), "viewer": viewer })
+    }
+
+    fn log_in(
+        &self,
+        access: &ClusterAccess<'_>,
+        form: &LoginForm,
+        request: &SiteRequest,
+        login: &mut Option<SiteLogin>,
+    ) -> Result<Value, ApiError> {
+        let viewer = access.log_in(form, request.is_certified);
+        if !form.is_empty() {
+            let failure = viewer.as_ref().err().map(|error| error.message.clone());
+            *login = Some(SiteLogin {
+                user: Some(form.user.clone()).filter(|it| !it.is_empty()),
+                failure,
+            });
+        }
+        Ok(json!({ "session": self.sessions.begin(viewer?) }))
+    }
+}

@@ -1,0 +1,364 @@
+//! Reads and filters records, within limits of bytes and time.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Instant;
+
+use regex::bytes::{Regex, RegexBuilder};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::document::exact;
+use super::failure::ApiError;
+use super::viewer::Viewer;
+use crate::client::{
+    Cluster, FetchLimits, Fetcher, Flow, OffsetAt, Progress, Span, TopicInfo, offsets,
+};
+use crate::insight::place::Place;
+use crate::record::Record;
+use crate::types::Offset;
+
+const PAGE_RECORDS: usize = 50;
+/// Limit on the records of all partitions among which the newest are looked for.
+const NEWEST_RECORDS_MAX: usize = 5_000;
+const SEARCHES_MAX: usize = 4;
+/// One request reads at most this much. The viewer can continue from its cursor.
+const SEARCH_BYTES_MAX: usize = 32 << 20;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
+/// A record costs this many bytes of the search beside its contents.
+const RECORD_BYTES_MIN: usize = 256;
+const SHOWN_BYTES_MAX: usize = 32 << 10;
+const SHOWN_HEADER_BYTES_MAX: usize = 512;
+const SHOWN_HEADERS_MAX: usize = 32;
+const FILTER_BYTES_MAX: usize = 1000;
+const LIMITS: FetchLimits = FetchLimits {
+    response_bytes: 4 << 20,
+    partition_bytes: 128 << 10,
+    decompressed_bytes: 64 << 20,
+};
+
+/// Each search in progress holds a clone.
+pub(super) type SearchPlaces = Arc<()>;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct RecordSearch {
+    topic: String,
+    partition: Option<i32>,
+    /// A [`Place`]; empty for the newest records.
+    from: String,
+    /// The next offset of each partition, from an earlier response. It wins over `from`.
+    cursor: BTreeMap<i32, String>,
+    /// Return the last matches instead of the first.
+    follows: bool,
+    key: String,
+    /// `NAME`, or `NAME=TEXT`.
+    header: String,
+    text: String,
+}
+
+/// All parts that are set must occur in a record, in any case.
+struct RecordFilter {
+    key: Option<Regex>,
+    header: Option<(String, Option<Regex>)>,
+    text: Option<Regex>,
+}
+
+struct FoundRecord {
+    offset: Offset,
+    millis: i64,
+    shown: Value,
+}
+
+/// The progress of one request.
+#[derive(Default)]
+struct Findings {
+    keeps_last: bool,
+    by_partition: BTreeMap<i32, VecDeque<FoundRecord>>,
+    /// The first match that did not fit, in each partition that has a full page.
+    stops: BTreeMap<i32, Offset>,
+    read_records: u64,
+    read_bytes: usize,
+    matches: u64,
+}
+
+fn pattern(text: &str) -> Result<Option<Regex>, ApiError> {
+    let too_long = || ApiError::invalid(format!("a filter may have {FILTER_BYTES_MAX} bytes"));
+    let build = || {
+        RegexBuilder::new(&regex::escape(text))
+            .case_insensitive(true)
+            .build()
+            .map_err(|_| too_long())
+    };
+    if text.len() > FILTER_BYTES_MAX {
+        Err(too_long())
+    } else {
+        (!text.is_empty()).then(build).transpose()
+    }
+}
+
+impl RecordFilter {
+    fn of(search: &RecordSearch) -> Result<Self, ApiError> {
+        let (name, value) = search.header.split_once('=').unwrap_or((&search.header, ""));
+        let header = (!search.header.is_empty()).then_some((name.to_owned(), pattern(value)?));
+        Ok(Self { key: pattern(&search.key)?, header, text: pattern(&search.text)? })
+    }
+
+    fn is_set(&self) -> bool {
+        self.key.is_some() || self.header.is_some() || self.text.is_some()
+    }
+
+    fn admits(&self, record: &Record<'_>) -> bool {
+        let has = |pattern: &Option<Regex>, bytes: Option<&[u8]>| {
+            pattern.as_ref().is_none_or(|it| bytes.is_some_and(|bytes| it.is_match(bytes)))
+        };
+        let has_header = |(name, value): &(String, _)| {
+            record
+                .headers
+                .iter()
+                .any(|it| it.key.eq_ignore_ascii_case(name.as_bytes()) && has(value, it.value))
+        };
+        has(&self.key, record.key)
+            && has(&self.text, record.value)
+            && self.header.as_ref().is_none_or(has_header)
+    }
+}
+
+/// The first bytes as text if they are printable UTF-8, and otherwise in hex.
+fn shown(bytes: Option<&[u8]>, length_max: usize) -> Value {
+    let Some(bytes) = bytes else { return Value::Null };
+    let (part, is_cut) = (&bytes[..bytes.len().min(length_max)], bytes.len() > length_max);
+    let text = match str::from_utf8(part) {
+        // The cut may have split a character.
+        Err(error) if is_cut && error.error_len().is_none() => {
+            str::from_utf8(&part[..error.valid_up_to()]).ok()
+        }
+        text => text.ok(),
+    };
+    match text
+        .filter(|text| !text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace()))
+    {
+        Some(text) => json!({ "text": text, "size": bytes.len(), "is_cut": is_cut }),
+        None => {
+            let digits = part.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            let hex: String =
+                digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+            json!({ "hex": hex, "size": bytes.len(), "is_cut": is_cut })
+        }
+    }
+}
+
+impl Findings {
+    fn take(&mut self, filter: &RecordFilter, partition: i32, record: &Record<'_>) -> Flow {
+        if self.stops.contains_key(&partition) {
+            return Flow::More;
+        }
+        let headers = record.headers.iter().flat_map(|it| [Some(it.key), it.value]);
+        let parts = [record.key, record.value].into_iter().chain(headers);
+        self.read_bytes += RECORD_BYTES_MIN + parts.flatten().map(<[u8]>::len).sum::<usize>();
+        self.read_records += 1;
+        if filter.admits(record) {
+            self.keep(partition, record);
+        }
+        if self.read_bytes < SEARCH_BYTES_MAX { Flow::More } else { Flow::Enough }
+    }
+
+    fn keep(&mut self, partition: i32, record: &Record<'_>) {
+        let found = self.by_partition.entry(partition).or_default();
+        if found.len() == PAGE_RECORDS && !self.keeps_last {
+            self.stops.insert(partition, record.offset);
+            return;
+        } else if found.len() == PAGE_RECORDS {
+            found.pop_front();
+        }
+        let headers = record.headers.iter().take(SHOWN_HEADERS_MAX);
+        let headers: Vec<_> = headers
+            .map(|it| [Some(it.key), it.value].map(|it| shown(it, SHOWN_HEADER_BYTES_MAX)))
+            .collect();
+        let (offset, millis) = (record.offset, record.timestamp.get());
+        let shown = json!({
+            "partition": partition,
+            "offset": exact(offset.get()),
+            "timestamp": millis,
+            "key": shown(record.key, SHOWN_BYTES_MAX),
+            "value": shown(record.value, SHOWN_BYTES_MAX),
+            "headers": headers,
+        });
+        found.push_back(FoundRecord { offset, millis, shown });
+        // A kept record takes more memory than its bytes.
+        self.read_bytes += 8 * RECORD_BYTES_MIN;
+        self.matches += 1;
+    }
+
+    /// Merges the partitions by time, each in the order of its offsets. Returns the oldest record first.
+    fn page(&mut self) -> Vec<Value> {
+        let mut page = VecDeque::new();
+        while page.len() < PAGE_RECORDS {
+            let left = self.by_partition.values_mut().filter(|found| !found.is_empty());
+            let next = match self.keeps_last {
+                true => {
+                    left.max_by_key(|it| it.back().map(|it| it.millis)).and_then(VecDeque::pop_back)
+                }
+                false => left
+                    .min_by_key(|it| it.front().map(|it| it.millis))
+                    .and_then(VecDeque::pop_front),
+            };
+            let Some(FoundRecord { shown, .. }) = next else { break };
+            if self.keeps_last { page.push_front(shown) } else { page.push_back(shown) }
+        }
+        page.into()
+    }
+
+    /// The offset at which the next request continues, after `page` was called.
+    fn next(&self, span: &Span) -> Offset {
+        let unshown = self
+            .by_partition
+            .get(&span.partition)
+            .and_then(VecDeque::front)
+            .filter(|_| !self.keeps_last);
+        unshown
+            .map(|it| it.offset)
+            .or(self.stops.get(&span.partition).copied())
+            .unwrap_or(span.position)
+    }
+}
+
+/// Returns the span from `place` to the end of each of these partitions.
+pub(super) fn resolve(
+    cluster: &mut Cluster,
+    topic: &mut TopicInfo,
+    indexes: &[i32],
+    place: Place,
+) -> Result<Vec<Span>, ApiError> {
+    let mut at = |at| offsets(cluster, topic, indexes, at, cluster.patience());
+    let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
+    let by_time =
+        if let Place::Time(time) = place { at(OffsetAt::Time(time))? } else { BTreeMap::new() };
+    let span = |(partition, end): (i32, Offset)| {
+        let start = *starts.get(&partition)?;
+        let position = match place {
+            Place::Beginning => start,
+            Place::End => end,
+            Place::Offset(offset) => offset,
+            Place::Last(count) => Offset::new(end.get().saturating_sub(count)),
+            Place::Time(_) => *by_time.get(&partition)?,
+        };
+        Some(Span { topic: 0, partition, position: position.min(end).max(start), end: Some(end) })
+    };
+    Ok(ends.into_iter().filter_map(span).collect())
+}
+
+impl RecordSearch {
+    /// Returns the spans to read, and the number of offsets that following has skipped.
+    fn spans(
+        &self,
+        cluster: &mut Cluster,
+        topic: &mut TopicInfo,
+        is_filtered: bool,
+    ) -> Result<(Vec<Span>, i64), ApiError> {
+        let chosen = topic
+            .partitions
+            .iter()
+            .filter(|it| self.partition.is_none_or(|index| index == it.index));
+        let indexes: Vec<i32> = chosen.filter(|it| it.leader >= 0).map(|it| it.index).collect();
+        if indexes.is_empty() {
+            return Err(ApiError::not_found("there is no such partition, or it has no leader"));
+        }
+        // The newest records of a filtered search are looked for further back.
+        let newest = (NEWEST_RECORDS_MAX / indexes.len())
+            .clamp(1, if is_filtered { usize::MAX } else { PAGE_RECORDS });
+        let place = match self.from.trim() {
+            "" => Place::Last(newest as i64),
+            from => from.parse().map_err(ApiError::invalid)?,
+        };
+        let (mut spans, mut skipped) = (resolve(cluster, topic, &indexes, place)?, 0_i64);
+        for span in &mut spans {
+            let Some(next) = self.cursor.get(&span.partition).and_then(|it| it.parse::<i64>().ok())
+            else {
+                continue;
+            };
+            let next = Offset::new(next.max(0)).min(span.end.unwrap_or(span.position));
+            // A topic may grow faster than anybody reads.
+            let position = if self.follows { next.max(span.position) } else { next };
+            (skipped, span.position) =
+                (skipped.saturating_add(position.get() - next.get()), position);
+        }
+        Ok((spans, skipped))
+    }
+}
+
+pub(super) fn search(
+    viewer: &Viewer,
+    places: &SearchPlaces,
+    search: &RecordSearch,
+) -> Result<Value, ApiError> {
+    let _place = Arc::clone(places);
+    if Arc::strong_count(places) > SEARCHES_MAX + 1 {
+        return Err(ApiError::unavailable("the console runs too many searches: try again"));
+    }
+    let filter = RecordFilter::of(search)?;
+    viewer.ask(|cluster| {
+        let mut topic = cluster.topic(&search.topic, false)?;
+        let leaderless = topic.partitions.iter().filter(|it| it.leader < 0).count();
+        let (spans, skipped) = search.spans(cluster, &mut topic, filter.is_set())?;
+        let mut findings = Findings { keeps_last: search.follows || search.from.trim().is_empty(), ..Findings::default() };
+        let (spare, timeout) = (cluster.apart(), cluster.timeout());
+        let mut fetcher = Fetcher::new(std::mem::replace(cluster, spare), vec![topic], spans, timeout);
+        let spans = read(&mut fetcher, &filter, &mut findings)?;
+        let mut notes = fetcher.take_warnings();
+        notes.extend((leaderless > 0).then(|| format!("partitions without a leader were left out: {leaderless}")));
+        *cluster = fetcher.into_cluster();
+        let records = findings.page();
+        let left = spans.iter().filter_map(|span| Some(span.end?.get().saturating_sub(findings.next(span).get()).max(0)));
+        let cursor: BTreeMap<i32, Value> = spans.iter().map(|span| (span.partition, exact(findings.next(span).get()))).collect();
+        Ok(json!({
+            "skipped": skipped.unsigned_abs() + if search.follows { findings.matches - records.len() as u64 } else { 0 },
+            "records": records,
+            "cursor": cursor,
+            "read": findings.read_records,
+            "left": left.fold(0, i64::saturating_add),
+            "notes": notes,
+        }))
+    })
+}
+
+/// Reads until each partition has a page or has ended, or the limits are reached. Returns all spans.
+fn read(
+    fetcher: &mut Fetcher,
+    filter: &RecordFilter,
+    findings: &mut Findings,
+) -> Result<Vec<Span>, ApiError> {
+    let (begun, mut full) = (Instant::now(), Vec::new());
+    let partition_bytes =
+        if filter.is_set() { 8 * LIMITS.partition_bytes } else { LIMITS.partition_bytes };
+    fetcher.set_limits(FetchLimits { partition_bytes, ..LIMITS });
+    while begun.elapsed() < SEARCH_TIME_MAX
+        && fetcher
+            .poll(Duration::ZERO, |span, record| findings.take(filter, span.partition, record))?
+            == Progress::Going
+    {
+        let (stopped, open): (Vec<Span>, _) =
+            fetcher.spans().iter().partition(|it| findings.stops.contains_key(&it.partition));
+        full.extend(stopped);
+        fetcher.assign(open);
+    }
+    full.extend(fetcher.spans());
+    Ok(full)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_shown_as_text_only_if_they_are_text() {
+        assert_eq!(shown(Some("a\né".as_bytes()), 9)["text"], "a\né");
+        assert_eq!(
+            shown(Some("aé".as_bytes()), 2),
+            json!({ "text": "a", "size": 3, "is_cut": true })
+        );
+        assert_eq!(shown(Some(b"a\xc3"), 9)["hex"], "61c3");
+        assert_eq!(shown(Some(b"\0\x1b"), 9)["hex"], "001b");
+    }
+}

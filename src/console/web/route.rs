@@ -1,0 +1,262 @@
+//! Decides how a viewer reaches the brokers, and what the viewer may do.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::failure::ApiError;
+use super::viewer::{Identity, Rights, Viewer};
+use crate::client::Cluster;
+use crate::config::{BrokerSettings, Secret, SecurityOptions, SecurityProtocol};
+use crate::metadata::Broker;
+use crate::runtime::Observer;
+use crate::security::connector::Connector;
+use crate::security::http::BearerToken;
+use crate::types::Address;
+
+/// Limit on each wait for a core or a broker. A page must load while a node hangs.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const SCRAM: [(i8, &str); 2] = [(2, "SCRAM-SHA-512"), (1, "SCRAM-SHA-256")];
+const OAUTHBEARER: &str = "OAUTHBEARER";
+/// The listener's settings that a viewer's client takes over. The node's key and passwords are not
+/// among them.
+const TRUST_SETTINGS: [&str; 6] = [
+    "ssl.truststore.type",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.certificates",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.enabled.protocols",
+];
+const NEEDS_USER: &str = "this needs the login of a user, so that ACLs apply";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct LoginForm {
+    pub(super) user: String,
+    password: String,
+    token: String,
+}
+
+impl LoginForm {
+    pub(super) fn is_empty(&self) -> bool {
+        self.user.is_empty() && self.token.is_empty()
+    }
+}
+
+/// The way of one viewer's clients to the brokers.
+#[derive(Debug)]
+pub(super) struct ClientRoute {
+    observer: Observer,
+    /// `None` for the listener and the credentials that the node uses itself.
+    own_login: Option<(String, Arc<Connector>)>,
+}
+
+impl ClientRoute {
+    /// Returns a client that knows this node first, and then the other registered brokers.
+    pub(super) fn client(&self) -> Result<Cluster, ApiError> {
+        let (security, mut brokers) = (self.observer.security(), registered(&self.observer)?);
+        let settings = security.settings();
+        let (listener, connector) = match &self.own_login {
+            Some((listener, connector)) => (Some(listener), Some(Arc::clone(connector))),
+            None => (
+                settings.security.to_brokers.as_ref().map(|it| &it.listener),
+                security.connector(false),
+            ),
+        };
+        brokers.sort_by_key(|it| (it.is_fenced, it.id != settings.node_id));
+        let address = |broker: &Broker| {
+            let endpoint = listener
+                .and_then(|name| broker.endpoint(name))
+                .or(broker.endpoints.first().filter(|_| self.own_login.is_none()))?;
+            let host = if endpoint.is_wildcard() { "localhost" } else { &endpoint.host };
+            Some(Address { host: host.into(), port: endpoint.port }.to_string())
+        };
+        let addresses = brokers.iter().filter_map(address).collect::<Vec<_>>().join(",");
+        let mut cluster = match connector {
+            _ if addresses.is_empty() => {
+                return Err(ApiError::unavailable("no broker has registered yet"));
+            }
+            Some(connector) => Cluster::secured(&addresses, connector)?,
+            None => Cluster::new(&addresses)?,
+        };
+        cluster.set_timeout(TIMEOUT);
+        Ok(cluster)
+    }
+
+    /// A value that changes when a broker registers or is fenced.
+    pub(super) fn membership(&self) -> Vec<(i64, bool)> {
+        registered(&self.observer)
+            .into_iter()
+            .flatten()
+            .map(|it| (it.epoch.get(), it.is_fenced))
+            .collect()
+    }
+}
+
+fn registered(observer: &Observer) -> Result<Vec<Broker>, ApiError> {
+    observer
+        .brokers(TIMEOUT)
+        .ok_or_else(|| ApiError::unavailable("this node is starting, or one of its cores hangs"))
+}
+
+/// The security settings of the node at the time of one request.
+pub(super) struct ClusterAccess<'a> {
+    observer: &'a Observer,
+    settings: Arc<BrokerSettings>,
+}
+
+impl<'a> ClusterAccess<'a> {
+    pub(super) fn new(observer: &'a Observer) -> Self {
+        Self { observer, settings: observer.security().settings() }
+    }
+
+    pub(super) fn node(&self) -> i32 {
+        self.settings.node_id.get()
+    }
+
+    fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
+        self.settings
+            .security
+            .listeners
+            .values()
+            .flat_map(|it| it.mechanisms.iter().map(|(name, _)| *name))
+    }
+
+    fn has_passwords(&self) -> bool {
+        self.mechanisms().any(|name| name == "PLAIN" || name.starts_with("SCRAM"))
+    }
+
+    fn has_tokens(&self) -> bool {
+        self.mechanisms().any(|name| name == OAUTHBEARER)
+    }
+
+    /// Whether clients are told apart. The node's own listener may then allow more than a stranger may do.
+    fn has_users(&self) -> bool {
+        self.settings.security.authorizer.is_some() || self.mechanisms().next().is_some()
+    }
+
+    pub(super) fn needs_login(&self) -> bool {
+        self.settings.operation.admin_needs_login || self.has_passwords() || self.has_tokens()
+    }
+
+    pub(super) fn login_methods(&self) -> Value {
+        let operation = &self.settings.operation;
+        let has_admin_token = operation.admin_needs_login && operation.admin_token.is_some();
+        json!({ "password": self.has_passwords(), "token": has_admin_token || self.has_tokens() })
+    }
+
+    pub(super) fn rights(&self, viewer: &Viewer, is_local: bool) -> Rights {
+        let (console, is_user) =
+            (self.settings.operation.console, viewer.identity != Identity::Node);
+        let details = if is_user || !self.has_users() { Ok(()) } else { Err(NEEDS_USER) };
+        let is_open_to_this_machine = is_local && self.settings.security.listeners.is_empty();
+        let records = match console.shows_records {
+            Some(false) => Err("records are hidden by console.records.enable=false"),
+            None if !is_user && !is_open_to_this_machine => Err(
+                "records are shown only after a user's login, or while admin.listen is a loopback address; \
+                 console.records.enable=true shows them here",
+            ),
+            _ => Ok(()),
+        };
+        let changes = if console.allows_changes {
+            Ok(())
+        } else {
+            Err("the console is read-only; console.changes.enable=true allows changes")
+        };
+        Rights { details, records: details.and(records), changes: changes.and(details) }
+    }
+
+    pub(super) fn without_user(&self) -> Viewer {
+        Viewer::new(
+            Identity::Node,
+            ClientRoute { observer: self.observer.clone(), own_login: None },
+        )
+    }
+
+    /// Checks the form, a user's password or token by a login at a broker.
+    pub(super) fn log_in(&self, form: &LoginForm, is_certified: bool) -> Result<Viewer, ApiError> {
+        let (operation, token) = (&self.settings.operation, form.token.trim());
+        let admin_token = operation
+            .admin_token
+            .as_ref()
+            .filter(|_| operation.admin_needs_login && !token.is_empty());
+        if form.is_empty() && is_certified
+            || admin_token.is_some_and(|it| BearerToken::new(Secret(token.to_owned())).matches(it))
+        {
+            return Ok(self.without_user());
+        }
+        let mut options = SecurityOptions::default();
+        let (identity, mechanisms) = if !token.is_empty() {
+            options.set("sasl.oauthbearer.token", token);
+            (Identity::Token, vec![OAUTHBEARER])
+        } else if form.user.trim().is_empty() || form.password.trim().is_empty() {
+            return Err(ApiError::no_login("enter a user and a password, or a token"));
+        } else {
+            options.set("sasl.username", &form.user);
+            options.set("sasl.password", &form.password);
+            (Identity::User(form.user.clone()), self.password_mechanisms(&form.user))
+        };
+        let viewer = Viewer::new(identity, self.route(options, &mechanisms)?);
+        match viewer.ask(|cluster| Ok(cluster.brokers().map(drop)?)) {
+            // The broker's words name the mechanism, which would tell whether the user exists.
+            Err(error) if error.needs_login() => Err(wrong_login()),
+            checked => checked.map(|()| viewer),
+        }
+    }
+
+    /// The mechanisms that may know `user`, the most likely first.
+    fn password_mechanisms(&self, user: &str) -> Vec<&'static str> {
+        let stored = SCRAM
+            .iter()
+            .filter(|(code, _)| self.observer.security().has_scram_credential(*code, user));
+        stored.map(|(_, name)| *name).chain(["PLAIN", SCRAM[0].1, SCRAM[1].1]).collect()
+    }
+
+    /// Chooses a listener that offers one of `mechanisms`. One with TLS is preferred, and then one that
+    /// is meant for clients.
+    fn route(
+        &self,
+        mut options: SecurityOptions,
+        mechanisms: &[&'static str],
+    ) -> Result<ClientRoute, ApiError> {
+        let (security, brokers) = (&self.settings.security, registered(self.observer)?);
+        let own = brokers.iter().find(|it| it.id == self.settings.node_id).or(brokers.first());
+        let own = own.ok_or_else(|| ApiError::unavailable("no broker has registered yet"))?;
+        let choices = own.endpoints.iter().enumerate().filter_map(|(at, endpoint)| {
+            // A node without the broker role lacks the settings of the brokers' listeners.
+            let known = security.listeners.get(&endpoint.name);
+            let registered = || SecurityProtocol::from_code(*own.security_protocols.get(at)?);
+            let protocol =
+                known.map(|it| it.protocol).or_else(registered).filter(|it| it.has_sasl())?;
+            let rank = mechanisms.iter().position(|name| {
+                known.is_none_or(|it| it.mechanisms.iter().any(|it| it.0 == *name))
+            })?;
+            let is_internal =
+                security.to_brokers.as_ref().is_some_and(|it| it.listener == endpoint.name);
+            Some(((rank, !protocol.has_tls(), is_internal), &endpoint.name, protocol))
+        });
+        let ((rank, ..), listener, protocol) =
+            choices.min_by_key(|it| it.0).ok_or_else(wrong_login)?;
+        options.set("security.protocol", protocol.name());
+        options.set("sasl.mechanism", mechanisms[rank]);
+        let of_listener = self.settings.security_options(listener, None);
+        for name in TRUST_SETTINGS {
+            of_listener.given(name).into_iter().for_each(|value| options.set(name, value));
+        }
+        let connector = Connector::new(&options).map_err(|error| match mechanisms[rank] {
+            OAUTHBEARER => wrong_login(),
+            _ => ApiError::unavailable(error.0),
+        })?;
+        Ok(ClientRoute {
+            observer: self.observer.clone(),
+            own_login: Some((listener.clone(), Arc::new(connector))),
+        })
+    }
+}
+
+fn wrong_login() -> ApiError {
+    ApiError::no_login("invalid user, password or token")
+}

@@ -1,0 +1,128 @@
+//! The data of the console's pages. A page consists of parts, each of which may fail alone.
+
+mod access;
+mod groups;
+mod health;
+mod latency;
+mod topics;
+
+use serde::de::DeserializeOwned;
+
+use super::document::Document;
+use super::failure::ApiError;
+use super::query::UrlQuery;
+use super::viewer::{Rights, Viewer};
+use crate::client::Cluster;
+use crate::client::configs::Resource;
+use crate::insight::figures::{self, NodeAnswers};
+use crate::runtime::FigureQuery;
+
+#[derive(Debug)]
+enum ViewPart<'a> {
+    Health,
+    /// Of one node or of all, over these minutes.
+    History(Option<i32>, u32),
+    Settings(Resource),
+    Topics,
+    Topic(&'a str),
+    Groups,
+    Group(&'a str),
+    Objectives,
+    SlowRequests,
+    Transactions,
+    Users,
+    Acls,
+}
+
+fn parts<'a>(
+    path: &str,
+    query: &'a UrlQuery,
+) -> Result<Vec<(&'static str, ViewPart<'a>)>, ApiError> {
+    use ViewPart::*;
+    let minutes = if query.get("minutes") == Some("10") { latency::SHORT_MINUTES } else { 60 };
+    Ok(match path {
+        "overview" => vec![("health", Health), ("history", History(None, minutes))],
+        "nodes" => vec![("health", Health)],
+        "node" => {
+            let node = query
+                .required("name")?
+                .parse()
+                .map_err(|_| ApiError::invalid("a node's id is a number"))?;
+            vec![
+                ("history", History(Some(node), minutes)),
+                ("settings", Settings(Resource::Broker(node))),
+            ]
+        }
+        "topics" => vec![("topics", Topics)],
+        "topic" => {
+            let name = query.required("name")?;
+            vec![("topic", Topic(name)), ("settings", Settings(Resource::Topic(name.to_owned())))]
+        }
+        "groups" => vec![("groups", Groups)],
+        "group" => vec![("group", Group(query.required("name")?))],
+        "latency" => vec![
+            ("objectives", Objectives),
+            ("history", History(None, minutes)),
+            ("slow", SlowRequests),
+        ],
+        "transactions" => vec![("transactions", Transactions)],
+        "access" => vec![("users", Users), ("acls", Acls)],
+        _ => return Err(ApiError::not_found("there is no such view")),
+    })
+}
+
+impl ViewPart<'_> {
+    fn make(&self, cluster: &mut Cluster, viewer: &Viewer) -> Result<Document, ApiError> {
+        match self {
+            Self::Health => health::document(cluster, &viewer.moves),
+            Self::History(node, minutes) => latency::history(cluster, *node, *minutes),
+            Self::Settings(resource) => access::settings(cluster, resource),
+            Self::Topics => topics::list(cluster),
+            Self::Topic(name) => topics::one(cluster, name),
+            Self::Groups => groups::list(cluster),
+            Self::Group(id) => groups::one(cluster, id),
+            Self::Objectives => latency::objectives(cluster),
+            Self::SlowRequests => latency::slow_requests(cluster),
+            Self::Transactions => groups::transactions(cluster),
+            Self::Users => access::users(cluster),
+            Self::Acls => access::acls(cluster),
+        }
+    }
+}
+
+/// Returns a JSON object with a field for each part.
+pub(super) fn answer(
+    viewer: &Viewer,
+    rights: Rights,
+    path: &str,
+    query: &UrlQuery,
+    viewers: u32,
+) -> Result<String, ApiError> {
+    let (parts, mut fields) = (parts(path, query)?, Vec::new());
+    viewer.follow_membership();
+    for (name, part) in parts {
+        let is_detail = matches!(part, ViewPart::Settings(_) | ViewPart::Users | ViewPart::Acls);
+        let outcome = match rights.details {
+            Err(reason) if is_detail => Err(ApiError::forbidden(reason)),
+            _ => {
+                viewer.document(format!("{part:?}"), viewers, &|cluster| part.make(cluster, viewer))
+            }
+        };
+        let text = match outcome {
+            Ok(document) => document.render(query),
+            Err(error) if error.needs_login() => return Err(error),
+            Err(error) => error.to_json().to_string(),
+        };
+        fields.push(format!("\"{name}\":{text}"));
+    }
+    Ok(format!("{{{}}}", fields.join(",")))
+}
+
+/// Asks for figures that only enrich a view, so a refusal becomes a note.
+fn optional_figures<T: DeserializeOwned>(
+    cluster: &mut Cluster,
+    query: &FigureQuery,
+) -> NodeAnswers<T> {
+    figures::ask_all(cluster, query)
+        .unwrap_or_else(|error| NodeAnswers { answers: Vec::new(), gaps: vec![error.cause()] })
+}

@@ -1,0 +1,218 @@
+//! A view of the cluster for one round of balancing, and the plans that follow from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::usage::Usage;
+use crate::config::{BalancingMeasure, BalancingSettings};
+use crate::controller::active::election::{ElectionSettings, PartitionRules, without};
+use crate::controller::maintenance::is_in_maintenance;
+use crate::controller::striping::Striping;
+use crate::metadata::{Image, NO_LEADER, PartitionState};
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::spread::{Duty, SpreadTerms, WeighedReplicas, is_within, rack_mates};
+use crate::types::{CollectTree as _, NodeId, TopicPartition};
+
+/// Limits on one plan, which is made on a core that also serves clients. A large cluster needs
+/// several plans.
+const PLANNED_PARTITIONS_MAX: usize = 1000;
+const STEPS_MAX: usize = 64;
+/// A plan waits while more than 1/20 of the partitions are not measured.
+const UNMEASURED_DIVISOR: usize = 20;
+
+#[derive(Clone, Debug)]
+pub(super) struct PlannedMove {
+    pub(super) id: TopicPartition,
+    pub(super) from: Vec<NodeId>,
+    pub(super) to: Vec<NodeId>,
+}
+
+pub(super) struct Survey<'a> {
+    pub(super) image: &'a Image,
+    pub(super) usage: &'a Usage,
+    pub(super) settings: &'a BalancingSettings,
+    /// The brokers that may get replicas.
+    pub(super) open: BTreeSet<NodeId>,
+    racks: BTreeMap<i32, String>,
+    /// The number of pending moves, whoever has started them.
+    pub(super) moves: usize,
+    /// The bytes that those moves bring to each broker.
+    pub(super) incoming: BTreeMap<NodeId, u64>,
+}
+
+/// The replicas that a partition has once its move has ended.
+fn target_of(state: &PartitionState) -> Vec<NodeId> {
+    without(&state.replicas, &state.removing_replicas)
+}
+
+/// Whether all replicas are in sync, and none is moving.
+pub(super) fn is_whole(state: &PartitionState) -> bool {
+    !state.is_reassigning()
+        && state.leader != NO_LEADER
+        && state.in_sync_replicas.len() == state.replicas.len()
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(image: &'a Image, usage: &'a Usage, settings: &'a BalancingSettings) -> Self {
+        let open = Striping::new(image).only_active().broker_ids();
+        let open = open.into_iter().filter(|id| !is_in_maintenance(image, *id)).collect_tree();
+        let racks = image.brokers.values().filter_map(|it| Some((it.id.get(), it.rack.clone()?)));
+        let (racks, incoming) = (racks.collect_tree(), BTreeMap::new());
+        let mut survey = Self { image, usage, settings, open, racks, moves: 0, incoming };
+        for (id, state) in survey.partitions().filter(|(_, state)| state.is_reassigning()) {
+            survey.count_move(id, &state.adding_replicas);
+        }
+        survey
+    }
+
+    pub(super) fn partitions(
+        &self,
+    ) -> impl Iterator<Item = (TopicPartition, &'a PartitionState)> + use<'a> {
+        self.image.topics().flat_map(|topic| topic.states())
+    }
+
+    pub(super) fn count_move(&mut self, id: TopicPartition, adding: &[NodeId]) {
+        self.moves += 1;
+        for node in adding {
+            *self.incoming.entry(*node).or_default() += self.usage.size_bytes(id);
+        }
+    }
+
+    /// Whether a broker may get a replica of this partition, beside those that are on their way.
+    pub(super) fn takes(&self, node: NodeId, id: TopicPartition) -> bool {
+        let bytes = self.incoming.get(&node).unwrap_or(&0) + self.usage.size_bytes(id);
+        self.open.contains(&node) && self.usage.has_room(node, bytes)
+    }
+
+    fn weight(&self, id: TopicPartition, duty: Duty) -> u64 {
+        let counts =
+            duty == Duty::Leadership && self.settings.measure == Some(BalancingMeasure::Bytes);
+        match counts || planted(Bug::BalanceByCount) {
+            true => 1,
+            false => self.usage.weight(id, self.settings).unwrap_or(0),
+        }
+    }
+
+    /// The weight of each open broker once the pending moves have ended.
+    pub(super) fn totals(&self, duty: Duty) -> BTreeMap<i32, u64> {
+        let mut totals: BTreeMap<i32, u64> =
+            self.open.iter().map(|id| (id.get(), 0)).collect_tree();
+        for (id, state) in self.partitions() {
+            let weight = self.weight(id, duty);
+            let holders = duty.holders(&state.replicas).iter();
+            for node in holders.filter(|node| !state.removing_replicas.contains(node)) {
+                totals.entry(node.get()).and_modify(|total| *total += weight);
+            }
+        }
+        totals
+    }
+
+    pub(super) fn is_measured(&self) -> bool {
+        let led = || self.partitions().filter(|(_, state)| state.leader != NO_LEADER);
+        let unmeasured = led().filter(|(id, _)| self.usage.weight(*id, self.settings).is_none());
+        unmeasured.count() <= led().count() / UNMEASURED_DIVISOR
+    }
+
+    /// Returns a partition's replicas with open brokers in the places of `dead` ones, or `None` if
+    /// there is no such broker. Adds the new replicas to `totals`.
+    pub(super) fn substitute(
+        &self,
+        (id, state): (TopicPartition, &PartitionState),
+        dead: &BTreeSet<NodeId>,
+        totals: &mut BTreeMap<i32, u64>,
+    ) -> Option<Vec<NodeId>> {
+        let mut target = target_of(state);
+        for at in 0..target.len() {
+            if !dead.contains(&target[at]) {
+                continue;
+            }
+            let living: Vec<i32> =
+                target.iter().filter(|it| !dead.contains(it)).map(|it| it.get()).collect();
+            let free = self.open.iter().filter(|it| !target.contains(it) && self.takes(**it, id));
+            let cost = |node: &&NodeId| {
+                (rack_mates(&self.racks, node.get(), &living), totals[&node.get()])
+            };
+            let Some(&best) = free.min_by_key(cost) else { break };
+            totals.entry(best.get()).and_modify(|it| *it += self.weight(id, Duty::Replica).max(1));
+            target[at] = best;
+        }
+        (target != target_of(state)).then_some(target)
+    }
+
+    /// Plans the moves that even out the replicas, or else the leaderships. `divisor` is the
+    /// tolerance below which nothing is planned.
+    pub(super) fn plan(
+        &self,
+        defaults: ElectionSettings,
+        divisor: u64,
+        prng: &mut Prng,
+    ) -> Vec<PlannedMove> {
+        for duty in [Duty::Replica, Duty::Leadership] {
+            let mut totals = self.totals(duty);
+            let mean = totals.values().sum::<u64>() / totals.len().max(1) as u64;
+            // A broker without room could only receive, so it takes no part.
+            totals.retain(|node, total| {
+                duty == Duty::Leadership
+                    || *total > mean
+                    || self.usage.has_room(NodeId::new(*node), 0)
+            });
+            if is_within(&totals, divisor) {
+                continue;
+            }
+            let moves = self.even_out(duty, totals, self.movable(defaults), prng);
+            if !moves.is_empty() {
+                return moves;
+            }
+        }
+        Vec::new()
+    }
+
+    /// A partition with fewer replicas than `min.insync.replicas` stays: a move raises its effective
+    /// minimum, so it would refuse `acks=all` until the copy has ended.
+    fn movable(&self, defaults: ElectionSettings) -> Vec<(TopicPartition, &'a PartitionState)> {
+        let of_topics = self.image.topics().flat_map(|topic| {
+            let in_sync_min = PartitionRules::new(self.image, topic, defaults).settings.in_sync_min;
+            topic
+                .states()
+                .filter(move |(_, state)| is_whole(state) && state.replicas.len() >= in_sync_min)
+        });
+        of_topics.filter(|(id, _)| self.usage.weight(*id, self.settings).is_some()).collect()
+    }
+
+    fn even_out(
+        &self,
+        duty: Duty,
+        mut totals: BTreeMap<i32, u64>,
+        mut movable: Vec<(TopicPartition, &PartitionState)>,
+        prng: &mut Prng,
+    ) -> Vec<PlannedMove> {
+        let is_sample = movable.len() > PLANNED_PARTITIONS_MAX;
+        if is_sample {
+            // Half are the heaviest, which close a gap soonest. Chance picks the others.
+            let half = PLANNED_PARTITIONS_MAX / 2;
+            movable.sort_by_cached_key(|(id, _)| core::cmp::Reverse(self.weight(*id, duty)));
+            for at in half..PLANNED_PARTITIONS_MAX {
+                let chosen = at + prng.below((movable.len() - at) as u64) as usize;
+                movable.swap(at, chosen);
+            }
+            movable.truncate(PLANNED_PARTITIONS_MAX);
+        }
+        let mut planned = Vec::new();
+        for (id, state) in &movable {
+            let weight = self.weight(*id, duty);
+            let nodes: Vec<i32> = state.replicas.iter().map(|node| node.get()).collect();
+            for node in duty.holders(&nodes) {
+                totals.entry(*node).and_modify(|total| *total -= weight);
+            }
+            planned.push(WeighedReplicas { weight, nodes });
+        }
+        let terms = SpreadTerms { duty, racks: &self.racks, is_sample, steps_max: STEPS_MAX };
+        terms.even_out(totals, &mut planned);
+        let moves = movable.into_iter().zip(planned).map(|((id, state), planned)| PlannedMove {
+            id,
+            from: state.replicas.clone(),
+            to: planned.nodes.into_iter().map(NodeId::new).collect(),
+        });
+        moves.filter(|it| it.from != it.to).collect()
+    }
+}
