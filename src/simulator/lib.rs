@@ -28,8 +28,8 @@ use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
-    ClusterCounts, ClusterFault, ClusterFaultKind, FIRST_CLUSTER_SEED, Narrator, cluster_faults,
-    run_cluster,
+    ClusterCounts, ClusterFault, ClusterFaultKind, FIRST_CLUSTER_SEED, Narrator, balances_replicas,
+    cluster_faults, run_cluster,
 };
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};

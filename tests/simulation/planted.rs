@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use millstream_base::planted::Bug;
 use millstream_sim::{
-    FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_share_groups, has_transactions, is_secured,
+    FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, balances_replicas, has_share_groups,
+    has_transactions, is_secured,
 };
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
@@ -61,6 +62,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
         Bug::LeadOnFullDisk => &["gives_way"],
         Bug::NeverRepair => &["repaired"],
+        Bug::BalanceByCount => &["balanced"],
         Bug::ListOffsetsTooEarly => &["latest"],
         Bug::LeadWithoutSession | Bug::RefuseWithoutSession => &["session"],
         Bug::CoordinateAsFollower => &["commits", "pending", "atomic", "ends"],
@@ -319,6 +321,7 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     let all = (first..lowest + seeds).chain(lowest..first);
     let is_suited = |seed: &u64| match security_catchers(bug) {
         [] if needs_shares => has_share_groups(*seed),
+        [] if bug == Bug::BalanceByCount => balances_replicas(*seed),
         [] => needs_cluster || has_transactions(*seed) == needs_transactions,
         _ => is_secured(*seed),
     };

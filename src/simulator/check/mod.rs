@@ -2,6 +2,7 @@
 
 pub(super) mod acknowledged;
 pub(super) mod atomic;
+pub(super) mod balanced;
 pub(super) mod commits;
 pub(super) mod complete;
 pub(super) mod contents;

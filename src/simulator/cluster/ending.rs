@@ -6,6 +6,7 @@ use super::faults::{ClusterFault, Repair};
 use super::layout::{node_id, node_index};
 use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::check::balanced::{self, SizedPartition};
 use crate::check::kept::Starts;
 use crate::check::{self, Contents, contents, equal, gives_way, healed, partitions_in, repaired};
 use crate::client::is_of_clients;
@@ -107,15 +108,35 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
+    fn in_sync_min(&self, image: &Image, id: TopicPartition) -> usize {
+        let topic = image.topic(id.topic).expect("it has the partition");
+        let own = topic.settings.get(IN_SYNC_MIN_SETTING).and_then(|it| it.parse().ok());
+        own.unwrap_or(self.layout.min_in_sync)
+    }
+
+    fn check_balanced(&mut self, image: &Image) -> Result<(), String> {
+        if self.now < self.seen.last_move_at + balanced::REST_NANOS {
+            return Err("replicas keep moving".to_owned());
+        }
+        let sized = partitions_in(image).map(|(id, state)| {
+            let leader = node_index(state.leader).and_then(|it| self.nodes[it].replica(id));
+            SizedPartition {
+                state,
+                size_bytes: leader.expect("it has caught up").log.size_bytes(),
+                may_move: state.replicas.len() >= self.in_sync_min(image, id),
+            }
+        });
+        let is_even = balanced::check(image, &sized.collect::<Vec<_>>())?;
+        (self.report.cluster.balanced, self.report.cluster.even) = (1, is_even.into());
+        Ok(())
+    }
+
     fn check_given_way(&self, index: usize) -> Result<(), String> {
         let image = self.model.image().ok_or("no metadata is committed")?;
         let (node, own) = (&self.nodes[index], node_id(index));
         for shard in node.shards().filter(|_| node.is_serving()) {
             for (id, state) in partitions_in(&image) {
-                let topic = image.topic(id.topic).expect("it has the partition");
-                let own_min =
-                    topic.settings.get(IN_SYNC_MIN_SETTING).and_then(|it| it.parse().ok());
-                let in_sync_min = own_min.unwrap_or(self.layout.min_in_sync);
+                let in_sync_min = self.in_sync_min(&image, id);
                 gives_way::check((own, shard), (id, state), in_sync_min).map_err(|what| {
                     format!("node {own} has a full disk, and {what} {}", self.name_of(id))
                 })?;
@@ -150,6 +171,7 @@ impl ClusterWorld<'_> {
         let image = self.model.image().expect("the cluster is healthy");
         let mut shards = self.nodes.iter().flat_map(|node| node.shards());
         shards.try_for_each(check::ends::check).map_err(Violation::of("ends"))?;
+        drop(shards);
         self.check_caught_up(&image).map_err(Violation::of("healed"))?;
         let mut clients = self.clients.iter();
         let known = &mut self.model.transactions;
@@ -159,6 +181,9 @@ impl ClusterWorld<'_> {
         check::settled::check_end(&self.model).map_err(Violation::of("settled"))?;
         match clients.position(|it| !it.is_retired && !it.client.is_done()) {
             Some(index) => Err(Violation::of("finish")(format!("client {index} does not finish"))),
+            None if self.layout.balances_replicas => {
+                self.check_balanced(&image).map_err(Violation::of("balanced"))
+            }
             None => Ok(()),
         }
     }

@@ -1,9 +1,11 @@
 //! The nodes of a simulated cluster and their settings, derived from the seed.
 
+use super::FIRST_CLUSTER_SEED;
 use super::faults::has_worn_disks;
 use crate::balance::BalanceConfig;
 use crate::balancing;
 use crate::broker::LISTENER;
+use crate::check::balanced;
 use crate::client::SESSION_MILLIS;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::model::{CLUSTER_PACE, Cleanup};
@@ -25,6 +27,8 @@ const RACK_AWARE: &str =
 /// both.
 const SHAPES: [&str; 12] =
     ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
+/// The clusters of runs with `replica.balancing`, which need more brokers than replicas.
+const BALANCED_SHAPES: [&str; 4] = ["xxx", "cbbb", "xxxb", "xxxxx"];
 
 #[derive(Clone, Debug)]
 pub(super) struct ClusterLayout {
@@ -48,6 +52,7 @@ pub(super) struct ClusterLayout {
     pub(super) has_transactions: bool,
     pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
+    pub(super) balances_replicas: bool,
     has_broker_listener: bool,
     /// If set, every second broker still uses the client listener for inter-broker traffic, as in
     /// the middle of a rolling change.
@@ -62,6 +67,19 @@ pub(super) struct ClusterLayout {
 /// Whether a run uses `ack.durability=memory`. Seeds that end in 7 also have transactions.
 pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
     matches!(seed % 10, 6 | 7)
+}
+
+/// Whether a seed is a cluster run with `replica.balancing`.
+pub fn balances_replicas(seed: u64) -> bool {
+    seed >= FIRST_CLUSTER_SEED && matches!(seed % 1000, 121..=160 | 600..=799)
+}
+
+/// A cluster's roles, and its replication factor.
+fn choose_shape(seed: u64, prng: &mut Prng) -> (&'static str, usize) {
+    let shapes: &[&str] = if balances_replicas(seed) { &BALANCED_SHAPES } else { &SHAPES };
+    let roles = shapes[prng.below(shapes.len() as u64) as usize];
+    let brokers = roles.matches(['x', 'b']).count() - usize::from(balances_replicas(seed));
+    (roles, brokers.min(if prng.percent(80) { 3 } else { 2 }))
 }
 
 pub(super) fn node_id(node: usize) -> NodeId {
@@ -92,8 +110,7 @@ pub(super) fn endpoint(node: usize, port: u16) -> Endpoint {
 impl ClusterLayout {
     pub(super) fn new(seed: u64) -> Self {
         let mut prng = Prng::new(seed ^ 0x1a70);
-        let roles = SHAPES[prng.below(SHAPES.len() as u64) as usize];
-        let factor = roles.matches(['x', 'b']).count().min(if prng.percent(80) { 3 } else { 2 });
+        let (roles, factor) = choose_shape(seed, &mut prng);
         let from_memory = acknowledges_from_memory(seed);
         let elects_uncleanly = !has_transactions(seed) && prng.percent(15) && !from_memory;
         let (cleanup, mut common_settings) = cleanup(seed);
@@ -133,6 +150,7 @@ impl ClusterLayout {
             has_transactions: has_transactions(seed),
             is_secured: is_secured(seed),
             balance: balancing::config(seed),
+            balances_replicas: balances_replicas(seed),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
@@ -148,6 +166,7 @@ impl ClusterLayout {
         layout.has_racks = has_worn_disks(seed) && prng.percent(50);
         layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
         layout.cluster_settings.extend(from_memory.then(|| "ack.durability=memory".into()));
+        layout.cluster_settings.extend(balanced::settings().filter(|_| balances_replicas(seed)));
         layout.plan_share_groups(seed);
         layout
     }

@@ -33,6 +33,7 @@ use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
 
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
+pub use self::layout::balances_replicas;
 pub use self::story::{ClusterCounts, Narrator};
 
 /// Seeds from this one on simulate clusters.

@@ -37,6 +37,9 @@ pub struct ClusterCounts {
     elections: u64,
     eligible_elections: u64,
     reassignments: u64,
+    pub(super) replacements: u64,
+    pub(super) balanced: u64,
+    pub(super) even: u64,
     pub(crate) voter_changes: u64,
 }
 
@@ -52,6 +55,9 @@ impl ClusterCounts {
             ("unclean elections", &mut self.unclean_elections),
             ("losses of records acknowledged from memory", &mut self.memory_losses),
             ("reassignments ended", &mut self.reassignments),
+            ("moves away from fenced brokers, with balancing", &mut self.replacements),
+            ("runs whose balancing came to rest", &mut self.balanced),
+            ("runs that ended within 10 %", &mut self.even),
             ("voter changes", &mut self.voter_changes),
         ];
         let kinds = ClusterFaultKind::ALL.iter().map(|(kind, _)| format!("clusters: {kind:?}"));

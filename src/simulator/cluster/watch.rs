@@ -34,6 +34,8 @@ pub(super) struct Observations {
     pub(super) rotten_segment: Option<(usize, Rot)>,
     pub(super) fenced: BTreeSet<NodeId>,
     pub(super) duties: LeaderDuties,
+    /// When the replicas of any partition last changed.
+    pub(super) last_move_at: u64,
 }
 
 impl ClusterWorld<'_> {
@@ -164,6 +166,13 @@ impl ClusterWorld<'_> {
             let Some(old) = before.partition(id) else { continue };
             let is_elected = state.leader_epoch != old.leader_epoch && state.leader != NO_LEADER;
             self.report.cluster.count_change(old, state);
+            if state.replicas != old.replicas {
+                self.seen.last_move_at = self.now;
+                let leaves_fenced =
+                    state.removing_replicas.iter().any(|it| self.seen.fenced.contains(it));
+                self.report.cluster.replacements +=
+                    u64::from(leaves_fenced && self.layout.balances_replicas);
+            }
             if is_elected && state.is_recovering && self.layout.elects_uncleanly {
                 self.elected_uncleanly(id, state);
             }

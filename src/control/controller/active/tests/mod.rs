@@ -1,5 +1,6 @@
 //! Test bench: a controller whose log commits immediately, and brokers modelled by their requests.
 
+mod balancing;
 mod levels;
 mod random;
 mod scenarios;
