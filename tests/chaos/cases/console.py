@@ -1,0 +1,213 @@
+"""The web console, in headless Chromium."""
+
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import ssl
+import urllib.error
+import urllib.request
+
+import admin
+import faults
+import users
+from cases import case
+from clients import Failed
+from cluster import WAIT_SECONDS, expect, say
+from judge import Traffic
+from playwright.sync_api import TimeoutError as BrowserTimeout
+from playwright.sync_api import sync_playwright
+from protection import SCRAM_BROKERS, password_of
+
+ADMIN_PORT = 9644
+WAIT_MILLIS = 1000 * WAIT_SECONDS
+SCRIPT = "<script>document.title='run'</script><img src=x onerror=\"document.title='run'\">"
+GROUP = "<b>billing</b>"
+SHOWS_ALL = "texts => texts.every(text => document.querySelector('main').innerText.includes(text))"
+PHONE = {"width": 360, "height": 740}
+# Each page, with texts that it must show.
+PAGES = {
+    "": ["3 of 3", "Throughput", "Acknowledgement latency", "Consumer lag", "Disk space"],
+    "nodes": ["10.18.0.3:9092", "node2/data", "leader", "No partition is moving"],
+    "node?name=2": ["num.partitions"],
+    "topics": ["orders", "verified", "in sync"],
+    "topic?name=verified": ["producer\tapp", "consumer\tapp", "min.insync.replicas"],
+    "groups": [GROUP, "Stable"],
+    f"group?name={GROUP}": ["orders", "Lag in records", "joined"],
+    "latency": ["ack.p99<30s", "Produce"],
+    "transactions": ["verify"],
+    "access": ["guest", "User:app", "SCRAM-SHA-512"],
+}
+
+
+class Viewer:
+    """One browser window with a login of its own."""
+
+    def __init__(self, browser, node, user, **options):
+        self.address, self.complaints = f"https://{node.host}:{ADMIN_PORT}/", []
+        self.page = page = browser.new_context(ignore_https_errors=True, **options).new_page()
+        page.set_default_timeout(WAIT_MILLIS)
+        page.on("pageerror", self.complaints.append)
+        page.on("console", lambda it: "Content Security Policy" in it.text and self.complaints.append(it.text))
+        page.on("request", lambda it: it.url.startswith(self.address) or self.complaints.append(it.url))
+        page.goto(self.address)
+        if user:
+            self.log_in(user, password_of(user))
+            page.get_by_role("button", name="Log out").wait_for()
+
+    def log_in(self, user, password):
+        self.page.fill("[name=user]", user)
+        self.page.fill("[name=password]", password)
+        self.page.keyboard.press("Enter")
+
+    def visit(self, view, *texts):
+        say(f"visit {view}")
+        self.page.goto(f"{self.address}#/{view}")
+        self.sees(*texts)
+
+    def sees(self, *texts):
+        try:
+            self.page.wait_for_function(SHOWS_ALL, arg=list(texts), polling=100)
+        except BrowserTimeout:
+            raise Failed(f"{self.page.url} lacks one of {texts}:\n{self.page.inner_text('body')[:3000]}") from None
+        expect("the browser's complaints", self.complaints, [])
+
+    def submit(self, summary, action, **fields):
+        panel = self.page.locator("details", has=self.page.get_by_text(summary, exact=True))
+        panel.locator("summary").click()
+        for name, value in fields.items():
+            panel.locator(f"[name={name}]").fill(value)
+        panel.get_by_role("button", name=action).click()
+
+    def photograph(self, name):
+        if folder := os.environ.get("CONSOLE_SCREENSHOTS"):
+            self.page.screenshot(path=pathlib.Path(folder) / f"{name}.png", full_page=True)
+
+
+@contextlib.contextmanager
+def chromium():
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-gpu"])
+
+
+def start(cluster):
+    """Node 1 allows changes."""
+    for node in (cluster.add(number) for number in (1, 2, 3)):
+        tls = cluster.authority.listener_settings("admin", "PLAIN", node.key_store(cluster.authority))
+        node.settings |= {name: value for name, value in tls.items() if ".ssl." in name}
+        node.settings |= {"admin.ssl.enable": "true", "console.changes.enable": str(node.id == 1).lower()}
+    cluster.start(*cluster.nodes.values())
+    Traffic(cluster)
+    users.create(cluster, cluster[1], "guest")
+    admin.create(cluster, "orders", settings={"latency.objectives": "ack.p99<30s"})
+    admin.write(cluster, "orders", '{"id":1,"item":"tea"}')
+    cluster.run("consume", "orders", "--group", GROUP, "--from", "beginning", "--max", 1)
+    cluster.run("produce", "orders", "--key", SCRIPT, "--header", "source=shop", stdin=f"{SCRIPT}\n")
+
+
+def check_records(cluster, viewer):
+    records = viewer.page.locator(".record")
+    viewer.visit("records?name=orders&from=beginning", SCRIPT, "2 shown")
+    for record in records.all():
+        record.locator("summary").click()
+    viewer.sees('"item": "tea"', "header source")
+    viewer.photograph("records")
+    expect("elements from a record", viewer.page.locator("main script, main img").count(), 0)
+    expect("the title", viewer.page.title(), "Records of orders · Millstream")
+    for search in ("text=tea", "key=script", "header=source%3Dshop"):
+        viewer.visit("topics", "orders")
+        viewer.visit(f"records?name=orders&from=beginning&{search}", "1 shown, 2 read")
+    viewer.visit("records?name=orders&follow=1", "Following")
+    admin.write(cluster, "orders", "written while following")
+    viewer.sees("written while following")
+
+
+def check_changes(cluster, viewer):
+    viewer.visit("topics", "orders")
+    viewer.submit("Create a topic", "Create", topic="made", partitions="1", replicas="2")
+    viewer.sees("Done")
+    viewer.visit("records?name=made", "0 shown")
+    viewer.submit("Produce a record", "Produce", value="from the console")
+    viewer.sees("Done")
+    expect("the produced record", admin.read(cluster, "made"), ["from the console"])
+    viewer.visit("topic?name=made", "retention.ms")
+    viewer.submit("Change a setting", "Apply", name="retention.ms", value="1h")
+    viewer.sees("3600000")
+    viewer.submit("Move a partition", "Move", partition="0", replicas="3, 2")
+    admin.wait_assigned(cluster, "made", [[3, 2]])
+    viewer.visit(f"group?name={GROUP}", "orders")
+    viewer.submit("Reset offsets", "Show the plan", topic="orders", to="beginning")
+    viewer.page.get_by_role("button", name="Commit the offsets").click()
+    cluster.wait("the reset", lambda: set(admin.committed(cluster, GROUP).values()) == {0})
+
+
+def check_guest(guest):
+    guest.visit("", "You may not see")
+    guest.photograph("guest")
+    guest.visit("topics", "none that you may describe")
+    guest.submit("Create a topic", "Create", topic="forbidden")
+    guest.page.locator("output.problem").wait_for()
+    guest.visit("records?name=orders&from=beginning")
+    guest.page.locator("output.problem").wait_for()
+    expect("the guest's records", guest.page.locator(".record").count(), 0)
+    guest.visit("access", "You may not see the users", "You may not see the acls")
+
+
+def check_api(cluster, node):
+    """Requests without a page: no login, a foreign origin, and a change at a read-only node."""
+    trust = ssl.create_default_context(cafile=cluster.authority.root)
+
+    def call(path, body=None, **headers):
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        data = body and json.dumps(body).encode()
+        request = urllib.request.Request(f"https://{node.host}:{ADMIN_PORT}/api/{path}", data, headers)
+        try:
+            with urllib.request.urlopen(request, context=trust, timeout=60) as response:
+                return response.status, json.load(response)
+        except urllib.error.HTTPError as error:
+            return error.code, None
+
+    login, search = {"user": "admin", "password": password_of("admin")}, {"topic": "orders"}
+    session = call("login", login, x_millstream_session="")[1]["session"]
+    statuses = [
+        call("records", search, x_millstream_session=session)[0],
+        call("records", search, x_millstream_session="guessed")[0],
+        call("records", search, x_millstream_session=session, origin="https://elsewhere.example")[0],
+        call("login", login)[0],
+        call("create-topic", {"topic": "forbidden"}, x_millstream_session=session)[0],
+    ]
+    expect("the statuses", statuses, [200, 401, 403, 403, 403])
+    if cluster.partitions(topic="forbidden"):
+        raise Failed("a refused change was made")
+
+
+@case("chaos", SCRAM_BROKERS)
+def console(cluster):
+    """Chromium shows each page of a secured cluster, makes changes, and sees a killed node."""
+    start(cluster)
+    with chromium() as browser:
+        viewer = Viewer(browser, cluster[1], None)
+        viewer.log_in("admin", "wrong")
+        viewer.sees("invalid user, password or token")
+        viewer.log_in("admin", password_of("admin"))
+        phone = Viewer(browser, cluster[2], "admin", viewport=PHONE, color_scheme="dark")
+        for view, texts in PAGES.items():
+            for name, shown in (("wide", viewer), ("phone", phone)):
+                shown.visit(view, *texts)
+                expect(f"refusals on {view}", shown.page.locator(".refusal").all_inner_texts(), [])
+                shown.photograph(f"{view.partition('?')[0] or 'overview'}-{name}")
+            expect(f"the width of {view}", phone.page.evaluate("document.documentElement.scrollWidth"), PHONE["width"])
+        phone.page.close()
+        check_records(cluster, viewer)
+        check_changes(cluster, viewer)
+        check_guest(Viewer(browser, cluster[1], "guest"))
+        check_api(cluster, cluster[2])
+        viewer.visit("", "3 of 3")
+        with faults.killed(cluster, cluster[3]):
+            viewer.sees("node 3 is down", "2 of 3")
+            viewer.photograph("killed")
+        viewer.sees("3 of 3")
+    # The viewers' refused requests come from the nodes' addresses, and would count as false alarms in the logs.
+    cluster.protection = None
+    return f"{len(PAGES) + 1} pages"

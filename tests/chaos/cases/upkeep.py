@@ -1,0 +1,93 @@
+"""The cluster keeps its own health: latency objectives, and continuous balancing."""
+
+import concurrent.futures
+import json
+import time
+
+import admin
+from cases import case
+from cluster import PATIENT, expect
+from disks import VolatileDisk
+from judge import Traffic, compare_replicas
+
+# A busy test machine must not be able to outweigh the fault.
+LIMIT_SECONDS, FAULT_SECONDS = 1, 2.5
+ROUNDS = 3
+
+
+def standing(cluster, topic):
+    return json.loads(cluster.run("slo", "--topic", topic, "--json"))["objectives"][0]
+
+
+def delay(node, topic, begin, end):
+    """Produces while a fault lasts."""
+    with concurrent.futures.ThreadPoolExecutor(ROUNDS) as pool:
+        begin()
+        offers = [pool.submit(admin.offer, node, topic, "late", timeout_ms=30_000) for _ in range(ROUNDS)]
+        time.sleep(FAULT_SECONDS)
+        end()
+        expect("the errors", [offer.result().error_code for offer in offers], [0] * ROUNDS)
+
+
+@case("chaos")
+def objectives(cluster):
+    """A slow disk, a slow follower and a quota each miss an objective, and `slo` names the cause."""
+    cluster.settings |= PATIENT
+    first, second = cluster.add(1, controllers=[1]), cluster.add(2, "broker", controllers=[1])
+    disk = VolatileDisk(cluster, second)
+    cluster.start(first, second)
+    objective = {"latency.objectives": f"ack.p99<{LIMIT_SECONDS}s"}
+    for topic, replicas in (("disk", [2]), ("replication", [1, 2]), ("quota", [1])):
+        admin.create(cluster, topic, [replicas], objective)
+        admin.write(cluster, topic, "in time")
+    admin.create(cluster, "met", [[1]], {"latency.objectives": "ack.p99<60s"})
+    admin.write(cluster, "met", "in time")
+
+    stall = disk.stalled()
+    delay(second, "disk", stall.__enter__, lambda: stall.__exit__(None, None, None))
+    delay(first, "replication", second.freeze, second.thaw)
+    cluster.wait("background work to yield", lambda: "work yields on node" in cluster.run("slo"))
+    cluster.run("quotas", "set", "--default-client-id", "producer_byte_rate=10000")
+    cluster.run("produce", "quota", "--batch-bytes", 30_000, stdin=f"{'x' * 25_000}\n" * 6)
+
+    for topic in ("disk", "replication", "quota"):
+        cluster.wait(f"misses of {topic}", lambda it=topic: standing(cluster, it)["hour"]["missed"])
+        found = standing(cluster, topic)
+        expect(f"the cause in {found}", found["hour"]["causes"][0]["cause"], topic)
+        expect("the budget is used up", found["budget_left"] < 0, True)
+    expect("the exit code", cluster.refusal("slo", "--check")[:2], "3:")
+    met = json.loads(cluster.run("slo", "--topic", "met", "--check", "--json"))["objectives"][0]
+    expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
+    return "three causes named"
+
+
+def is_even(cluster):
+    totals = [sum(admin.sizes(node).values()) for node in cluster.live("broker")]
+    return max(totals) <= 1.1 * min(totals) and not admin.moving(cluster)
+
+
+@case("chaos")
+def balancing(cluster):
+    """Under load, a new broker fills by itself, and the replicas of a dead one are replaced."""
+    cluster.found({"replica.balancing.interval.ms": 300, "replica.balancing.base.bytes": 1000})
+    admin.create(cluster, "stored", [[1, 2]] * 24)
+    for index in range(24):
+        cluster.run("produce", "stored", "--partition", index, stdin=f"{'x' * 100_000}\n" * (1 + index % 7))
+    traffic = Traffic(cluster)
+    cluster.run("configs", "set", "--all-brokers", "replica.balancing=bytes", "replica.balancing.replace.delay.ms=2s")
+    added = cluster.add(4, "broker")
+    added.start()
+    cluster.wait("four even brokers", lambda: is_even(cluster))
+    traffic.flows()
+
+    added.kill()
+    cluster.wait("its replacement", lambda: all(4 not in it.replica_nodes for it in cluster.partitions().values()))
+    cluster.wait("three even brokers", lambda: is_even(cluster))
+    verified = traffic.verdict()
+    cluster.run("configs", "set", "--all-brokers", "replica.balancing=off")
+    cluster.wait("the last moves", lambda: not admin.moving(cluster))
+    cluster.settle()
+    expect("the copies", {len(it.isr_nodes) for it in cluster.partitions(topic="stored").values()}, {2})
+    expect("the records", len(admin.read(cluster, "stored")), sum(1 + index % 7 for index in range(24)))
+    del cluster.nodes[4]
+    return f"{verified}, {compare_replicas(cluster)}"
