@@ -69,13 +69,19 @@ pub(super) fn settled(
     cluster: &mut Cluster,
     topics: Vec<TopicInfo>,
 ) -> Result<Vec<TopicInfo>, CliError> {
-    let names: BTreeSet<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let indexes = |topic: &TopicInfo| topic.partitions.iter().map(|it| it.index).collect();
+    let chosen: BTreeMap<String, BTreeSet<i32>> =
+        topics.iter().map(|topic| (topic.name.clone(), indexes(topic))).collect();
     let first = with_targets(topics, reassignments::list(cluster)?);
     steady(first, || {
         thread::sleep(PAUSE);
         let moves = reassignments::list(cluster)?;
         let mut topics = cluster.through_failover(Cluster::topics)?;
-        topics.retain(|topic| names.contains(&topic.name));
+        topics.retain_mut(|topic| {
+            let Some(indexes) = chosen.get(&topic.name) else { return false };
+            topic.partitions.retain(|it| indexes.contains(&it.index));
+            true
+        });
         Ok(with_targets(topics, moves))
     })
 }

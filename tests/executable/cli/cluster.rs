@@ -108,6 +108,7 @@ fn replicate(nodes: &[Node; 3]) {
     has(&run(node, "topics alter t --replication-factor 3"), "moved 6 partitions");
     status(node, |it| column(it, "replicas") == json!([9, 9, 9]));
     has(&run(node, "topics reassign t"), "would move 4 partitions, with 0 B to copy");
+    has(&run(node, "topics reassign t --partition 1 --replicas 3,2"), "would move 1 partition,");
     run(node, "topics reassign --all --execute");
     run(node, "cluster elect-leaders");
     status(node, |it| column(it, "leaders") == json!([3, 3, 3]));
