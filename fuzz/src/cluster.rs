@@ -84,6 +84,12 @@ fn broker_requests(world: &World) -> Vec<Vec<u8>> {
     let member = alter::BrokerState { broker_id, broker_epoch };
     let partition = with!(alter::PartitionData, new_isr_with_epochs: one(&member));
     let topic = alter::TopicData { topic_id, partitions: one(&partition) };
+    let led =
+        alter::LedPartition { topic_id, partition_index: 0, size_bytes: 1, appended_bytes: 1 };
+    let usage = alter::ShardUsage { free_bytes: 1, total_bytes: 2, led: one(&led) };
+    let (topics, millstream_usage) = (one(&topic), one(&usage));
+    let alteration =
+        alter::AlterPartitionRequest { broker_id, broker_epoch, topics, millstream_usage };
     let moved = assign::TopicData {
         topic_id,
         partitions: one(&assign::PartitionData { partition_index: 0 }),
@@ -94,7 +100,7 @@ fn broker_requests(world: &World) -> Vec<Vec<u8>> {
     vec![
         registration(world, broker_id),
         heartbeat(world, broker_id),
-        frame(3, &alter::AlterPartitionRequest { broker_id, broker_epoch, topics: one(&topic) }),
+        frame(3, &alteration),
         frame(
             0,
             &assign::AssignReplicasToDirsRequest {

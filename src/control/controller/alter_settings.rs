@@ -129,8 +129,7 @@ fn alter(
     }
     check_settings(image, policy, alteration, &after)?;
     let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
-    own_settings::check(image, policy, new.map(|(name, _)| name))
-        .map_err(AlterSettingsError::Setting)?;
+    own_settings::check(image, policy, new).map_err(AlterSettingsError::Setting)?;
     Ok((before, after))
 }
 

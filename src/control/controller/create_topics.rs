@@ -234,7 +234,7 @@ fn plan(
     }
     TopicSettings::resolve(&settings, policy.settings)
         .map_err(|error| CreateTopicError::Setting(error.to_string()))?;
-    super::own_settings::check(image, policy, settings.keys())
+    super::own_settings::check(image, policy, settings.iter())
         .map_err(CreateTopicError::Setting)?;
     Ok(Plan { replicas, settings })
 }

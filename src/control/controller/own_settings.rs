@@ -1,31 +1,35 @@
-//! Refuses the dynamic settings that only Millstream has while the cluster has a Kafka node. Kafka
-//! would drop them, or refuse later changes of the same topic.
+//! Refuses dynamic settings while the cluster has a node that does not know them: Kafka, or an earlier
+//! release. Such a node would drop them, or refuse later changes of the same topic.
 
 use super::Policy;
 use crate::config::{BALANCING, MAINTENANCE, OBJECTIVES};
-use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION};
+use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION, UPKEEP_LEVEL};
 
-/// Checks that the settings of these names may be set now.
+/// Checks that these settings may get these values now.
 pub(super) fn check<'a>(
     image: &Image,
     policy: &Policy<'_>,
-    mut names: impl Iterator<Item = &'a String>,
+    mut settings: impl Iterator<Item = (&'a String, &'a String)>,
 ) -> Result<(), String> {
-    let is_own = |name: &&String| {
-        [OBJECTIVES, MAINTENANCE].contains(&name.as_str()) || name.starts_with(BALANCING)
+    let is_own = |(name, value): &(&String, &String)| match name.as_str() {
+        // It may have been turned on before such a node joined.
+        BALANCING => *value != "off",
+        name => [OBJECTIVES, MAINTENANCE].contains(&name) || name.starts_with(BALANCING),
     };
-    let Some(name) = names.find(is_own).filter(|_| image.is_member) else { return Ok(()) };
-    let is_kafka = |features: &FeatureRanges| {
-        !features.is_empty() && !features.contains_key(MILLSTREAM_REPLICATION)
+    let Some((name, _)) = settings.find(is_own).filter(|_| image.is_member) else { return Ok(()) };
+    let obstacle = |features: &FeatureRanges| match features.get(MILLSTREAM_REPLICATION) {
+        Some((_, level_max)) if *level_max >= UPKEEP_LEVEL => None,
+        Some(_) => Some(("an earlier release", "upgrade")),
+        None => (!features.is_empty()).then_some(("Apache Kafka", "migration")),
     };
     // A controller's registration outlasts the node, so only voters count.
     let voters = image.controllers.values().filter(|it| policy.voters.contains(&it.id));
     let voters = voters.map(|it| (it.id, &it.features));
     let mut nodes = image.brokers.values().map(|it| (it.id, &it.features)).chain(voters);
-    match nodes.find(|(_, features)| is_kafka(features)) {
-        Some((id, _)) => Err(format!(
-            "{name} cannot be set while node {id} runs Apache Kafka, which does not have this setting: \
-             finish the migration first"
+    match nodes.find_map(|(id, features)| Some((id, obstacle(features)?))) {
+        Some((id, (program, change))) => Err(format!(
+            "{name} cannot be set while node {id} runs {program}, which does not have this setting: \
+             finish the {change} first"
         )),
         None => Ok(()),
     }

@@ -43,7 +43,7 @@ pub const FEATURES: [Feature; 5] = [
 const CLUSTER_FEATURES: [Feature; 3] = [
     Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: 1 },
+    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: UPKEEP_LEVEL },
 ];
 
 /// The features with which a node of a cluster registers.
@@ -80,3 +80,6 @@ pub const ELIGIBLE_LEADERS_VERSION: &str = "eligible.leader.replicas.version";
 /// A pseudo-feature that is never enabled. A node lists it in its registration to show that it runs
 /// Millstream rather than Kafka.
 pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";
+/// A node that supports this level of [`MILLSTREAM_REPLICATION`] knows the settings for latency
+/// objectives, balancing and maintenance.
+pub const UPKEEP_LEVEL: i16 = 2;

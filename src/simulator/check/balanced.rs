@@ -20,7 +20,8 @@ pub(crate) fn settings() -> impl Iterator<Item = String> {
         ("bytes.per.second", 300_000),
     ];
     let all = all.into_iter().map(|(name, value)| format!("replica.balancing.{name}={value}"));
-    all.chain(["replica.balancing=bytes".to_owned()])
+    // With few partitions, their sizes would rarely allow even brokers.
+    all.chain(["replica.balancing=bytes", "num.partitions=8"].map(str::to_owned))
 }
 
 #[derive(Debug)]

@@ -32,9 +32,10 @@ const PENDING_SECONDS_MAX: u64 = 60;
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// A broker's report is valid for this many intervals.
 const REPORT_INTERVALS: u32 = 3;
-/// Load changes by itself, so it is evened out only if brokers differ by 1/5 in three rounds in a row.
+/// Sizes and rates vary by themselves, so moves begin only after this many uneven rounds in a row.
+const UNEVEN_ROUNDS: u32 = 3;
+/// For that, write rates must differ by 1/5.
 const LOAD_TOLERANCE_DIVISOR: u64 = 5;
-const LOAD_ROUNDS: u32 = 3;
 
 /// A partition with its new replicas, or with `None` to cancel its move.
 type Reassignment = (TopicPartition, Option<Vec<NodeId>>);
@@ -112,10 +113,10 @@ impl ReplicaBalancer {
     }
 }
 
-fn has_capacity(survey: &Survey<'_>) -> bool {
+/// Whether another move may start beside `moves` that copy `bytes`.
+fn has_capacity(survey: &Survey<'_>, (moves, bytes): (usize, u64)) -> bool {
     let seconds = PENDING_SECONDS_MAX * survey.open.len() as u64;
-    let bytes_max = survey.settings.bytes_per_second.saturating_mul(seconds);
-    survey.moves < MOVES_MAX && survey.incoming.values().sum::<u64>() <= bytes_max
+    moves < MOVES_MAX && bytes <= survey.settings.bytes_per_second.saturating_mul(seconds)
 }
 
 impl Planning {
@@ -157,9 +158,10 @@ impl Planning {
         }
         affected.sort_by_key(|(_, state)| (!state.is_reassigning(), state.in_sync_replicas.len()));
         let (mut totals, mut is_waiting) = (survey.totals(Duty::Replica), false);
+        // Replacements have a capacity of their own, so that no other move can hold them up.
+        let mut pending = survey.replacements(dead);
         for (id, state) in affected {
-            // A move to a dead broker takes up capacity already, and would never give it back.
-            if !state.is_reassigning() && !has_capacity(survey) {
+            if !state.is_reassigning() && !has_capacity(survey, pending) {
                 is_waiting = true;
                 break;
             }
@@ -168,6 +170,7 @@ impl Planning {
                 && adding.iter().all(|it| !state.in_sync_replicas.contains(it));
             if let Some(target) = survey.substitute((id, state), dead, &mut totals) {
                 survey.count_move(id, &without(&target, &state.replicas));
+                pending = (pending.0 + 1, pending.1.saturating_add(survey.usage.size_bytes(id)));
                 self.decided.push((id, Some(target)));
             } else if is_futile {
                 self.decided.push((id, None));
@@ -213,12 +216,14 @@ impl Planning {
         if silent.is_some() || !survey.is_measured() {
             return;
         }
-        let hesitates = survey.settings.measure == Some(BalancingMeasure::Load) && !self.is_active;
-        let divisor = if hesitates { LOAD_TOLERANCE_DIVISOR } else { TOLERANCE_DIVISOR };
+        let hesitates = !self.is_active;
+        let is_by_load = survey.settings.measure == Some(BalancingMeasure::Load);
+        let divisor =
+            if hesitates && is_by_load { LOAD_TOLERANCE_DIVISOR } else { TOLERANCE_DIVISOR };
         let moves = survey.plan(defaults, divisor, prng);
         self.uneven_rounds =
             if moves.is_empty() { 0 } else { self.uneven_rounds.saturating_add(1) };
-        if hesitates && self.uneven_rounds < LOAD_ROUNDS {
+        if hesitates && self.uneven_rounds < UNEVEN_ROUNDS {
             return;
         }
         if !moves.is_empty() {
@@ -231,7 +236,7 @@ impl Planning {
     }
 
     fn start_queued(&mut self, survey: &mut Survey<'_>) {
-        while has_capacity(survey)
+        while has_capacity(survey, (survey.moves, survey.incoming.values().sum()))
             && let Some(PlannedMove { id, from, to }) = self.queue.pop_front()
         {
             let adding = without(&to, &from);

@@ -78,6 +78,18 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// The number and the bytes of the moves that replace `dead` brokers by running ones.
+    pub(super) fn replacements(&self, dead: &BTreeSet<NodeId>) -> (usize, u64) {
+        let all = self.partitions().filter(|(_, state)| {
+            state.removing_replicas.iter().any(|node| dead.contains(node))
+                && state.adding_replicas.iter().all(|node| self.image.is_active(*node))
+                && state.leader != NO_LEADER
+        });
+        all.fold((0, 0), |(moves, bytes), (id, _)| {
+            (moves + 1, bytes.saturating_add(self.usage.size_bytes(id)))
+        })
+    }
+
     /// Whether a broker may get a replica of this partition, beside those that are on their way.
     pub(super) fn takes(&self, node: NodeId, id: TopicPartition) -> bool {
         let bytes = self.incoming.get(&node).unwrap_or(&0) + self.usage.size_bytes(id);
@@ -139,14 +151,48 @@ impl<'a> Survey<'a> {
         (target != target_of(state)).then_some(target)
     }
 
-    /// Plans the moves that even out the replicas, or else the leaderships. `divisor` is the
-    /// tolerance below which nothing is planned.
+    /// Plans moves out of racks that have more of a partition's replicas than necessary, as after the
+    /// outage of another rack.
+    fn spread_over_racks(&self, defaults: ElectionSettings) -> Vec<PlannedMove> {
+        let mut totals = self.totals(Duty::Replica);
+        let moves = self.movable(defaults).into_iter().filter_map(|(id, state)| {
+            let mut nodes: Vec<i32> = state.replicas.iter().map(|node| node.get()).collect();
+            let (at, mates) = (0..nodes.len())
+                .map(|at| (at, rack_mates(&self.racks, nodes[at], &nodes)))
+                .filter(|(_, mates)| *mates > 0)
+                .max_by_key(|(at, mates)| (*mates, totals.get(&nodes[*at]).copied()))?;
+            let old = nodes.remove(at);
+            let is_better = |node: &&NodeId| {
+                self.racks.contains_key(&node.get())
+                    && !state.replicas.contains(node)
+                    && rack_mates(&self.racks, node.get(), &nodes) < mates
+                    && self.takes(**node, id)
+            };
+            let new = *self.open.iter().filter(is_better).min_by_key(|it| totals[&it.get()])?;
+            let weight = self.weight(id, Duty::Replica);
+            totals.entry(old).and_modify(|total| *total -= weight);
+            totals.entry(new.get()).and_modify(|total| *total += weight);
+            let mut to = state.replicas.clone();
+            to[at] = new;
+            Some(PlannedMove { id, from: state.replicas.clone(), to })
+        });
+        moves.take(PLANNED_PARTITIONS_MAX).collect()
+    }
+
+    /// Plans the moves that spread replicas over racks, or else even out the replicas, or else the
+    /// leaderships. `divisor` is the tolerance below which nothing is evened out.
     pub(super) fn plan(
         &self,
         defaults: ElectionSettings,
         divisor: u64,
         prng: &mut Prng,
     ) -> Vec<PlannedMove> {
+        if !self.racks.is_empty()
+            && let moves = self.spread_over_racks(defaults)
+            && !moves.is_empty()
+        {
+            return moves;
+        }
         for duty in [Duty::Replica, Duty::Leadership] {
             let mut totals = self.totals(duty);
             let mean = totals.values().sum::<u64>() / totals.len().max(1) as u64;

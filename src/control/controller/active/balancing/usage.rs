@@ -105,11 +105,6 @@ impl Usage {
 impl Measured {
     /// Smooths a new report with the one before it.
     fn follow(&mut self, last: &Self) {
-        // Retention in steps of segments never halves a partition, so a greater drop is lasting.
-        if self.peak_bytes >= last.peak_bytes / 2 {
-            let decayed = last.peak_bytes - last.peak_bytes / PEAK_DECAY_DIVISOR;
-            self.peak_bytes = self.peak_bytes.max(decayed);
-        }
         let grown = self.appended_bytes.checked_sub(last.appended_bytes);
         let grown = grown.filter(|_| self.reporter == last.reporter);
         let millis = self.at.since(last.at).as_millis() as u64;
@@ -120,5 +115,10 @@ impl Measured {
             }
             (rate, sample) => rate.or(sample),
         };
+        // Only a partition that is written to grows back.
+        if self.bytes_per_second != Some(0) {
+            let decayed = last.peak_bytes - last.peak_bytes / PEAK_DECAY_DIVISOR;
+            self.peak_bytes = self.peak_bytes.max(decayed);
+        }
     }
 }

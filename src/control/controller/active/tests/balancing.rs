@@ -150,6 +150,48 @@ fn a_dead_broker_is_replaced_only_after_the_delay() {
 }
 
 #[test]
+fn replicas_return_to_a_rack_after_its_outage() {
+    let mut cluster = BalancedCluster::new(3, &[]);
+    cluster.add(4);
+    cluster.pass(30);
+    cluster.kill(3);
+    cluster.pass(70);
+    assert!(cluster.states().iter().all(|(_, it)| it.in_sync_replicas.len() == 3));
+    cluster.add(3);
+    cluster.pass(30);
+    assert!(cluster.states().iter().all(|(_, it)| it.replicas.contains(&NodeId::new(3))));
+}
+
+#[test]
+fn a_move_that_cannot_end_does_not_hold_up_a_replacement() {
+    let mut cluster = BalancedCluster::new(2, &["replica.balancing.bytes.per.second=1024"]);
+    cluster.pass(60);
+    cluster.add(4);
+    cluster.bench.set(resource_type::BROKER, "4", "maintenance.enable", "true").unwrap();
+    let spared = cluster.states().into_iter().find(|it| !it.1.replicas.contains(&NodeId::new(3)));
+    cluster.bench.controller.reassign(spared.unwrap().0, Some(&nodes(&[1, 4])), false).unwrap();
+    cluster.kill(4);
+    cluster.kill(3);
+    cluster.pass(120);
+    assert!(cluster.states().iter().all(|(_, it)| !it.replicas.contains(&NodeId::new(3))));
+}
+
+#[test]
+fn sizes_that_rise_and_fall_with_retention_cause_no_moves() {
+    let mut cluster = BalancedCluster::new(1, &[]);
+    cluster.rate = |_| MIB;
+    cluster.pass(30);
+    let (copies, full) = (cluster.copies, cluster.size);
+    for _ in 0..10 {
+        cluster.size = |index| if index < 12 { 0 } else { (1 + index * index % 17) * MIB };
+        cluster.pass(5);
+        cluster.size = full;
+        cluster.pass(5);
+    }
+    assert_eq!(cluster.copies, copies);
+}
+
+#[test]
 fn a_broker_in_maintenance_is_not_replaced() {
     let mut cluster = BalancedCluster::new(2, &[]);
     cluster.pass(30);
@@ -183,7 +225,7 @@ fn a_new_controller_goes_on_balancing() {
 }
 
 #[test]
-fn own_settings_are_refused_while_a_kafka_broker_is_registered() {
+fn own_settings_are_refused_while_a_broker_does_not_know_them() {
     let mut bench = ControlBench::with_brokers(1, &[]);
     bench.create("t", 1, 1).unwrap();
     bench.start_as(2, |it| _ = it.features.remove(MILLSTREAM_REPLICATION));
@@ -195,8 +237,15 @@ fn own_settings_are_refused_while_a_kafka_broker_is_registered() {
         let refusal = bench.set(kind, resource, name, value).unwrap_err();
         assert!(refusal.contains("node 2 runs Apache Kafka"), "{refusal}");
     }
+    bench.set(resource_type::BROKER, "", "replica.balancing", "off").unwrap();
     bench.kill(2);
-    bench.controller.unregister_broker(NodeId::new(2)).unwrap();
+    bench.start_as(2, |it| _ = it.features.insert(MILLSTREAM_REPLICATION.into(), (0, 1)));
+    for (kind, resource, name, value) in changes {
+        let refusal = bench.set(kind, resource, name, value).unwrap_err();
+        assert!(refusal.contains("node 2 runs an earlier release"), "{refusal}");
+    }
+    bench.kill(2);
+    bench.start(2, false);
     for (kind, resource, name, value) in changes {
         bench.set(kind, resource, name, value).unwrap();
     }
