@@ -122,6 +122,8 @@ impl Operation {
             _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => {
                 u64::MAX
             }
+            // Only queries for figures wait. They would fill the console's list of slow requests.
+            _ if self.api == ApiKey::DescribeConfigs => u64::MAX,
             _ => 0,
         };
         self.stamps.times(now, wait)

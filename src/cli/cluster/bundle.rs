@@ -11,14 +11,14 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::examination::{AdminPorts, NodeFigures, gather};
-use super::{doctor, status};
+use super::status;
 use crate::cli::json::Json;
 use crate::cli::output::print;
 use crate::cli::{Bootstrap, CliError, timestamp, units};
 use crate::client::configs::{self, Resource, Setting};
 use crate::client::groups::{self, ListedGroup};
 use crate::client::{Cluster, nodes};
-use crate::insight::doctor::Evidence;
+use crate::insight::doctor::{self, Evidence};
 
 /// The number of bytes that are taken from the end of a log file.
 const LOG_BYTES_MAX: u64 = 16 << 20;

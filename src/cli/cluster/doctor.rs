@@ -5,8 +5,8 @@ use clap::Args;
 use super::examination::{AdminPorts, gather};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError, units};
-use crate::insight::doctor::{Diagnosis, Evidence, Severity, diagnose};
+use crate::cli::{Bootstrap, CliError};
+use crate::insight::doctor::{Evidence, Severity, diagnose, text};
 
 /// Look for everything that is wrong or will go wrong, and name the remedy
 ///
@@ -50,29 +50,4 @@ pub(super) fn as_json(evidence: &Evidence) -> Json {
     });
     let unchecked = Json::list(evidence.unchecked.iter().map(Json::text));
     Json::object([("findings", Json::list(findings)), ("not_checked", unchecked)])
-}
-
-pub(super) fn text(evidence: &Evidence) -> String {
-    // Settings and paths may hold control characters, which a terminal would obey.
-    let plain = |text: &str| text.replace(char::is_control, "\u{fffd}");
-    let (all, mut text) = (diagnose(evidence), String::new());
-    for Diagnosis { severity, finding, remedy, .. } in &all {
-        text += &format!("{}: {}\n  remedy: {}\n", severity.name(), plain(finding), plain(remedy));
-    }
-    for gap in &evidence.unchecked {
-        text += &format!("not checked: {}\n", plain(gap));
-    }
-    let count = |severity: Severity| {
-        let found = all.iter().filter(|it| it.severity == severity).count();
-        units::count(found as u64, severity.name())
-    };
-    let overview = &evidence.overview;
-    let gap = if text.is_empty() { "" } else { "\n" };
-    format!(
-        "{text}{gap}{} and {} in {} with {}\n",
-        count(Severity::Problem),
-        count(Severity::Warning),
-        units::count(overview.status.nodes.len() as u64, "node"),
-        units::count(overview.partitions.len() as u64, "partition"),
-    )
 }

@@ -101,7 +101,10 @@ export function table(name, title, empty, columns) {
   const filter = html("input", { type: "search", placeholder: "Filter", "aria-label": label, value: options().get(`${name}.q`) });
   filter.addEventListener("input", () => setOptions({ [`${name}.q`]: filter.value, [`${name}.at`]: "" }));
   let page = { at: 0, page_rows: 0 };
-  const turn = (/** @type {number} */ step) => setOptions({ [`${name}.at`]: String(page.at + step * page.page_rows || "") });
+  const turn = (/** @type {number} */ step) => {
+    // A disabled button would lose the keyboard's focus.
+    if (!(step < 0 ? back : forward).ariaDisabled) setOptions({ [`${name}.at`]: String(page.at + step * page.page_rows || "") });
+  };
   const [back, forward, range] = [button("Previous", () => turn(-1)), button("Next", () => turn(1)), html("span", {})];
   const headings = columns.map((column) => heading(name, column));
   const [body, none] = [html("tbody", {}), html("p", { class: "note" })];
@@ -124,8 +127,8 @@ export function table(name, title, empty, columns) {
       filter.hidden = total <= 10 && !filter.value;
       grid.hidden = !matching;
       pager.hidden = matching <= page.page_rows;
-      back.disabled = at === 0;
-      forward.disabled = at + rows.length >= matching;
+      back.ariaDisabled = at === 0 ? "true" : null;
+      forward.ariaDisabled = at + rows.length >= matching ? "true" : null;
     },
   };
 }

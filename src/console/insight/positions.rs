@@ -62,7 +62,7 @@ impl Position {
     }
 
     /// Returns the offset of the first unread record, skipping records that retention has deleted.
-    fn first_unread(&self) -> Option<(NamedPartition, Offset)> {
+    pub fn first_unread(&self) -> Option<(NamedPartition, Offset)> {
         let (committed, (start, _)) = self.committed.zip(self.extent)?;
         (self.lag()? > 0).then(|| (self.partition.clone(), committed.max(start)))
     }

@@ -17,12 +17,13 @@ use crate::client::{
 };
 use crate::insight::place::Place;
 use crate::record::Record;
-use crate::types::Offset;
+use crate::types::{Offset, Timestamp};
 
 const PAGE_RECORDS: usize = 50;
 /// Limit on the records of all partitions among which the newest are looked for.
 const NEWEST_RECORDS_MAX: usize = 5_000;
 const SEARCHES_MAX: usize = 4;
+const ATTEMPTS_MAX: u32 = 3;
 /// One request reads at most this much. The viewer can continue from its cursor.
 const SEARCH_BYTES_MAX: usize = 32 << 20;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
@@ -36,6 +37,7 @@ const LIMITS: FetchLimits = FetchLimits {
     response_bytes: 4 << 20,
     partition_bytes: 128 << 10,
     decompressed_bytes: 64 << 20,
+    skips_large_batches: true,
 };
 
 /// Each search in progress holds a clone.
@@ -50,8 +52,10 @@ pub(super) struct RecordSearch {
     from: String,
     /// The next offset of each partition, from an earlier response. It wins over `from`.
     cursor: BTreeMap<i32, String>,
-    /// Return the last matches instead of the first.
+    /// Set if the cursor is that of the newest records.
     follows: bool,
+    /// Leave out the records of open and aborted transactions.
+    reads_committed: bool,
     key: String,
     /// `NAME`, or `NAME=TEXT`.
     header: String,
@@ -68,7 +72,8 @@ struct RecordFilter {
 struct FoundRecord {
     offset: Offset,
     millis: i64,
-    shown: Value,
+    /// The record as JSON text, which is far smaller than a `Value`.
+    shown: String,
 }
 
 /// The progress of one request.
@@ -184,10 +189,11 @@ impl Findings {
             "key": shown(record.key, SHOWN_BYTES_MAX),
             "value": shown(record.value, SHOWN_BYTES_MAX),
             "headers": headers,
+            "header_count": record.headers.len(),
         });
+        let shown = shown.to_string();
+        self.read_bytes += shown.capacity();
         found.push_back(FoundRecord { offset, millis, shown });
-        // A kept record takes more memory than its bytes.
-        self.read_bytes += 8 * RECORD_BYTES_MIN;
         self.matches += 1;
     }
 
@@ -205,6 +211,7 @@ impl Findings {
                     .and_then(VecDeque::pop_front),
             };
             let Some(FoundRecord { shown, .. }) = next else { break };
+            let shown = serde_json::from_str(&shown).unwrap_or_default();
             if self.keeps_last { page.push_front(shown) } else { page.push_back(shown) }
         }
         page.into()
@@ -233,8 +240,11 @@ pub(super) fn resolve(
 ) -> Result<Vec<Span>, ApiError> {
     let mut at = |at| offsets(cluster, topic, indexes, at, cluster.patience());
     let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
-    let by_time =
-        if let Place::Time(time) = place { at(OffsetAt::Time(time))? } else { BTreeMap::new() };
+    let by_time = match place {
+        // Negative timestamps have other meanings in the protocol.
+        Place::Time(time) => at(OffsetAt::Time(time.max(Timestamp::new(0))))?,
+        _ => BTreeMap::new(),
+    };
     let span = |(partition, end): (i32, Offset)| {
         let start = *starts.get(&partition)?;
         let position = match place {
@@ -249,14 +259,22 @@ pub(super) fn resolve(
     Ok(ends.into_iter().filter_map(span).collect())
 }
 
+/// The part of a topic that one request reads.
+struct SearchRange {
+    spans: Vec<Span>,
+    /// The number of records before each partition's end, if the newest are looked for.
+    window: Option<i64>,
+    /// The offsets that following has left out.
+    skipped: i64,
+}
+
 impl RecordSearch {
-    /// Returns the spans to read, and the number of offsets that following has skipped.
-    fn spans(
-        &self,
-        cluster: &mut Cluster,
-        topic: &mut TopicInfo,
-        is_filtered: bool,
-    ) -> Result<(Vec<Span>, i64), ApiError> {
+    fn wants_newest(&self) -> bool {
+        self.from.trim().is_empty()
+    }
+
+    /// Returns the spans from the cursor, or else from the place, to the end.
+    fn spans(&self, cluster: &mut Cluster, topic: &mut TopicInfo) -> Result<Vec<Span>, ApiError> {
         let chosen = topic
             .partitions
             .iter()
@@ -265,27 +283,41 @@ impl RecordSearch {
         if indexes.is_empty() {
             return Err(ApiError::not_found("there is no such partition, or it has no leader"));
         }
-        // The newest records of a filtered search are looked for further back.
-        let newest = (NEWEST_RECORDS_MAX / indexes.len())
-            .clamp(1, if is_filtered { usize::MAX } else { PAGE_RECORDS });
-        let place = match self.from.trim() {
-            "" => Place::Last(newest as i64),
-            from => from.parse().map_err(ApiError::invalid)?,
+        let place = match self.wants_newest() {
+            true => Place::Beginning,
+            false => self.from.trim().parse().map_err(ApiError::invalid)?,
         };
-        let (mut spans, mut skipped) = (resolve(cluster, topic, &indexes, place)?, 0_i64);
+        let mut spans = resolve(cluster, topic, &indexes, place)?;
         for span in &mut spans {
-            let Some(next) = self.cursor.get(&span.partition).and_then(|it| it.parse::<i64>().ok())
-            else {
-                continue;
-            };
-            let next = Offset::new(next.max(0)).min(span.end.unwrap_or(span.position));
-            // A topic may grow faster than anybody reads.
-            let position = if self.follows { next.max(span.position) } else { next };
-            (skipped, span.position) =
-                (skipped.saturating_add(position.get() - next.get()), position);
+            if let Some(next) = self.cursor.get(&span.partition).and_then(|it| it.parse().ok()) {
+                span.position =
+                    Offset::new(i64::max(next, 0)).min(span.end.unwrap_or(span.position));
+            }
         }
-        Ok((spans, skipped))
+        Ok(spans)
     }
+
+    /// Cuts the spans to their newest records, if those are wanted. The partitions that have any share
+    /// the limit, since a topic may grow faster than anybody reads.
+    fn range(&self, mut spans: Vec<Span>, window_max: i64) -> SearchRange {
+        let unread = spans.iter().filter(|span| span.end > Some(span.position)).count();
+        let window = ((NEWEST_RECORDS_MAX / unread.max(1)) as i64).min(window_max).max(1);
+        let (window, mut skipped) = (self.wants_newest().then_some(window), 0_i64);
+        for span in &mut spans {
+            let Some((end, window)) = span.end.zip(window) else { continue };
+            let position = span.position.max(Offset::new(end.get().saturating_sub(window)));
+            if self.cursor.contains_key(&span.partition) {
+                skipped = skipped.saturating_add(position.get() - span.position.get());
+            }
+            span.position = position;
+        }
+        SearchRange { spans, window, skipped }
+    }
+}
+
+fn offsets_left(spans: &[Span], next: impl Fn(&Span) -> Offset) -> i64 {
+    let left = spans.iter().filter_map(|it| Some(it.end?.get().saturating_sub(next(it).get())));
+    left.map(|count| count.max(0)).fold(0, i64::saturating_add)
 }
 
 pub(super) fn search(
@@ -299,28 +331,60 @@ pub(super) fn search(
     }
     let filter = RecordFilter::of(search)?;
     viewer.ask(|cluster| {
+        cluster.set_read_committed(search.reads_committed);
         let mut topic = cluster.topic(&search.topic, false)?;
         let leaderless = topic.partitions.iter().filter(|it| it.leader < 0).count();
-        let (spans, skipped) = search.spans(cluster, &mut topic, filter.is_set())?;
-        let mut findings = Findings { keeps_last: search.follows || search.from.trim().is_empty(), ..Findings::default() };
+        let whole = search.spans(cluster, &mut topic)?;
         let (spare, timeout) = (cluster.apart(), cluster.timeout());
-        let mut fetcher = Fetcher::new(std::mem::replace(cluster, spare), vec![topic], spans, timeout);
-        let spans = read(&mut fetcher, &filter, &mut findings)?;
+        let mut fetcher =
+            Fetcher::new(std::mem::replace(cluster, spare), vec![topic], Vec::new(), timeout);
+        let mut page = find(&mut fetcher, search, &filter, &whole)?;
         let mut notes = fetcher.take_warnings();
-        notes.extend((leaderless > 0).then(|| format!("partitions without a leader were left out: {leaderless}")));
+        notes.dedup();
+        notes.extend(
+            (leaderless > 0)
+                .then(|| format!("partitions without a leader were left out: {leaderless}")),
+        );
+        page["notes"] = notes.into();
         *cluster = fetcher.into_cluster();
-        let records = findings.page();
-        let left = spans.iter().filter_map(|span| Some(span.end?.get().saturating_sub(findings.next(span).get()).max(0)));
-        let cursor: BTreeMap<i32, Value> = spans.iter().map(|span| (span.partition, exact(findings.next(span).get()))).collect();
-        Ok(json!({
-            "skipped": skipped.unsigned_abs() + if search.follows { findings.matches - records.len() as u64 } else { 0 },
-            "records": records,
-            "cursor": cursor,
-            "read": findings.read_records,
-            "left": left.fold(0, i64::saturating_add),
-            "notes": notes,
-        }))
+        Ok(page)
     })
+}
+
+/// Returns one page. If the limits end the read before the newest records, it begins again nearer to them.
+fn find(
+    fetcher: &mut Fetcher,
+    search: &RecordSearch,
+    filter: &RecordFilter,
+    whole: &[Span],
+) -> Result<Value, ApiError> {
+    // The newest matches of a filter are looked for further back.
+    let mut window_max = if filter.is_set() { i64::MAX } else { PAGE_RECORDS as i64 };
+    let mut attempts = 0;
+    loop {
+        let SearchRange { spans, window, skipped } = search.range(whole.to_vec(), window_max);
+        let wanted = offsets_left(&spans, |it| it.position);
+        let mut findings = Findings { keeps_last: window.is_some(), ..Findings::default() };
+        fetcher.assign(spans);
+        let spans = read(fetcher, filter, &mut findings)?;
+        let records = findings.page();
+        let left = offsets_left(&spans, |it| findings.next(it));
+        attempts += 1;
+        if let Some(window) = window.filter(|it| *it > 1 && left > 0 && attempts < ATTEMPTS_MAX) {
+            window_max = window.saturating_mul((wanted - left).max(0)) / wanted.max(1) / 2;
+            continue;
+        }
+        let cursor = spans.iter().map(|it| (it.partition, exact(findings.next(it).get())));
+        let unshown = if search.follows { findings.matches - records.len() as u64 } else { 0 };
+        return Ok(json!({
+            "skipped": skipped.unsigned_abs() + unshown,
+            "records": records,
+            "cursor": cursor.collect::<BTreeMap<i32, Value>>(),
+            "read": findings.read_records,
+            "left": left,
+            "window": window,
+        }));
+    }
 }
 
 /// Reads until each partition has a page or has ended, or the limits are reached. Returns all spans.

@@ -83,6 +83,7 @@ impl ClientRoute {
             None => Cluster::new(&addresses)?,
         };
         cluster.set_timeout(TIMEOUT);
+        cluster.skip_silent_brokers();
         Ok(cluster)
     }
 
@@ -106,11 +107,28 @@ fn registered(observer: &Observer) -> Result<Vec<Broker>, ApiError> {
 pub(super) struct ClusterAccess<'a> {
     observer: &'a Observer,
     settings: Arc<BrokerSettings>,
+    /// The protocols of the brokers' listeners, if this node is only a controller and so has none of them.
+    of_brokers: Vec<SecurityProtocol>,
 }
 
 impl<'a> ClusterAccess<'a> {
     pub(super) fn new(observer: &'a Observer) -> Self {
-        Self { observer, settings: observer.security().settings() }
+        let settings = observer.security().settings();
+        let is_only_controller = settings.cluster.as_ref().is_some_and(|it| !it.is_broker);
+        let of_brokers = match is_only_controller.then(|| registered(observer)) {
+            None => Vec::new(),
+            Some(Ok(brokers)) if !brokers.is_empty() => {
+                let codes = brokers.iter().flat_map(|it| &it.security_protocols);
+                codes.filter_map(|code| SecurityProtocol::from_code(*code)).collect()
+            }
+            // A broker may register before this request reaches it.
+            Some(_) => vec![SecurityProtocol::SaslTls],
+        };
+        Self { observer, settings, of_brokers }
+    }
+
+    fn brokers_have_sasl(&self) -> bool {
+        self.of_brokers.iter().any(|it| it.has_sasl())
     }
 
     pub(super) fn node(&self) -> i32 {
@@ -126,16 +144,19 @@ impl<'a> ClusterAccess<'a> {
     }
 
     fn has_passwords(&self) -> bool {
-        self.mechanisms().any(|name| name == "PLAIN" || name.starts_with("SCRAM"))
+        self.brokers_have_sasl()
+            || self.mechanisms().any(|name| name == "PLAIN" || name.starts_with("SCRAM"))
     }
 
     fn has_tokens(&self) -> bool {
-        self.mechanisms().any(|name| name == OAUTHBEARER)
+        self.brokers_have_sasl() || self.mechanisms().any(|name| name == OAUTHBEARER)
     }
 
     /// Whether clients are told apart. The node's own listener may then allow more than a stranger may do.
     fn has_users(&self) -> bool {
-        self.settings.security.authorizer.is_some() || self.mechanisms().next().is_some()
+        self.settings.security.authorizer.is_some()
+            || self.brokers_have_sasl()
+            || self.mechanisms().next().is_some()
     }
 
     pub(super) fn needs_login(&self) -> bool {
@@ -152,7 +173,9 @@ impl<'a> ClusterAccess<'a> {
         let (console, is_user) =
             (self.settings.operation.console, viewer.identity != Identity::Node);
         let details = if is_user || !self.has_users() { Ok(()) } else { Err(NEEDS_USER) };
-        let is_open_to_this_machine = is_local && self.settings.security.listeners.is_empty();
+        let is_open_to_this_machine = is_local
+            && self.settings.security.listeners.is_empty()
+            && !self.of_brokers.iter().any(|it| it.has_tls());
         let records = match console.shows_records {
             Some(false) => Err("records are hidden by console.records.enable=false"),
             None if !is_user && !is_open_to_this_machine => Err(

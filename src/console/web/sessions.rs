@@ -1,7 +1,6 @@
 //! The sessions of one node's console. They are kept in memory, and end with the process.
 
 use core::time::Duration;
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Once, Weak};
 use std::thread;
 use std::time::Instant;
@@ -28,7 +27,8 @@ struct ConsoleSession {
 #[derive(Debug)]
 pub(super) struct Sessions {
     /// By token. The hasher's random key hides from a lookup's time how near a guess was.
-    by_token: Mutex<HashMap<String, ConsoleSession>>,
+    #[expect(clippy::disallowed_types, reason = "the hasher must be keyed at random")]
+    by_token: Mutex<std::collections::HashMap<String, ConsoleSession>>,
     /// The viewer with the node's credentials, and the time of its last use.
     shared: Mutex<Option<(Arc<Viewer>, Instant)>>,
     sweeper: Once,

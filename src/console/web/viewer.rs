@@ -84,6 +84,7 @@ impl Viewer {
             Some(kept) => kept,
             None => (Instant::now(), self.route.client()?),
         };
+        cluster.set_read_committed(false);
         let answer = ask(&mut cluster);
         let mut clients = lock(&self.clients);
         if clients.len() < CLIENTS_KEPT && !answer.as_ref().is_err_and(|it| it.status >= 500) {

@@ -24,6 +24,8 @@ const GROUPS_KEPT: usize = 200;
 /// The share and the counts of each objective, by topic and text.
 pub(crate) type ObjectiveCounts = BTreeMap<(Option<Arc<str>>, Arc<str>), (f64, Attainment)>;
 pub(super) type GroupLags = BTreeMap<Arc<str>, GroupLag>;
+/// A time, and the groups with the greatest lag at that time.
+type LagSample = (i64, Vec<(Arc<str>, GroupLag)>);
 
 /// The pulses of all cores, added up.
 #[derive(Debug, Default)]
@@ -54,7 +56,7 @@ pub(crate) struct History {
     recent: VecDeque<Arc<ObjectiveCounts>>,
     minutes: VecDeque<Arc<ObjectiveCounts>>,
     ticks: usize,
-    lags: VecDeque<(i64, Vec<(Arc<str>, GroupLag)>)>,
+    lags: VecDeque<LagSample>,
     /// The last lag of every group.
     pub(super) groups: GroupLags,
 }
@@ -126,9 +128,7 @@ impl History {
     }
 
     pub(super) fn lags_of(&self, group: &str) -> Vec<(i64, GroupLag)> {
-        let own = |(at, all): &(i64, Vec<(Arc<str>, GroupLag)>)| {
-            Some((*at, all.iter().find(|it| *it.0 == *group)?.1))
-        };
+        let own = |(at, all): &LagSample| Some((*at, all.iter().find(|it| *it.0 == *group)?.1));
         self.lags.iter().filter_map(own).collect()
     }
 

@@ -16,9 +16,12 @@ const READING_AGE_MAX: Duration = Duration::from_secs(180);
 /// Limit on the clients of one topic that a node lists.
 const CLIENTS_MAX: usize = 500;
 
-/// The high watermark and the appended bytes of each led partition at the last query.
+/// The high watermark and the appended bytes of each led partition.
+type PartitionEnds = Map<TopicPartition, (i64, u64)>;
+
+/// Holds the reading of the last query.
 #[derive(Debug, Default)]
-pub(super) struct TopicMeter(Option<(Instant, Map<TopicPartition, (i64, u64)>)>);
+pub(super) struct TopicMeter(Option<(Instant, PartitionEnds)>);
 
 impl TopicMeter {
     pub(super) fn expire(&mut self) {

@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
+use std::{io, thread};
 
 use super::connection::{ConnectionSetup, plaintext};
 use super::{Answer, ClientError, Connection, Patience};
@@ -27,6 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LOOKUP_TIMEOUT_FIRST: Duration = Duration::from_secs(1);
 /// How long a broker that failed is put last in the order in which brokers are tried.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
+/// Time limit of the check for silent brokers.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A topic's metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -123,6 +126,9 @@ pub struct Cluster {
     read_committed: bool,
     warns_of_shared_address: bool,
     awaits_first_broker: bool,
+    skips_silent_brokers: bool,
+    /// The time of the last check for silent brokers, and their addresses.
+    silent: Option<(Instant, BTreeSet<String>)>,
 }
 
 impl Cluster {
@@ -175,6 +181,8 @@ impl Cluster {
             read_committed: false,
             warns_of_shared_address: false,
             awaits_first_broker: false,
+            skips_silent_brokers: false,
+            silent: None,
         })
     }
 
@@ -190,6 +198,7 @@ impl Cluster {
             connections: BTreeMap::new(),
             connector: Arc::clone(&self.connector),
             warns_of_shared_address: false,
+            silent: self.silent.clone(),
             ..*self
         }
     }
@@ -237,6 +246,37 @@ impl Cluster {
     /// responded. By default, such a lookup fails immediately.
     pub fn set_awaits_first_broker(&mut self, awaits: bool) {
         self.awaits_first_broker = awaits;
+    }
+
+    /// Makes a failure start a check of all brokers at once. Requests to the silent ones then fail
+    /// immediately for some seconds, so that their timeouts do not add up.
+    pub fn skip_silent_brokers(&mut self) {
+        self.skips_silent_brokers = true;
+    }
+
+    fn silent_brokers(&self) -> Option<&BTreeSet<String>> {
+        self.silent.as_ref().filter(|(at, _)| at.elapsed() < AVOIDED_FOR).map(|(_, all)| all)
+    }
+
+    fn find_silent_brokers(&self) -> BTreeSet<String> {
+        let (connector, brokers) = (&self.connector, &self.listed);
+        let is_silent = |address: &str| {
+            let setup = ConnectionSetup {
+                connector: Arc::clone(connector),
+                brokers: Arc::default(),
+                response_timeout: SILENCE_TIMEOUT,
+                lookup_timeout: SILENCE_TIMEOUT,
+            };
+            Connection::open_with(address, setup).is_err_and(|error| error.is_silence())
+        };
+        thread::scope(|scope| {
+            let checks = brokers.iter().filter_map(|address| {
+                let check = move || is_silent(address).then(|| address.clone());
+                thread::Builder::new().spawn_scoped(scope, check).ok()
+            });
+            let checks: Vec<_> = checks.collect();
+            checks.into_iter().filter_map(|check| check.join().ok()?).collect_tree()
+        })
     }
 
     /// Returns the newest transaction protocol that all connected brokers have enabled.
@@ -515,6 +555,10 @@ impl Cluster {
     fn give_up(&mut self, address: &str) {
         self.connections.remove(address);
         self.failed.insert(address.to_owned(), Instant::now());
+        if self.skips_silent_brokers && self.silent_brokers().is_none() {
+            let silent = self.find_silent_brokers();
+            self.silent = Some((Instant::now(), silent));
+        }
     }
 
     fn connect(
@@ -522,6 +566,10 @@ impl Cluster {
         address: &str,
         lookup_timeout: Duration,
     ) -> Result<&mut Connection, ClientError> {
+        if self.silent_brokers().is_some_and(|all| all.contains(address)) {
+            let (address, error) = (address.to_owned(), io::Error::other("it does not respond"));
+            return Err(ClientError::Unreachable { address, error });
+        }
         // Collect the addresses for checking on this broker if it falls silent. The check works
         // only for an address that was advertised, so add this one if the metadata has dropped it.
         let brokers = match self.dropped.get(address) {

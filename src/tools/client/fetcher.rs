@@ -10,7 +10,9 @@ use crate::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode};
-use crate::record::{Batch, BatchHeader, Batches, BatchesEnd, HeaderError, Record};
+use crate::record::{
+    Batch, BatchHeader, Batches, BatchesEnd, DecompressError, HeaderError, Record, SectionError,
+};
 use crate::types::{Offset, Timestamp, Uuid};
 
 const RESPONSE_BYTES_MAX: i32 = 52 << 20;
@@ -36,6 +38,8 @@ pub struct FetchLimits {
     pub response_bytes: i32,
     pub partition_bytes: i32,
     pub decompressed_bytes: usize,
+    /// If set, a batch above `decompressed_bytes` gives a warning instead of an error.
+    pub skips_large_batches: bool,
 }
 
 impl FetchLimits {
@@ -44,6 +48,7 @@ impl FetchLimits {
             response_bytes: bytes,
             partition_bytes: bytes.min(PARTITION_BYTES_MAX),
             decompressed_bytes: DECOMPRESSED_BYTES_MAX,
+            skips_large_batches: false,
         }
     }
 }
@@ -248,7 +253,7 @@ impl Fetcher {
                 &batch,
                 &mut aborted,
                 span,
-                (&mut scratch, self.limits.decompressed_bytes),
+                (&mut scratch, self.limits, &mut self.warnings),
                 take,
             )? == Flow::Enough
             {
@@ -461,7 +466,7 @@ fn take_batch(
     batch: &Batch<'_>,
     aborted: &mut AbortedFilter,
     span: &mut Span,
-    (scratch, bytes_max): (&mut Vec<u8>, usize),
+    (scratch, limits, warnings): (&mut Vec<u8>, FetchLimits, &mut Vec<String>),
     take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
 ) -> Result<Flow, ClientError> {
     let header = batch.header();
@@ -470,7 +475,19 @@ fn take_batch(
         return Err(fault());
     }
     if !aborted.hides(header) {
-        for record in batch.records(bytes_max, scratch).map_err(|_| fault())? {
+        let records = match batch.records(limits.decompressed_bytes, scratch) {
+            Err(SectionError::Decompress(DecompressError::TooLarge))
+                if limits.skips_large_batches =>
+            {
+                let (partition, offset) = (span.partition, header.base_offset);
+                warnings.push(format!(
+                    "{topic} partition {partition}: the batch at offset {offset} is too large to show"
+                ));
+                None
+            }
+            records => Some(records.map_err(|_| fault())?),
+        };
+        for record in records.into_iter().flatten() {
             let record = record.map_err(|_| fault())?;
             let behind = span.end.is_some_and(|end| record.offset >= end);
             if record.offset < span.position || behind {

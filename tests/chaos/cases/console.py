@@ -184,7 +184,7 @@ def check_api(cluster, node):
 
 @case("chaos", SCRAM_BROKERS)
 def console(cluster):
-    """Chromium shows each page of a secured cluster, makes changes, and sees a killed node."""
+    """Chromium shows each page of a secured cluster, makes changes, and sees killed and frozen nodes."""
     start(cluster)
     with chromium() as browser:
         viewer = Viewer(browser, cluster[1], None)
@@ -208,6 +208,11 @@ def console(cluster):
             viewer.sees("node 3 is down", "2 of 3")
             viewer.photograph("killed")
         viewer.sees("3 of 3")
+        # Without a majority no controller can record that the two are silent.
+        with faults.frozen(cluster, cluster[2]):
+            cluster[3].freeze()
+            viewer.sees("1 of 3")
+            cluster[3].thaw()
     # The viewers' refused requests come from the nodes' addresses, and would count as false alarms in the logs.
     cluster.protection = None
     return f"{len(PAGES) + 1} pages"

@@ -1,7 +1,10 @@
 """The cluster keeps its own health: latency objectives, and continuous balancing."""
 
 import concurrent.futures
+import contextlib
+import http.client
 import json
+import re
 import time
 
 import admin
@@ -27,6 +30,20 @@ def delay(node, topic, begin, end):
         time.sleep(FAULT_SECONDS)
         end()
         expect("the errors", [offer.result().error_code for offer in offers], [0] * ROUNDS)
+
+
+def check_admin_port(node):
+    """The port is open for Prometheus, so it has the figures and no records."""
+    def call(path, body=None):
+        with contextlib.closing(http.client.HTTPConnection(node.host, 9644, timeout=60)) as connection:
+            connection.request("POST" if body else "GET", path, body, {"x-millstream-session": "", "host": "localhost"})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    sample = f'missed_total{{topic="replication",objective="ack.p99<{LIMIT_SECONDS}s",cause="replication"}} '
+    expect("the misses in /metrics", int(re.search(rf"{re.escape(sample)}(\d+)", call("/metrics")[1])[1]) > 0, True)
+    expect("the objectives in the console", '"topic":"quota"' in call("/api/latency")[1], True)
+    expect("a search for records", call("/api/records", '{"topic": "met"}')[0], 403)
 
 
 @case("chaos")
@@ -58,6 +75,7 @@ def objectives(cluster):
     expect("the exit code", cluster.refusal("slo", "--check")[:2], "3:")
     met = json.loads(cluster.run("slo", "--topic", "met", "--check", "--json"))["objectives"][0]
     expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
+    check_admin_port(first)
     return "three causes named"
 
 

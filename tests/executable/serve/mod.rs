@@ -3,6 +3,7 @@
 
 mod administration;
 mod cluster;
+mod console;
 mod consumer_groups;
 mod dead_letters;
 mod directories;

@@ -32,7 +32,7 @@ async function resetPlan(request) {
   const rows = plan.map((/** @type {any} */ it) => `partition ${it.partition}: ${plain(it.committed)} → ${it.new}`);
   const shown = html("div", {}, html("pre", {}, rows.join("\n")));
   const commit = async () => fill(shown, await change("reset-offsets", { ...request, execute: true }).catch(reason));
-  shown.append(button(`Commit the offsets of ${count(partitions)} partitions`, commit));
+  shown.append(button(partitions === 1 ? "Commit this offset" : `Commit the offsets of ${count(partitions)} partitions`, commit));
   return shown;
 }
 

@@ -31,16 +31,17 @@ function entry(label, value) {
 }
 
 /**
- * @param {{ partition: number, offset: string, timestamp: number, key: Bytes, value: Bytes, headers: Bytes[][] }} record
+ * @param {{ partition: number, offset: string, timestamp: number, key: Bytes, value: Bytes, headers: Bytes[][], header_count: number }} record
  * @returns {HTMLElement}
  */
-function row({ partition, offset, timestamp, key, value, headers }) {
+function row({ partition, offset, timestamp, key, value, headers, header_count: headerCount }) {
   const faint = [time(timestamp, true), `${partition} @ ${offset}`].map((text) => html("span", { class: "faint" }, text));
   const contents = [key, value].map((it) => html("span", { class: !it && "faint" }, oneLine(it)));
   const element = html("details", { class: "record" }, html("summary", {}, ...faint, ...contents));
   const open = () => {
     const named = headers.flatMap(([name, content]) => entry(`header ${oneLine(name)}`, content));
     element.append(html("dl", {}, ...entry("key", key), ...entry("value", value), ...named));
+    if (headerCount > headers.length) element.append(html("p", { class: "note" }, `${count(headerCount - headers.length)} more headers are not shown.`));
   };
   element.addEventListener("toggle", open, { once: true });
   return element;
@@ -52,27 +53,33 @@ function row({ partition, offset, timestamp, key, value, headers }) {
  * @returns {HTMLElement}
  */
 function results(topic) {
-  const { partition = "", from = "", key, header, text, follow } = Object.fromEntries(options());
-  const search = { topic, partition: numberOrNull(partition), from: follow ? "" : from, key, header, text, follows: Boolean(follow) };
+  const { partition = "", from = "", key, header, text, follow, committed } = Object.fromEntries(options());
+  const search = {
+    topic, partition: numberOrNull(partition), from: follow || from.trim() === "newest" ? "" : from.trim(), key, header, text,
+    follows: Boolean(follow), reads_committed: Boolean(committed),
+  };
   const [list, progress] = [html("div", { class: "records" }), html("p", { class: "note", role: "status" }, "Reading…")];
   const sums = { read: 0, skipped: 0, cursor: {} };
   const read = async () => {
-    more.disabled = true;
+    if (more.ariaDisabled) return;
+    more.ariaDisabled = "true";
     try {
       const page = await call("records", { ...search, cursor: sums.cursor });
       Object.assign(sums, { read: sums.read + page.read, skipped: sums.skipped + page.skipped, cursor: page.cursor });
       if (search.from) list.append(...page.records.map(row));
       else list.prepend(...page.records.map(row).reverse());
       while (list.children.length > SHOWN_MAX) (search.from ? list.firstChild : list.lastChild)?.remove();
-      const end = follow ? "Following" : !search.from ? "These are the newest; set From to go further back"
-        : page.left ? `${count(page.left)} offsets are left` : "This is the end";
+      const newest = `These are the newest among the last ${count(page.window)} of each partition; set From to go further back`;
+      const end = follow ? "Following" : page.left ? `${count(page.left)} later offsets are left` : search.from ? "This is the end" : newest;
       const skipped = sums.skipped ? `, ${count(sums.skipped)} skipped to keep up` : "";
       fill(progress, [`${count(list.children.length)} shown, ${count(sums.read)} read${skipped}`, end, ...page.notes].join(". "), ".");
-      more.hidden = !search.from || !page.left;
+      const isDone = Boolean(follow) || !page.left;
+      if (isDone && document.activeElement === more) list.querySelector(".record:last-child")?.querySelector("summary")?.focus();
+      more.hidden = isDone;
     } catch (error) {
       fill(progress, html("output", { class: "problem" }, ...sentence(reason(error))));
     }
-    more.disabled = false;
+    more.ariaDisabled = null;
   };
   const more = button("Read on", read);
   more.hidden = true;
@@ -128,6 +135,10 @@ export function records(viewer, name) {
     const type = option === "partition" ? "number" : "text";
     return field(label, option, { type, min: 0, placeholder: hint, title: hint, value: options().get(option) });
   });
+  const choices = [["", "all records"], ["1", "committed only"]].map(([value, label]) =>
+    html("option", { value, selected: value === (options().get("committed") ?? "") }, label),
+  );
+  fields.push(html("label", {}, "Transactions", html("select", { name: "committed" }, ...choices)));
   const search = form("Search", fields, async (values) => restart(values.from ? { ...values, follow: "" } : values));
   search.querySelector("output")?.before(follow);
   return { title, tools, widgets: [{ element: html("div", { class: "card" }, search), update() {} }, writer, { element: shown, update() {} }] };

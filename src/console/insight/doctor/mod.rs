@@ -10,6 +10,7 @@ mod replication;
 mod tests;
 
 pub use self::evidence::{Evidence, without_url_secrets};
+use super::units;
 
 /// Maximum number of names in one finding.
 const NAMED_MAX: usize = 5;
@@ -60,4 +61,30 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
     let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
     all.sort_by_key(|diagnosis| diagnosis.severity);
     all
+}
+
+/// The report of `cluster doctor`.
+pub fn text(evidence: &Evidence) -> String {
+    // Settings and paths may hold control characters, which a terminal would obey.
+    let plain = |text: &str| text.replace(char::is_control, "\u{fffd}");
+    let (all, mut text) = (diagnose(evidence), String::new());
+    for Diagnosis { severity, finding, remedy, .. } in &all {
+        text += &format!("{}: {}\n  remedy: {}\n", severity.name(), plain(finding), plain(remedy));
+    }
+    for gap in &evidence.unchecked {
+        text += &format!("not checked: {}\n", plain(gap));
+    }
+    let count = |severity: Severity| {
+        let found = all.iter().filter(|it| it.severity == severity).count();
+        units::count(found as u64, severity.name())
+    };
+    let overview = &evidence.overview;
+    let gap = if text.is_empty() { "" } else { "\n" };
+    format!(
+        "{text}{gap}{} and {} in {} with {}\n",
+        count(Severity::Problem),
+        count(Severity::Warning),
+        units::count(overview.status.nodes.len() as u64, "node"),
+        units::count(overview.partitions.len() as u64, "partition"),
+    )
 }

@@ -60,7 +60,15 @@ fn positions_of(
             let lag = it.lag.into_iter().chain(position.lag()).min();
             (position, lag)
         });
-        return Ok(all.collect());
+        let mut all: Vec<_> = all.collect();
+        let unread =
+            all.iter().filter(|(_, lag)| *lag > Some(0)).filter_map(|(it, _)| it.first_unread());
+        let ages = positions::ages(cluster, unread.take(AGES_MAX))?;
+        for (position, lag) in &mut all {
+            let age = ages.get(&position.partition).copied();
+            position.age_nanos = age.or((*lag == Some(0)).then_some(0));
+        }
+        return Ok(all);
     }
     let committed = groups::committed(cluster, id)?;
     if group.state == "Dead" && committed.is_empty() {
@@ -79,7 +87,8 @@ fn positions_of(
 pub(super) fn one(cluster: &mut Cluster, id: &str) -> Result<Document, ApiError> {
     let group = groups::describe(cluster, id)?;
     let positions = positions_of(cluster, id, &group)?;
-    let nodes = optional_figures::<GroupFigures>(cluster, &FigureQuery::Group(id.to_owned()));
+    let mut nodes = optional_figures::<GroupFigures>(cluster, &FigureQuery::Group(id.to_owned()));
+    nodes.gaps.extend(group.is_share.then(|| "the lag of share groups has no history".to_owned()));
     // Each coordinator has the part of the hour in which the group was its own.
     let lags: BTreeMap<i64, GroupLag> =
         nodes.answers.iter().flat_map(|(_, it)| it.lags.iter().copied()).collect();
