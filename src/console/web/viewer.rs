@@ -18,10 +18,12 @@ use crate::insight::copy_meter::CopyMeter;
 const CLIENTS_KEPT: usize = 2;
 /// After this time a client logs in again, so that a changed password ends the session.
 const CLIENT_AGE_MAX: Duration = Duration::from_secs(120);
-const DOCUMENTS_KEPT: usize = 12;
-/// A document is reused for this many times the CPU time that it took, times the number of viewers.
-/// That bounds the console's share of a core, however large the cluster is.
-const REUSE_FACTOR: u32 = 400;
+const DOCUMENTS_KEPT: usize = 32;
+/// A document counts as watched for this long after a request, which is two polls of a page.
+const WATCHED_FOR: Duration = Duration::from_secs(7);
+/// A document is reused for this many times the CPU time that it took, times the number of watched
+/// documents and of viewers. That bounds the console's share of a core, however large the cluster is.
+const REUSE_FACTOR: u32 = 200;
 const REUSE_MIN: Duration = Duration::from_secs(2);
 const REUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -108,7 +110,10 @@ impl Viewer {
         *slot = None;
         let before = thread_time();
         let outcome = self.ask(make).map(Arc::new);
-        let reuse = thread_time().saturating_sub(before) * REUSE_FACTOR * viewers;
+        let watched =
+            lock(&self.documents).values().filter(|it| it.0.elapsed() < WATCHED_FOR).count();
+        let reuse =
+            thread_time().saturating_sub(before) * REUSE_FACTOR * viewers * watched.max(1) as u32;
         let reuse = if outcome.is_ok() { reuse.clamp(REUSE_MIN, REUSE_MAX) } else { REUSE_MIN };
         *slot = Some((Instant::now() + reuse, outcome.clone()));
         outcome

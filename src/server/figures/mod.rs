@@ -36,8 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const WAITING_MAX: usize = 64;
 const ANSWERS_KEPT: usize = 32;
 /// An answer is reused for this many times as long as it took, within `REUSE_MAX`. That keeps the
-/// cost of each query below half a percent of a core.
-const REUSE_FACTOR: u32 = 200;
+/// cost of each query below a quarter of a percent of a core.
+const REUSE_FACTOR: u32 = 400;
 const REUSE_MAX: Duration = Duration::from_secs(60);
 /// Rates need some time between two readings.
 const RATES_REUSE_MIN: Duration = Duration::from_millis(1500);

@@ -84,6 +84,7 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
         &["listeners=PLAINTEXT://:1,SSL://:2,CONTROLLER://:3"],
     ),
     ("memory.bytes", "100000000", &[]),
+    ("latency.objectives", "ack.p99<5ms", &[]),
     ("wal.commit.bytes.max", "4096", &[]),
     ("internal.segment.bytes", "100", &[]),
     ("cordoned.log.dirs", "/b", &["log.dirs=/a,/b"]),

@@ -128,8 +128,8 @@ fn new_brokers_fill_within_their_racks_and_the_moves_end() {
 fn write_rates_are_evened_out_by_load() {
     let mut cluster = BalancedCluster::new(1, &["replica.balancing=load"]);
     // The partitions of one broker get most of the writes.
-    cluster.rate = |index| if index % 3 == 0 { 5 * MIB } else { MIB };
-    assert_eq!(cluster.totals(cluster.rate).into_iter().max(), Some(40 * MIB));
+    cluster.rate = |index| (index + if index % 3 == 0 { 40 } else { 5 }) * MIB;
+    assert_eq!(cluster.totals(cluster.rate).into_iter().max(), Some(404 * MIB));
     cluster.pass(30);
     cluster.assert_even_and_at_rest(cluster.rate);
 }
