@@ -66,7 +66,7 @@ fn watch(pid: u32, directory: &Path) -> Result<usize, String> {
     let synchronous = libc::O_DSYNC as u32;
     let with_metadata = libc::O_SYNC as u32 & !synchronous;
     let until = Instant::now() + PATIENCE;
-    let mut rounds = 0;
+    let (mut rounds, mut excesses) = (0, 0);
     loop {
         let flags = wal_flags(pid, directory)?;
         if let Some(cached) = flags.iter().find(|flags| *flags & direct == 0) {
@@ -76,7 +76,9 @@ fn watch(pid: u32, directory: &Path) -> Result<usize, String> {
             return Err(format!("a WAL file is open with flags {slow:o}: O_SYNC, not O_DSYNC"));
         }
         let zeroing = flags.iter().filter(|flags| *flags & synchronous == 0).count();
-        if zeroing > usize::from(CORES) {
+        // The descriptors are read one by one, so one reading may have a core's last file and its next.
+        excesses = if zeroing > usize::from(CORES) { excesses + 1 } else { 0 };
+        if excesses == 20 {
             return Err(format!("{zeroing} of {} descriptors have no O_DSYNC", flags.len()));
         }
         rounds = if zeroing == 0 && flags.len() >= usize::from(CORES) { rounds + 1 } else { 0 };
