@@ -42,7 +42,6 @@ USUAL = [
     Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {TEST} --test fuzz", ("build",)),
     Stage("instructions", BACKGROUND, f"{PROVIDE} valgrind; {TEST} --test instructions", ("build",)),
     Stage("simulation", BACKGROUND, f"{SIMULATE} --ci", ("build",)),
-    Stage("planted", BACKGROUND, f"{SIMULATE} --planted all", ("build",)),
 
     Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner"),
     Stage("install", FOREGROUND, "tests/chaos/install"),
@@ -62,8 +61,9 @@ USUAL = [
     Stage("peer", FOREGROUND, "tests/chaos/run peer --jobs 2", ("release", "install")),
     Stage("failover", FOREGROUND, "tests/chaos/run failover --jobs 1", ("release", "install")),
 ]
-# Both have the same lane, because long_chaos ends with a measurement.
+# All have the same lane, because long_chaos ends with a measurement.
 LONG = [
+    Stage("planted", FOREGROUND, f"{SIMULATE} --planted all", ("build",)),
     Stage("long_simulation", FOREGROUND, f"""
         {SIMULATE} --from 1000001 --seeds 10000
         {SIMULATE} --from 2000001 --seeds 3000
