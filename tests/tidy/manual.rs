@@ -44,7 +44,8 @@ impl Page {
 
 /// Links in the README and the manual to files that do not exist.
 pub fn broken_links() -> Vec<String> {
-    let pages = fs::read_dir("docs").unwrap().map(|entry| entry.unwrap().path());
+    let files = fs::read_dir("docs").unwrap().map(|entry| entry.unwrap().path());
+    let pages = files.filter(|file| file.extension().is_some_and(|extension| extension == "md"));
     let mut broken = Vec::new();
     for page in pages.chain(["README.md".into()]) {
         let text = fs::read_to_string(&page).unwrap();
