@@ -1,5 +1,6 @@
 """One process of a cluster on a machine of its own: Millstream or Apache Kafka."""
 
+import contextlib
 import os
 import pathlib
 import re
@@ -16,7 +17,7 @@ from sandbox import HERE, Machine, shell
 CLIENT_PORT, CONTROLLER_PORT, INTERNAL_PORT = 9092, 9093, 9094
 # Common in Compose files, and not the exact base64url form of 16 bytes.
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
-STOP_SECONDS = 90
+STOP_SECONDS, STRANDED_SECONDS = 90, 15
 # Cases have no network, so their stage installs these with `earlier-kafka`.
 EARLIER_KAFKA = HERE.parents[1] / ".cache" / "kafka"
 
@@ -200,6 +201,14 @@ def stop(nodes):
         process.terminate()
     try:
         for node, process in processes.items():
+            if len(processes) > 1 and isinstance(node, KafkaNode) and "controller" in node.roles:
+                # Its controlled shutdown waits five minutes for a controller, and the other voters may be gone.
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(STRANDED_SECONDS)
+                if process.poll() is None:
+                    process.kill()
+                    process.wait()
+                    continue
             if process.wait(STOP_SECONDS) != node.STOPPED:
                 raise Failed(f"{node} ended with {process.returncode} after SIGTERM")
     finally:
