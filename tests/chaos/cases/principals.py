@@ -47,7 +47,9 @@ def share_credentials(cluster, first, second):
         users.wait_admitted(cluster, bearer)
         expect_rights(other, bearer, f"{user}.")
         expect("a token's token", create_token(other, bearer).error_code, codes.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
-        wire.checked(other.call("ExpireDelegationToken", 2, login=login, hmac=token.hmac, expiry_time_period_ms=-1))
+        # A Kafka controller looks tokens up in a cache that can lag behind the brokers.
+        expiry = {"login": login, "hmac": token.hmac, "expiry_time_period_ms": -1}
+        cluster.wait("the expiry", lambda it=expiry, at=other: wire.checked(at.call("ExpireDelegationToken", 2, **it)))
         for stale in (bearer, dataclasses.replace(login, password="wrong")):
             cluster.wait("a rejected login", lambda it=stale, node=maker: is_rejected(node, it))
 
