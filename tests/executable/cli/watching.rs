@@ -30,7 +30,10 @@ fn the_slowest_requests_say_what_they_waited_for() {
     let table = broker.watch(&["slowlog", "--max", "3"]);
     assert!(table.starts_with("AT ") && table.lines().count() == 4, "{table}");
     // The order depends on timing, so the produce may not be among the three.
-    assert!(table.contains(" %"), "{table}");
+    let table = broker.watch(&["slowlog", "--api", "produce"]);
+    let is_shown = seconds("commit") > seconds("total") / 10.0;
+    let row = table.lines().nth(1).unwrap();
+    assert_eq!(row.contains("commit"), is_shown, "{table}{produce}");
 }
 
 #[test]
