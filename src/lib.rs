@@ -18,6 +18,6 @@ pub use millstream_control::{consensus, controller, coordinator, membership, met
 pub use millstream_migration as migration;
 pub use millstream_security as security;
 pub use millstream_server as runtime;
-pub use millstream_storage::{log, partition, store, wal};
+pub use millstream_storage::{log, partition, store, tier, wal};
 pub use millstream_tools::{client, load, verification};
 pub use millstream_wire::{prng, protocol, types};

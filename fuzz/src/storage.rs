@@ -209,6 +209,7 @@ fn restart(id: TopicPartition, source: PartitionSource, now: Now) -> bool {
     let name = "topic-0".to_owned();
     let (settings, leader_epoch) = (
         PartitionSettings {
+            tiering: Default::default(),
             log: LOG_SETTINGS,
             durability: Durability::Disk,
             cleanup: CLEANUP,

@@ -26,6 +26,14 @@ bugs! {
     ReadUnreplicated,
     /// Balances the numbers of replicas, although the setting asks for their bytes.
     BalanceByCount,
+    /// Deletes local segments of a tiered topic whether or not they are uploaded.
+    DeleteBeforeUpload,
+    /// Does not look for objects that no manifest names.
+    LeaveOrphans,
+    /// Uploads a segment without its aborted transactions.
+    UploadWithoutAborted,
+    /// Takes a manifest's write for done although it has failed.
+    TrustFailedManifestWrite,
     /// Compacts past the high watermark, up to the locally durable end.
     CompactUnreplicated,
     /// Stops loading a coordinator at the high watermark, which lags on a new leader.

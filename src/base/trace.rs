@@ -72,6 +72,8 @@ pub enum Event {
     Cluster(String),
     /// A problem between nodes, with its remedy.
     ClusterProblem(String),
+    /// A failure of tiered storage, or something unexpected in the bucket.
+    BucketProblem(String),
     /// The broker disconnects a client for the reason in [`ClientFault`].
     ClientDisconnected(Box<DisconnectedClient>),
     /// A topic that a client needs cannot be created on demand.

@@ -14,5 +14,5 @@ pub mod shard;
 
 use millstream_base::{acl, audit, config, formats, io, metrics, planted, quota, record, trace};
 use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
-use millstream_storage::{log, partition, store, wal};
+use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, protocol, types};

@@ -33,6 +33,7 @@ pub mod produce;
 mod question;
 pub mod quotas;
 mod refresh;
+pub mod restore;
 mod screen;
 pub mod secure;
 pub mod serve;
@@ -89,6 +90,7 @@ enum Command {
     Transactions(transactions::TransactionsArgs),
     Cluster(cluster::ClusterArgs),
     Migrate(migrate::MigrateArgs),
+    Restore(restore::RestoreArgs),
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
     LogDirs(log_dirs::LogDirsArgs),
@@ -119,6 +121,7 @@ pub fn run() -> ExitCode {
         Command::Transactions(args) => transactions::run(&args),
         Command::Cluster(args) => cluster::run(&args),
         Command::Migrate(args) => migrate::run(&args),
+        Command::Restore(args) => restore::run(&args),
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),
         Command::LogDirs(args) => log_dirs::run(&args),

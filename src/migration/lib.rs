@@ -5,7 +5,9 @@
 //! [`Obstacle`]s, and the changes. The directory `wal` decides whose the node is, so renaming that
 //! directory is the commit point in both directions (`handover.rs`).
 //!
-//! The crate performs no I/O itself: all requests go through [`BlockingFiles`].
+//! `restore.rs` builds a node from a lost cluster's bucket in the same way.
+//!
+//! The crate performs no I/O itself: all requests go through [`BlockingFiles`] or the bucket's store.
 
 mod disk;
 mod export;
@@ -14,11 +16,12 @@ mod import;
 mod kafka_files;
 mod obstacle;
 mod releases;
+mod restore;
 mod stored;
 
 use millstream_base::{config, io, record};
 use millstream_control::{consensus, metadata};
-use millstream_storage::{log, partition, store, wal};
+use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, types};
 
 pub use self::disk::{BlockingFiles, Disk};
@@ -29,4 +32,5 @@ pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{
     features_beyond_kafka, features_beyond_millstream, first_release_with, oldest_kafka_for,
 };
+pub use self::restore::{RestorePlan, RestoredTopic};
 pub use self::stored::{replay_log, with_journal_entries};

@@ -68,7 +68,9 @@ impl Obstacle {
     pub fn tiered_topic(topic: &str) -> Self {
         Self::new(
             ObstacleKind::TieredTopic,
-            format!("topic {topic} uses Kafka's tiered storage, which Millstream cannot read"),
+            format!(
+                "topic {topic} uses tiered storage, and Kafka and Millstream cannot read each other's"
+            ),
             format!(
                 "copy its records to a topic without tiered storage, or give up the remote \
                  ones with `kafka-configs.sh --alter --topic {topic} --add-config \

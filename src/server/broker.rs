@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 
+use millstream_bucket::{Bucket, CacheFiles};
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
-use super::file::{Closer, run_closer};
+use super::file::{Closer, RuntimeFile, run_closer};
 use super::mesh::Mesh;
 use super::observer::Observer;
 use super::pump::{self, Core, SendLimits};
@@ -40,7 +41,7 @@ pub enum StartError {
     Core(io::Error),
     /// A shard failed, for example because of the contents of the data directory.
     Data(String),
-    /// The settings or files for TLS, SASL or the audit log cannot be used.
+    /// The settings or files for TLS, SASL, the audit log or the bucket cannot be used.
     Security(String),
     /// The broker was stopped during startup.
     Stopped,
@@ -117,6 +118,7 @@ impl Broker {
             .spawn(move || run_closer(&closing))
             .map_err(StartError::Core)?;
         let workers = Workers::start(&closer, security.has_logins());
+        let bucket = start_bucket(&configs[0], closer)?;
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
         let (rings, processors) = (configs.len(), processors());
@@ -139,7 +141,7 @@ impl Broker {
             let (stop, serving) = (Arc::clone(&stop), serving_sender.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
-            let processor = is_pinned.then(|| processors[index]);
+            let (processor, bucket) = (is_pinned.then(|| processors[index]), bucket.clone());
             let run = move || {
                 processor.into_iter().for_each(pin);
                 let limits = SendLimits::of(&config);
@@ -158,6 +160,7 @@ impl Broker {
                     questions,
                     client_metrics,
                     figures,
+                    bucket,
                     security,
                 };
                 pump::run(core, limits)
@@ -248,6 +251,19 @@ impl Stopper {
         self.stop.store(true, Ordering::SeqCst);
         self.wakers.iter().for_each(Waker::wake);
     }
+}
+
+/// Starts the threads of tiered storage, if it is on.
+fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, StartError> {
+    let Some(settings) = &config.settings.tiering else { return Ok(None) };
+    let files = CacheFiles {
+        directory: config.root.to_string().into(),
+        adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone())),
+        descriptor: RuntimeFile::of,
+    };
+    Bucket::start(settings, config.identity.node.get(), files)
+        .map(Some)
+        .map_err(StartError::Security)
 }
 
 /// The processors that this process may use.

@@ -33,7 +33,7 @@ mod zero_copy;
 use millstream_base::{acl, audit, config, io, metrics, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, coordinator, metadata};
-use millstream_storage::store;
+use millstream_storage::{store, tier};
 use millstream_wire::{protocol, types};
 
 pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};

@@ -19,6 +19,7 @@ use crate::partitions::{Job, JobResult};
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
 use crate::store::Reply;
+use crate::tier::BucketResult;
 use crate::types::TopicPartition;
 
 /// Threads per pool, shared by all cores.
@@ -45,6 +46,7 @@ pub(super) enum Done {
     Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
     Login { connection: u64, done: LoginDone },
     Resolved(Arc<NameLookup>),
+    Bucket { token: u64, result: Box<BucketResult> },
     Figures { reply: Reply, document: Option<Arc<str>> },
 }
 

@@ -5,6 +5,7 @@
 
 mod balancing;
 mod broker;
+mod bucket;
 mod check;
 mod client;
 mod cluster;
@@ -23,13 +24,13 @@ mod world;
 use millstream_base::{acl, config, io, planted, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, request, shard};
 use millstream_control::{consensus, metadata};
-use millstream_storage::{log, partition, store, wal};
+use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
     ClusterCounts, ClusterFault, ClusterFaultKind, FIRST_CLUSTER_SEED, Narrator, balances_replicas,
-    cluster_faults, run_cluster,
+    cluster_faults, is_tiered, run_cluster,
 };
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};

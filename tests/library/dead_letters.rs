@@ -159,7 +159,7 @@ impl Bench {
                 high_watermark: end,
                 last_stable: end,
                 leader_epoch: LeaderEpoch::new(0),
-                epochs: (None, None),
+                local_log_start: log_start,
             }));
         }
         let batches = self.log.iter().filter(|(last, _)| *last >= offset).take(2);

@@ -6,7 +6,7 @@ use std::time::Instant;
 use millstream_base::planted::Bug;
 use millstream_sim::{
     FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, balances_replicas, has_share_groups,
-    has_transactions, is_secured,
+    has_transactions, is_secured, is_tiered,
 };
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
@@ -73,6 +73,15 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::ConfirmAccessEarly
         | Bug::StartWithOldAcls
         | Bug::AuthorizeBeforeLoading => security_catchers(bug),
+        _ => tier_catchers(bug),
+    }
+}
+
+/// Like [`catchers`], for bugs that need a cluster with tiered storage.
+fn tier_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::DeleteBeforeUpload | Bug::LeaveOrphans | Bug::TrustFailedManifestWrite => &["tiered"],
+        Bug::UploadWithoutAborted => &["isolated", "atomic", "delivered"],
         _ => &[],
     }
 }
@@ -321,6 +330,7 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     let all = (first..lowest + seeds).chain(lowest..first);
     let is_suited = |seed: &u64| match security_catchers(bug) {
         [] if needs_shares => has_share_groups(*seed),
+        [] if !tier_catchers(bug).is_empty() => is_tiered(*seed),
         [] if bug == Bug::BalanceByCount => balances_replicas(*seed),
         [] => needs_cluster || has_transactions(*seed) == needs_transactions,
         _ => is_secured(*seed),

@@ -77,6 +77,11 @@ impl Node {
         self.running.take().unwrap().stop().unwrap();
     }
 
+    /// The end of the running broker's log.
+    pub fn last_words(&self) -> String {
+        self.running.as_ref().unwrap().last_words()
+    }
+
     pub fn pid(&self) -> u32 {
         self.running.as_ref().unwrap().pid()
     }

@@ -4,8 +4,10 @@ use syn::visit::{self, Visit};
 
 use crate::source::{Source, line};
 
-/// Modules that may do I/O: TLS and SASL, the runtime, the client, the console and the command line.
-const WITH_IO: &[&str] = &["security", "runtime", "client", "insight", "web", "cli", "main"];
+/// Modules that may do I/O: TLS and SASL, the bucket's threads, the runtime, the client, the console
+/// and the command line.
+const WITH_IO: &[&str] =
+    &["security", "bucket", "runtime", "client", "insight", "web", "cli", "main"];
 
 const BANNED: &[&[&str]] = &[
     &["std", "time", "Instant"],
@@ -126,6 +128,9 @@ pub fn impure_paths(source: &Source) -> Vec<String> {
     }
     let mut paths = Paths { source, findings: Vec::new() };
     paths.visit_file(&source.syntax);
+    // It implements `ObjectStore`, whose methods take `&self` because threads share a real store.
+    let is_simulated_store = source.path.ends_with("simulator/bucket.rs");
+    paths.findings.retain(|finding| !(is_simulated_store && finding.contains("RefCell")));
     paths.findings
 }
 

@@ -37,6 +37,7 @@ impl Source {
         // Each of these crates is one module.
         match first {
             "server" => return Some("runtime"),
+            "bucket" => return Some("bucket"),
             "migration" => return Some("migration"),
             "security" => return Some("security"),
             "simulator" => return Some("sim"),

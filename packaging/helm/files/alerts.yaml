@@ -138,6 +138,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} misses {{ $labels.objective }} more than twice as often as allowed"
           description: "`millstream slo` names the topic, the cause and the remedy."
+      - alert: MillstreamUploadsBehind
+        expr: millstream_topic_upload_lag_seconds{job=~"millstream.*"} > 7200
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has records of {{ $labels.topic }} that have waited 2 hours for their upload"
+          description: Local segments stay until they are uploaded. The node's log names the cause.
       - alert: MillstreamGroupBehind
         expr: max by (job, group, topic) (millstream_group_lag_seconds{job=~"millstream.*"}) > 300
         for: 10m

@@ -22,18 +22,19 @@ mod quota;
 mod reader;
 mod security_options;
 mod topic;
+mod topic_tiering;
 mod typing;
 mod value;
 
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, AuditSettings, AuthorizerSettings, BALANCING, BalancingMeasure, BalancingSettings,
-    BrokerSettings, ClassicGroups, ClusterSettings, CompactionSettings, ConsoleSettings,
-    ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine, NetworkSettings,
-    OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
-    ReplicationSettings, Resolved, SecuritySettings, ShareCoordinatorSettings, ShareGroups,
-    Sources, StorageSettings, StreamsGroups, TokenSettings, TopicCreation, TransactionSettings,
-    Validation,
+    BrokerSettings, BucketLocation, ClassicGroups, ClusterSettings, CompactionSettings,
+    ConsoleSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine,
+    NetworkSettings, OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
+    ReplicationSettings, Resolved, S3Settings, SecuritySettings, ShareCoordinatorSettings,
+    ShareGroups, Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM, TieringSettings,
+    TokenSettings, TopicCreation, TransactionSettings, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
@@ -63,4 +64,5 @@ pub use topic::{
     CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,
     TopicSettings,
 };
+pub use topic_tiering::{TIERED_TOPIC, TierMode, TopicTiering, asks_for_tiering};
 pub use value::Value;

@@ -12,6 +12,7 @@ use super::error::{self, Place, SettingError};
 use super::layers::Layers;
 use super::objective::{self, LatencyObjective, OBJECTIVES};
 use super::reader::{self, Found, Reader};
+use super::topic_tiering::TopicTiering;
 use crate::types::{CollectTree as _, NodeId, PartitionIndex};
 
 /// When an append is acknowledged: `ack.durability`.
@@ -136,6 +137,7 @@ pub struct TopicSettings {
     pub unclean_election: bool,
     pub segments: SegmentSettings,
     pub cleanup: CleanupSettings,
+    pub tiering: TopicTiering,
     /// Kafka's `flush.messages`. The value 1 implies [`Durability::Disk`]; other values have no
     /// effect.
     pub flush_messages: u64,
@@ -193,6 +195,7 @@ impl TopicSettings {
             unclean_election: reader.boolean("unclean.leader.election.enable")?,
             segments: segments(&reader)?,
             cleanup: cleanup(&reader)?,
+            tiering: TopicTiering::read(&reader)?,
             flush_messages: reader.whole("flush.messages")?,
             flush_interval: reader.millis("flush.ms")?,
             leader_throttled: ThrottledReplicas::read(

@@ -18,6 +18,9 @@ mod generated {
     pub mod checkpoint_file {
         include!("../../../schema/generated/checkpoint_generated.rs");
     }
+    pub mod tier_file {
+        include!("../../../schema/generated/tier_generated.rs");
+    }
     pub mod metadata_file {
         include!("../../../schema/generated/metadata_generated.rs");
     }
@@ -27,11 +30,12 @@ use core::fmt;
 
 pub use generated::checkpoint_file::checkpoint;
 pub use generated::metadata_file::metadata;
+pub use generated::tier_file::tier;
 pub use generated::wal_file::wal;
 
 /// The version of all of them, as each file names it. Each change of a format raises it, and adds
 /// data to `tests/released`.
-pub const VERSION: u32 = 8;
+pub const VERSION: u32 = 9;
 
 /// Whether this release reads files of `version`.
 pub fn is_readable(version: u32) -> bool {

@@ -58,6 +58,24 @@ impl ShareMetrics {
     }
 }
 
+/// Counts the use of tiered storage.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TierMetrics {
+    pub uploaded_bytes: u64,
+    /// Bytes of uploaded segments that were read for clients.
+    pub read_bytes: u64,
+    /// Requests to the bucket that have failed.
+    pub failures: u64,
+}
+
+impl TierMetrics {
+    fn add(&mut self, other: &Self) {
+        self.uploaded_bytes += other.uploaded_bytes;
+        self.read_bytes += other.read_bytes;
+        self.failures += other.failures;
+    }
+}
+
 /// One shard's counters, cumulative since startup.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -92,6 +110,7 @@ pub struct Metrics {
     /// Records archived without their dead letter, because no topic could take it.
     pub dead_letters_dropped: u64,
     pub dead_letter_failures: u64,
+    pub tier: TierMetrics,
     /// Indexed by API key. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was returned.
@@ -161,6 +180,7 @@ impl Metrics {
         self.share_state_records += other.share_state_records;
         self.share_state_failures += other.share_state_failures;
         self.shares.add(&other.shares);
+        self.tier.add(&other.tier);
         self.dead_letters += other.dead_letters;
         self.dead_letters_dropped += other.dead_letters_dropped;
         self.dead_letter_failures += other.dead_letter_failures;

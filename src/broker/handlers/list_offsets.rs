@@ -2,15 +2,14 @@
 //!
 //! The latest offset is the high watermark, the last stable offset with `read_committed`, or the
 //! log end offset for a follower. A timestamp later than all visible records gives offset -1 and
-//! timestamp -1. There is no tiered storage, so the latest tiered offset is -1 and the earliest
-//! local offset is the log start.
+//! timestamp -1. A follower's earliest offset is the local log start, since it copies only that log.
 
 use std::collections::BTreeSet;
 
 use super::fetch::READ_COMMITTED;
 use crate::acl::{AclOperation, AclResource};
 use crate::log::TimestampTarget;
-use crate::partitions::{Answer, Ask, Bounds, FoundRecord};
+use crate::partitions::{Answer, Ask, Bounds, FoundRecord, TierBoundary};
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -132,10 +131,13 @@ impl ListOffsets {
             partition: PartitionIndex::new(wanted.partition_index),
         };
         let current_leader_epoch = LeaderEpoch::new(wanted.current_leader_epoch);
+        let boundary = |boundary| Ask::Boundary { boundary, current_leader_epoch };
         let ask = match timestamp {
             LATEST => Ask::Latest { current_leader_epoch, is_replica: self.is_replica },
-            EARLIEST | EARLIEST_LOCAL => Ask::Bounds { current_leader_epoch },
-            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Some(Ok(NONE)),
+            EARLIEST if !self.is_replica => boundary(TierBoundary::LogStart),
+            EARLIEST | EARLIEST_LOCAL => boundary(TierBoundary::LocalLogStart),
+            LATEST_TIERED => boundary(TierBoundary::LastUploaded),
+            EARLIEST_PENDING_UPLOAD => boundary(TierBoundary::FirstPendingUpload),
             MAX_TIMESTAMP => Ask::Find { target: TimestampTarget::Largest, current_leader_epoch },
             _ => {
                 let target = TimestampTarget::AtOrAfter(Timestamp::new(timestamp));
@@ -193,7 +195,7 @@ impl OffsetItem {
                 self.last_stable = Some(bounds.map_or(Offset::ZERO, |bounds| bounds.last_stable));
                 return None;
             }
-            Answer::Bounds(bounds) => bounds.map(|it| special(self.timestamp, &it, read_committed)),
+            Answer::Bounds(bounds) => bounds.map(|it| latest(&it, read_committed)),
             Answer::Found(found) => found.map(|found| found.filter(is_stable).map_or(NONE, record)),
             Answer::Read(Err(error)) => Err(error),
             other => unreachable!("an offset was answered by {other:?}"),
@@ -202,15 +204,10 @@ impl OffsetItem {
     }
 }
 
-fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> ListedOffset {
-    let (offset, epoch): (Offset, Option<LeaderEpoch>) = match timestamp {
-        // The leader epoch lets the client detect a truncation later.
-        LATEST if read_committed => (bounds.last_stable, Some(bounds.leader_epoch)),
-        LATEST => (bounds.high_watermark, Some(bounds.leader_epoch)),
-        _ => (bounds.log_start, bounds.epochs.0),
-    };
-    let leader_epoch = epoch.map_or(-1, LeaderEpoch::get);
-    ListedOffset { offset: offset.get(), timestamp: -1, leader_epoch }
+fn latest(bounds: &Bounds, read_committed: bool) -> ListedOffset {
+    let offset = if read_committed { bounds.last_stable } else { bounds.high_watermark };
+    // The leader epoch lets the client detect a truncation later.
+    record(FoundRecord::at(offset, Some(bounds.leader_epoch)))
 }
 
 fn record(found: FoundRecord) -> ListedOffset {

@@ -15,7 +15,8 @@ use crate::membership::{
     forgotten_replicas, journal_entries, removed_topics,
 };
 use crate::metadata::{
-    Broker, ControllerNode, FeatureRanges, Image, Loader, MetadataRecord, RESTORED_EPOCH,
+    Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_TIERING, MetadataRecord,
+    RESTORED_EPOCH,
 };
 use crate::partitions::Topics;
 use crate::peers::ServedVersions;
@@ -119,7 +120,7 @@ impl Membership {
         let (incarnation, stored) = (*incarnation, node.journal.head().at.index);
         let settings = node.settings.cluster.as_ref().expect("it is a member");
         let features = supported_features().into_iter();
-        let features: FeatureRanges =
+        let mut features: FeatureRanges =
             features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
         let security = &node.settings.security;
         let security_protocols = security.protocol_codes(&broker.endpoints);
@@ -130,6 +131,9 @@ impl Membership {
             security_protocols: security.protocol_codes(&node.identity.controller_endpoints),
             features: features.clone(),
         });
+        if node.settings.tiering.is_some() {
+            features.insert(MILLSTREAM_TIERING.to_owned(), (0, 1));
+        }
         let broker = settings.is_broker.then_some(Broker {
             incarnation,
             epoch,

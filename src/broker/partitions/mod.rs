@@ -15,6 +15,7 @@ mod leading;
 mod outbound;
 mod questions;
 mod serving;
+mod tiered;
 mod topics;
 mod verification;
 
@@ -35,8 +36,9 @@ pub use self::leading::{FollowerWake, Leading};
 pub use self::outbound::{HeldQuestion, Outbound, Question};
 pub use self::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FollowerRead, FoundRecord, PartitionSize,
-    ReadResult,
+    ReadResult, TierBoundary,
 };
+pub use self::tiered::{TierAsk, TierRequest};
 pub(crate) use self::topics::is_internal;
 pub use self::topics::{TopicEntry, Topics};
 pub(crate) use self::verification::may_need_verification;

@@ -7,6 +7,7 @@ use super::delivery::{DeliveryQuestion, DeliveryRequest};
 use super::host_questions::{CoordinatorQuestion, CoordinatorRequest};
 use super::job::Job;
 use super::questions::Ask;
+use super::tiered::TierRequest;
 use crate::controller::Command;
 use crate::coordinator::share::ShareRequest;
 use crate::io::{Buffer, MemoryRange};
@@ -53,6 +54,8 @@ pub struct Outbound {
     pub share_questions: Vec<(ShareRequest, Reply)>,
     /// Requests for share sessions and share partitions on any shard, including this one.
     pub delivery_questions: Vec<DeliveryQuestion>,
+    /// Requests for this shard's host of tiered storage.
+    pub tier_requests: Vec<TierRequest>,
     /// Requests for partitions that are moving between shards, oldest first.
     pub held: VecDeque<HeldQuestion>,
     /// Number of pending jobs that search for a record.
@@ -84,6 +87,7 @@ impl Outbound {
             coordinator_questions: Vec::new(),
             share_questions: Vec::new(),
             delivery_questions: Vec::new(),
+            tier_requests: Vec::new(),
             held: VecDeque::new(),
             record_searches: 0,
             commands: Vec::new(),
@@ -138,7 +142,8 @@ impl Outbound {
     pub fn is_asking(&self) -> bool {
         // This runs after every input, and one test is cheaper than a branch for each queue.
         let shares = self.share_questions.len() | self.delivery_questions.len();
-        self.commands.len() | self.coordinator_questions.len() | shares != 0
+        self.commands.len() | self.coordinator_questions.len() | self.tier_requests.len() | shares
+            != 0
     }
 
     /// Whether any question, job or event is queued.

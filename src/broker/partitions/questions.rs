@@ -65,6 +65,8 @@ pub enum Ask {
     /// Return the bounds for a lookup of the latest offset. If `is_replica` is set, their
     /// `high_watermark` field holds the log end offset.
     Latest { current_leader_epoch: LeaderEpoch, is_replica: bool },
+    /// Return an offset at which a tier begins or ends.
+    Boundary { boundary: TierBoundary, current_leader_epoch: LeaderEpoch },
     /// Find a record by timestamp.
     Find {
         target: TimestampTarget,
@@ -91,6 +93,36 @@ pub enum Ask {
     Size,
     /// List the partition's active producers.
     Producers,
+}
+
+impl Ask {
+    /// A read by the broker itself, which checks no leader epoch.
+    pub fn own_read(
+        offset: Offset,
+        bytes_max: u64,
+        first_whole: bool,
+        read_committed: bool,
+    ) -> Self {
+        let (current_leader_epoch, last_fetched_epoch) =
+            (LeaderEpoch::UNKNOWN, LeaderEpoch::UNKNOWN);
+        Self::Read {
+            offset,
+            bytes_max,
+            first_whole,
+            current_leader_epoch,
+            last_fetched_epoch,
+            read_committed,
+        }
+    }
+}
+
+/// The special offsets of ListOffsets that depend on tiered storage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TierBoundary {
+    LogStart,
+    LocalLogStart,
+    LastUploaded,
+    FirstPendingUpload,
 }
 
 #[derive(Debug)]
@@ -130,12 +162,13 @@ pub enum AskError {
 /// The offsets at which a partition begins and ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
+    /// Over both tiers.
     pub log_start: Offset,
+    /// The only log start offset that followers learn.
+    pub local_log_start: Offset,
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// The leader epochs of the first record and of the last visible record.
-    pub epochs: (Option<LeaderEpoch>, Option<LeaderEpoch>),
 }
 
 /// The result of reading a partition.
@@ -159,6 +192,14 @@ pub struct FoundRecord {
     pub timestamp: Timestamp,
     /// The leader epoch in which the record was appended.
     pub leader_epoch: LeaderEpoch,
+}
+
+impl FoundRecord {
+    /// An offset that is reported without a timestamp.
+    pub fn at(offset: Offset, leader_epoch: Option<LeaderEpoch>) -> Self {
+        let leader_epoch = leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
+        Self { offset, timestamp: Timestamp::NONE, leader_epoch }
+    }
 }
 
 /// A producer in a partition's producer state.
@@ -200,7 +241,7 @@ pub enum Answer {
     },
     /// Answers [`Ask::Bounds`] and [`Ask::Latest`].
     Bounds(Result<Bounds, AskError>),
-    /// Answers [`Ask::Find`] and [`Ask::At`].
+    /// Answers [`Ask::Find`], [`Ask::At`] and [`Ask::Boundary`].
     Found(Result<Option<FoundRecord>, AskError>),
     /// Answers [`Ask::DeleteRecords`] with the durable log start offset.
     Deleted(Result<Offset, AskError>),

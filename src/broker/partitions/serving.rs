@@ -6,7 +6,8 @@ use super::leading::PendingDeletion;
 use super::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FoundRecord, PartitionSize, ReadResult,
 };
-use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch};
+use super::tiered::TierAsk;
+use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch, TimestampTarget};
 use crate::partition::{Partition, ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
@@ -78,23 +79,25 @@ impl Partitions<'_> {
             Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
             Ask::Bounds { current_leader_epoch } => {
                 let checked = check_leader(partition, current_leader_epoch);
-                let mut bounds = bounds(partition);
-                if planted(Bug::ListSegmentStart) {
-                    bounds.log_start = partition.log.segment_bases().next().unwrap_or_default();
+                Some(Answer::Bounds(checked.map(|()| bounds(partition))))
+            }
+            Ask::Boundary { boundary, current_leader_epoch } => {
+                match check_leader(partition, current_leader_epoch) {
+                    Ok(()) => self.find_boundary(slot, boundary, reply),
+                    Err(error) => Some(Answer::Found(Err(error))),
                 }
-                Some(Answer::Bounds(checked.map(|()| bounds)))
             }
             Ask::Latest { current_leader_epoch, is_replica } => {
                 let checked = check_leader(partition, current_leader_epoch);
                 Some(Answer::Bounds(checked.and_then(|()| latest(partition, is_replica))))
             }
             Ask::Find { target, current_leader_epoch } => {
-                if let Err(error) = check_leader(partition, current_leader_epoch) {
-                    return Some(Answer::Found(Err(error)));
-                }
-                match self.store.search(slot, target, reply) {
-                    ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
-                    ReadOutcome::Pending => None,
+                match check_leader(partition, current_leader_epoch) {
+                    Ok(()) if partition.settings.tiering.is_on() => {
+                        self.ask_tier(slot, TierAsk::Find(target), reply)
+                    }
+                    Ok(()) => self.search_locally(slot, target, reply),
+                    Err(error) => Some(Answer::Found(Err(error))),
                 }
             }
             Ask::At { offset } => self.look_at(slot, offset, reply),
@@ -193,7 +196,11 @@ impl Partitions<'_> {
             return Some(Answer::Read(Err(error)));
         }
         if offset < partition.log.start_offset() || offset > partition.end().offset {
-            return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds(partition)))));
+            let ask = TierAsk::Read { offset, bytes_max, first_whole, read_committed };
+            return match (partition.log_start()..partition.log.start_offset()).contains(&offset) {
+                true => self.ask_tier(slot, ask, reply),
+                false => Some(self.out_of_range(slot)),
+            };
         }
         // An offset between the high watermark and the log end is valid, but returns no records
         // yet.
@@ -222,8 +229,27 @@ impl Partitions<'_> {
         let Some(slot) = self.store.slot(id) else {
             return Some(Answer::Read(Err(AskError::NotHere)));
         };
+        let partition = self.store.partition(slot);
+        if (partition.log_start()..partition.log.start_offset()).contains(&search.offset()) {
+            return self.ask_tier(slot, TierAsk::Runs(Box::new(search)), reply);
+        }
         match self.store.read_runs(slot, search, reply) {
             ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
+            ReadOutcome::Pending => None,
+        }
+    }
+
+    /// Finds a record by timestamp in the local log.
+    pub fn search_locally(
+        &mut self,
+        slot: u32,
+        target: TimestampTarget,
+        reply: Reply,
+    ) -> Option<Answer> {
+        match self.store.search(slot, target, reply) {
+            ReadOutcome::Done(answer) => {
+                self.answer_read(self.store.partition(slot).id, reply, answer)
+            }
             ReadOutcome::Pending => None,
         }
     }
@@ -241,7 +267,10 @@ impl Partitions<'_> {
     fn look_at(&mut self, slot: u32, offset: Offset, reply: Reply) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let (id, end) = (partition.id, partition.high_watermark());
-        let offset = offset.max(partition.log.start_offset());
+        let offset = offset.max(partition.log_start());
+        if offset < partition.log.start_offset() {
+            return self.ask_tier(slot, TierAsk::At(offset), reply);
+        }
         if offset >= end.offset {
             return Some(Answer::Found(Ok(None)));
         }
@@ -253,6 +282,22 @@ impl Partitions<'_> {
     }
 
     fn delete_records(
+        &mut self,
+        slot: u32,
+        offset: Option<Offset>,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let partition = self.store.partition(slot);
+        let visible = partition.high_watermark().offset;
+        let start = offset.unwrap_or(visible.min(partition.durable_end().offset));
+        match partition.settings.tiering.is_on() && (Offset::ZERO..=visible).contains(&start) {
+            true => self.ask_tier(slot, TierAsk::Delete(start), reply),
+            false => self.delete_locally(slot, offset, reply),
+        }
+    }
+
+    /// Deletes records from the local log.
+    pub fn delete_locally(
         &mut self,
         slot: u32,
         offset: Option<Offset>,
@@ -309,6 +354,12 @@ impl Partitions<'_> {
             Err(failure) => {
                 let storage = match failure {
                     ReadFailure::Gone | ReadFailure::Segment(ReadError::Truncated) => {
+                        AskError::NotHere
+                    }
+                    // The records have just left the local log. The retry finds them in the bucket.
+                    ReadFailure::Segment(ReadError::BelowLogStart)
+                        if partition.settings.tiering.is_on() =>
+                    {
                         AskError::NotHere
                     }
                     ReadFailure::Segment(ReadError::BelowLogStart) => {
@@ -386,7 +437,7 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
             Some(Answer::Read(Err(error)))
         }
         Ask::Bounds { .. } | Ask::Latest { .. } => Some(Answer::Bounds(Err(error))),
-        Ask::Find { .. } | Ask::At { .. } => Some(Answer::Found(Err(error))),
+        Ask::Find { .. } | Ask::At { .. } | Ask::Boundary { .. } => Some(Answer::Found(Err(error))),
         Ask::EpochEnd { .. } => Some(Answer::EpochEnd(Err(error))),
         Ask::DeleteRecords { .. } | Ask::AwaitDeletion { .. } => Some(Answer::Deleted(Err(error))),
         Ask::Size => Some(Answer::Size(Err(error))),
@@ -435,23 +486,22 @@ pub(super) fn check_last_fetched(
     }
 }
 
-fn read_result(partition: &Partition, parts: Parts) -> ReadResult {
+pub(super) fn read_result(partition: &Partition, parts: Parts) -> ReadResult {
     let end = partition.last_stable();
     let known = end.place.map(|place| place.segment_base_offset);
-    let newest_segment = known.or_else(|| partition.log.segment_of(end.offset)).unwrap_or_default();
+    let segment = known.or_else(|| partition.log.segment_of(end.offset));
+    let newest_segment = segment.unwrap_or(partition.log.start_offset());
     let (bounds, visible_bytes) = (bounds(partition), partition.replica.visible_bytes());
     ReadResult { bounds, parts, aborted: Vec::new(), visible_bytes, newest_segment }
 }
 
 pub(super) fn bounds(partition: &Partition) -> Bounds {
-    let (log_start, end) = (partition.log.start_offset(), partition.high_watermark().offset);
-    let last = Offset::new(end.get() - 1);
     Bounds {
-        log_start,
-        high_watermark: end,
+        log_start: partition.log_start(),
+        local_log_start: partition.log.start_offset(),
+        high_watermark: partition.high_watermark().offset,
         last_stable: partition.last_stable().offset,
         leader_epoch: partition.leader_epoch,
-        epochs: (partition.epochs.epoch_at(log_start), partition.epochs.epoch_at(last)),
     }
 }
 
@@ -464,12 +514,14 @@ fn latest(partition: &Partition, is_replica: bool) -> Result<Bounds, AskError> {
     if is_early { Err(AskError::OffsetNotAvailable) } else { Ok(bounds) }
 }
 
-/// Returns the latest leader epoch up to `epoch`, and its end offset. In a cluster, if the log has
-/// no record of such an epoch and `epoch` is older than the current one, returns `epoch` with the
-/// log end offset.
+/// Returns the latest leader epoch up to `epoch`, and its end offset. In a cluster or a tiered
+/// topic, if the log has no record of such an epoch and `epoch` is older than the current one,
+/// returns `epoch` with the log end offset.
 fn epoch_end_in_log(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     let (current, end) = (partition.leader_epoch, partition.end().offset);
-    let is_earlier = partition.replica.role != ReplicaRole::Standalone && epoch < current;
+    let may_lack_epochs =
+        partition.replica.role != ReplicaRole::Standalone || partition.settings.tiering.is_on();
+    let is_earlier = may_lack_epochs && epoch < current;
     partition.epochs.end_of(epoch, current, end).or(is_earlier.then_some((epoch, end)))
 }
 
@@ -481,7 +533,8 @@ fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, 
         return epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0);
     }
     let end = partition.high_watermark().offset;
-    partition.epochs.end_of(epoch, partition.leader_epoch, end)
+    let found = partition.epochs.end_of(epoch, partition.leader_epoch, end);
+    found.or_else(|| epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0))
 }
 
 fn producers(partition: &Partition) -> Vec<ActiveProducer> {

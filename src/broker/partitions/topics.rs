@@ -4,7 +4,9 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::config::{self, BrokerSettings, Described, Timestamps, TopicSettings, describe_topic};
+use crate::config::{
+    self, BrokerSettings, Described, TierMode, Timestamps, TopicSettings, describe_topic,
+};
 use crate::log::LogSettings;
 use crate::metadata::{Image, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic};
 use crate::partition::{Durability, PartitionSettings};
@@ -23,6 +25,8 @@ pub struct TopicEntry {
     pub topic: Arc<Topic>,
     /// The effective settings.
     pub settings: Arc<TopicSettings>,
+    /// `Off` for an internal topic, and on a broker without tiered storage.
+    pub tiering: TierMode,
     is_standalone: bool,
 }
 
@@ -86,7 +90,10 @@ impl TopicEntry {
     /// Returns the storage settings of one of the topic's partitions.
     pub fn partition_settings(&self, partition: PartitionIndex) -> PartitionSettings {
         let segments = &self.settings.segments;
-        let mut cleanup = self.settings.cleanup;
+        let mut cleanup = match self.tiering.is_on() {
+            true => self.settings.tiering.local_cleanup(self.settings.cleanup),
+            false => self.settings.cleanup,
+        };
         // Only the share coordinator knows which of its records are still needed.
         if *self.topic.name == *SHARE_STATE_TOPIC {
             (cleanup.retention, cleanup.retention_bytes) = (None, None);
@@ -109,6 +116,7 @@ impl TopicEntry {
             },
             durability: if memory { Durability::Memory } else { Durability::Disk },
             cleanup,
+            tiering: self.tiering,
             is_internal: self.is_internal(),
         }
     }
@@ -176,8 +184,10 @@ impl Topics {
             };
             let settings = TopicSettings::resolve_fitting(&topic.settings, broker);
             self.with_objectives.extend(settings.has_own_objectives.then_some(*id));
+            let may_tier = broker.tiering.is_some() && !is_internal(&topic.name);
             let entry = TopicEntry {
                 topic: Arc::clone(topic),
+                tiering: if may_tier { settings.tiering.mode } else { TierMode::Off },
                 settings: Arc::new(settings),
                 is_standalone: broker.cluster.is_none(),
             };
@@ -218,6 +228,7 @@ mod tests {
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
         TopicEntry {
+            tiering: TierMode::Off,
             is_standalone: true,
             settings: Arc::new(TopicSettings::resolve(&settings, &broker(&[])).unwrap()),
             topic: Arc::new(Topic {

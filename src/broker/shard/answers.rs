@@ -3,6 +3,7 @@
 use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
+use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
@@ -14,6 +15,7 @@ use crate::partitions::{
 use crate::protocol::ApiKey;
 use crate::record::Invalid;
 use crate::store::{Destination, Owner, Reply, StoreEvent};
+use crate::tier::BucketResult;
 use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
 
 impl Shard {
@@ -29,6 +31,9 @@ impl Shard {
             self.store_events = events;
             if !self.parts.outbound.delivery_questions.is_empty() {
                 self.with_delivery(now, |host| host.route_questions());
+            }
+            if !self.parts.outbound.tier_requests.is_empty() {
+                self.with_tiering(now, |host| host.take_requests());
             }
             if !self.parts.outbound.share_questions.is_empty() {
                 self.with_coordinators(now, move |host| host.route_share_calls(now));
@@ -90,6 +95,32 @@ impl Shard {
         while let Some((reply, answer)) = self.delivery.answers.pop_front() {
             self.deliver(now, reply, answer);
         }
+    }
+
+    /// Passes an input to tiered storage, and delivers its answers.
+    #[inline(never)]
+    pub(super) fn with_tiering(&mut self, now: Now, input: impl FnOnce(&mut TieringHost<'_>)) {
+        let Self { tiering, following, coordinators, parts, effects, metrics, .. } = self;
+        let Some(settings) = parts.settings.tiering.clone() else { return };
+        let metrics = &mut metrics.tier;
+        input(&mut TieringHost {
+            now,
+            settings,
+            tiering,
+            following,
+            coordinators,
+            parts,
+            effects,
+            metrics,
+        });
+        self.tiering.reschedule();
+        while let Some((reply, answer)) = self.tiering.answers.pop_front() {
+            self.deliver(now, reply, answer);
+        }
+    }
+
+    pub(super) fn bucket_answered(&mut self, now: Now, token: u64, result: BucketResult) {
+        self.with_tiering(now, move |host| host.bucket_answered(token, result));
     }
 
     fn coordinator_host(&mut self) -> CoordinatorHost<'_> {
@@ -183,6 +214,9 @@ impl Shard {
             }
             Destination::DeadLetters => {
                 self.with_delivery(now, move |host| host.letter_answered(reply.key, answer))
+            }
+            Destination::Tiering => {
+                self.with_tiering(now, move |host| host.answered(reply.key, answer))
             }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),

@@ -8,6 +8,7 @@ use crate::io::DiskRequest;
 use crate::partitions::Job;
 use crate::peers::{DialTarget, PeerEffect, Peers};
 use crate::request::{FigureOrder, PushedMetrics};
+use crate::tier::BucketOp;
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 
@@ -38,6 +39,8 @@ pub enum Effect {
     MeasureCpu,
     /// Submit a disk request.
     Disk(DiskRequest),
+    /// Send a request to the bucket, and reply with [`Input::Bucket`](super::Input::Bucket).
+    Bucket { token: u64, op: Box<BucketOp> },
     /// Send a message to another shard.
     Send { to: ShardId, message: Message },
     /// Run a job on a worker thread; the result returns as an input.

@@ -63,6 +63,7 @@ impl Shard {
             self.uncoordinate_lost(now);
         }
         self.seal_strays(now, &before);
+        self.with_tiering(now, |host| host.topics_changed(&changed));
         self.coordinators.metadata_changed(&self.parts, topics_created, configured);
         self.with_delivery(now, move |host| host.metadata_changed(configured));
         self.images.unacknowledged.push(index);
@@ -118,6 +119,10 @@ impl Shard {
         let Some(entry) = self.parts.topics.by_id(topic) else { return };
         let topic = Arc::clone(&entry.topic);
         self.with_coordinators(now, |host| host.topic_deleted(&topic));
+        let is_deleted = |id| self.parts.store.slot(id).is_some() && !self.is_stray(id);
+        if partitions_of(&topic).any(is_deleted) {
+            self.with_tiering(now, |host| host.topic_deleted(topic.id));
+        }
         self.parts.placement.forget_topic(topic.id);
         for partition in partitions_of(&topic) {
             self.drop_replica(now, partition);
@@ -213,6 +218,7 @@ impl Shard {
             self.take_topic(now, &topic);
             if self.parts.serving {
                 self.roles().take_all(now, &[id]);
+                self.with_tiering(now, |host| host.topics_changed(&[id]));
                 self.coordinators.start_all(&mut self.parts);
             }
         }

@@ -10,6 +10,7 @@ use crate::partitions::JobResult;
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
 use crate::store::Reply;
+use crate::tier::BucketResult;
 use crate::types::{
     ClientFault, ConnectionId, LoginStep, Offset, Principal, ShardId, TopicPartition,
 };
@@ -89,6 +90,11 @@ pub enum Input {
         /// The `token` of the disk request.
         token: u32,
         result: DiskResult,
+    },
+    /// The result of [`Effect::Bucket`](super::Effect::Bucket).
+    Bucket {
+        token: u64,
+        result: Box<BucketResult>,
     },
     /// A message from another shard.
     Message {

@@ -31,6 +31,7 @@ mod report;
 mod requests;
 mod start;
 mod throttle;
+mod tiering;
 mod timestamps;
 mod timing;
 mod turns;
@@ -55,6 +56,7 @@ use self::recovery::Startup;
 use self::replica_host::{Following, ShardHealth};
 use self::report::ReportHistory;
 use self::throttle::Throttle;
+use self::tiering::Tiering;
 use self::timestamps::Lookups;
 use self::timing::Timing;
 use crate::balance::{BalanceConfig, Placement};
@@ -89,7 +91,7 @@ pub use self::pulse::{Pulse, TopicClient};
 pub use self::replica_host::ReplicationInput;
 pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
-    Report, ReportScope, SharePartitionReport, ShareReport, Stage, UnstablePartition,
+    Report, ReportScope, SharePartitionReport, ShareReport, Stage, TierReport, UnstablePartition,
 };
 
 /// Batches in flight to other cores may use 1/4 of the request memory.
@@ -142,6 +144,7 @@ pub struct Shard {
     coordinators: Coordinators,
     delivery: Delivery,
     balancing: Balancing,
+    tiering: Tiering,
 
     peers: Peers,
     errands: Errands,
@@ -173,7 +176,9 @@ fn director_of(config: &ShardConfig, prng: Prng) -> Director {
     let (root, others) = (config.root.clone(), config.log_directories.clone());
     let (node, is_member) = (config.identity.node, config.settings.cluster.is_some());
     let journal = Journal::new(root.clone(), config.shards);
-    Director::new(Boot::new(root, others, node, is_member, config.shards), journal, prng)
+    let mut boot = Boot::new(root, others, node, is_member, config.shards);
+    boot.keeps_removed_topics = config.settings.tiering.is_some() && !is_member;
+    Director::new(boot, journal, prng)
 }
 
 impl Shard {
@@ -232,6 +237,7 @@ impl Shard {
             coordinators: Coordinators::default(),
             delivery: Delivery::default(),
             balancing: Balancing::new(config.balance, shard, shards),
+            tiering: Tiering::default(),
             peers,
             errands: Errands::default(),
             following: Following::default(),
@@ -286,6 +292,7 @@ impl Shard {
             Input::Figures { reply, document } => {
                 self.deliver(now, reply, Answer::Figures(document))
             }
+            Input::Bucket { token, result } => self.bucket_answered(now, token, *result),
             Input::LookUp(records) => self.lookups.push(records),
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
@@ -338,6 +345,9 @@ impl Shard {
         if self.coordinators.deadline().is_some_and(|due| due <= now.instant) {
             self.with_coordinators(now, move |host| host.tick(now));
         }
+        if self.tiering.deadline().is_some_and(|due| due <= now.instant) {
+            self.with_tiering(now, |host| host.tick());
+        }
         if self.lookups.deadline().is_some() {
             self.lookups.tick(now, &mut self.parts, &mut self.effects);
         }
@@ -380,6 +390,7 @@ impl Shard {
         deadline = earlier(deadline, self.parts.store.deadline());
         deadline = earlier(deadline, self.coordinators.deadline());
         deadline = earlier(deadline, self.delivery.deadline());
+        deadline = earlier(deadline, self.tiering.deadline());
         deadline = earlier(deadline, self.lookups.deadline());
         deadline = earlier(deadline, self.throttle.deadline());
         deadline = earlier(deadline, self.admission.deadline());

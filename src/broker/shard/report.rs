@@ -14,7 +14,7 @@ use crate::log::Removed;
 use crate::metadata::{Image, Topic};
 use crate::metrics::{Histogram, Metrics, SlowRequest};
 use crate::node::ClusterNode;
-use crate::partition::Partition;
+use crate::partition::{Partition, TierExtent};
 use crate::replication::ReplicationFigures;
 use crate::store::Skip;
 use crate::types::{
@@ -221,6 +221,15 @@ pub struct PartitionReport {
     /// Fraction of the log that is not compacted yet; `None` if the partition does not use
     /// compaction.
     pub dirty_ratio: Option<f64>,
+    /// `None` unless the partition is tiered and led here.
+    pub tier: Option<TierReport>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TierReport {
+    pub uploaded_bytes: u64,
+    /// How long the oldest record that is not uploaded has waited under this leader.
+    pub upload_lag: core::time::Duration,
 }
 
 /// Values saved from earlier reports, used to compute changes between reports.
@@ -507,7 +516,12 @@ impl PartitionReport {
         Self {
             topic: Arc::clone(topic),
             partition: partition.id.partition,
-            log_start_offset: partition.log.start_offset(),
+            log_start_offset: partition.log_start(),
+            tier: (partition.settings.tiering.is_on() && partition.is_leader()).then(|| {
+                let TierExtent { bytes, waiting_since, .. } = partition.tier.extent;
+                let waited = waiting_since.map(|since| now.instant.since(since));
+                TierReport { uploaded_bytes: bytes, upload_lag: waited.unwrap_or_default() }
+            }),
             high_watermark: partition.high_watermark().offset,
             size_bytes: partition.log.size_bytes(),
             segments: partition.log.segments(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Exit, Message, Shard, moves};
+use super::{Effect, Exit, Message, Shard, moves, tiering};
 use crate::metadata::Image;
 use crate::node::FoundDirectory;
 use crate::store::Sources;
@@ -24,6 +24,9 @@ impl Shard {
         self.parts.topics.update(&image, &ids, &self.parts.settings);
         self.take_quotas(&image);
         self.parts.image = image;
+        if let Some(problem) = tiering::obstacle_to_start(&self.parts) {
+            return self.effects.fail(problem);
+        }
         // The journal lacks the ACLs that were created while this broker was down.
         self.parts.authorizer.is_loading = true;
         self.startup.recover(now, sources, fences, directories, &mut self.parts, &mut self.effects);
@@ -39,6 +42,7 @@ impl Shard {
             self.roles().take_all(now, &topics);
             self.replica_host().begin_scrubbing(now);
         }
+        self.with_tiering(now, |host| host.begin());
         moves::resume(&mut self.parts);
         self.coordinators.start_all(&mut self.parts);
         self.effects.push(Effect::Listen);
@@ -77,6 +81,7 @@ impl Shard {
         }
         // A stopping shard leads nothing, so this drops all share partitions.
         self.with_delivery(now, |host| host.metadata_changed(false));
+        self.with_tiering(now, |host| host.stop());
         self.with_coordinators(now, |host| host.unload_all());
         if self.director.is_none() {
             return self.parts.store.stop(now);

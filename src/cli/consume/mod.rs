@@ -1,6 +1,7 @@
 //! `millstream consume`.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write as _};
 
 use clap::Args;
@@ -14,8 +15,8 @@ use super::names::{TopicsArg, complete_group, nearest_group};
 use super::signals::Signals;
 use super::{Bootstrap, CliError};
 use crate::client::{
-    ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Progress, Span, TopicInfo, groups,
-    offsets, share_groups,
+    ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Patience, Progress, Span, TopicInfo,
+    groups, offsets, share_groups,
 };
 use crate::load::AcknowledgeType;
 use crate::record::Record;
@@ -321,22 +322,18 @@ fn spans_of(
         From::End => ends.clone(),
         From::Time(timestamp) => find(OffsetAt::Time(timestamp))?,
         From::Last(count) => {
-            let starts = find(OffsetAt::Start)?;
-            let before = |(partition, start): (i32, Offset)| {
-                let place = Offset::new(ends[&partition].get().saturating_sub(count));
-                (partition, place.max(start))
-            };
-            starts.into_iter().map(before).collect()
+            let before = |end: &Offset| Offset::new(end.get().saturating_sub(count));
+            let places = ends.iter().map(|(partition, end)| (*partition, before(end))).collect();
+            let starts = starts_for(cluster, topic, &places)?;
+            starts.into_iter().map(|(it, start)| (it, places[&it].max(start))).collect()
         }
         From::Offset(offset) => {
-            let starts = find(OffsetAt::Start)?;
+            let starts =
+                starts_for(cluster, topic, &ends.keys().map(|it| (*it, offset)).collect())?;
             if let [partition] = partitions[..] {
                 complain(offset, starts[&partition], ends[&partition]);
             }
-            let within = |(partition, start): (i32, Offset)| {
-                (partition, offset.max(start).min(ends[&partition]))
-            };
-            starts.into_iter().map(within).collect()
+            starts.into_iter().map(|(it, start)| (it, offset.max(start).min(ends[&it]))).collect()
         }
     };
     let span = |partition: &i32| Span {
@@ -353,4 +350,23 @@ fn complain(offset: Offset, start: Offset, end: Offset) {
     if offset < start || offset > end {
         eprintln!("millstream: offset {offset} does not exist: the partition has {start} to {end}");
     }
+}
+
+/// The log start offsets with which to bound these places. While a tiered topic's bucket is away, the
+/// local ones do for places in the local log.
+fn starts_for(
+    cluster: &mut Cluster,
+    topic: &mut TopicInfo,
+    places: &BTreeMap<i32, Offset>,
+) -> Result<BTreeMap<i32, Offset>, ClientError> {
+    let partitions: Vec<i32> = places.keys().copied().collect();
+    let mut find_once =
+        |at| offsets(cluster, topic, &partitions, at, Patience::new(Duration::ZERO));
+    let are_local = |starts: &BTreeMap<i32, Offset>| {
+        starts.values().zip(places.values()).all(|(start, it)| start <= it)
+    };
+    let found = find_once(OffsetAt::Start).ok();
+    let found = found.or_else(|| find_once(OffsetAt::LocalStart).ok().filter(are_local));
+    let patience = cluster.patience();
+    found.map_or_else(|| offsets(cluster, topic, &partitions, OffsetAt::Start, patience), Ok)
 }

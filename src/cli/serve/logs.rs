@@ -16,7 +16,8 @@ pub(super) fn begin(settings: &OperationSettings) {
     let current = Mutex::new(first.clone());
     let filter_of = move |level: &str| {
         let of_environment = EnvFilter::try_from_default_env().ok().filter(|_| level == first);
-        of_environment.unwrap_or_else(|| EnvFilter::new(level))
+        // The S3 client logs each retry. The broker reports the failure itself, at a limited rate.
+        of_environment.unwrap_or_else(|| EnvFilter::new(format!("{level},object_store=off")))
     };
     let (filter, handle) = reload::Layer::new(filter_of(&settings.log_level));
     let filtered = registry().with(filter);

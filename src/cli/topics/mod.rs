@@ -1,6 +1,6 @@
 //! `millstream topics`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
@@ -13,13 +13,12 @@ use super::question::Consent;
 use super::table::Table;
 use super::{Bootstrap, CliError, moves, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
-use crate::client::configs::{self, Resource};
-use crate::client::{ClientError, Cluster, OffsetAt, PartitionInfo, TopicInfo, offsets};
+use crate::client::{ClientError, Cluster, TopicInfo};
 use crate::metadata::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use crate::protocol::ErrorCode::{self, UnknownTopicOrPartition};
-use crate::types::Offset;
 
 mod alter;
+mod describe;
 mod reassign;
 mod trim;
 
@@ -165,7 +164,7 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
         }
         TopicsAction::Describe { topics, json, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
-            describe(&mut cluster, topics, *json)
+            describe::describe(&mut cluster, topics, *json)
         }
         TopicsAction::Alter(args) => alter::run(args),
         TopicsAction::Reassign(args) => reassign::run(args),
@@ -308,112 +307,4 @@ fn list(topics: &[TopicInfo], json: bool) -> Result<(), CliError> {
         return Ok(());
     }
     print(table.render(0))
-}
-
-/// Start and end offsets by partition. Partitions without a leader are omitted.
-#[derive(Debug)]
-struct Extent {
-    starts: BTreeMap<i32, Offset>,
-    ends: BTreeMap<i32, Offset>,
-}
-
-impl Extent {
-    fn of(cluster: &mut Cluster, topic: &TopicInfo) -> Result<Self, ClientError> {
-        let led = topic.partitions.iter().filter(|info| info.leader >= 0);
-        let led: Vec<i32> = led.map(|info| info.index).collect();
-        let mut topic = topic.clone();
-        let mut at = |at| {
-            let patience = cluster.patience();
-            offsets(cluster, &mut topic, &led, at, patience)
-        };
-        Ok(Self { starts: at(OffsetAt::Start)?, ends: at(OffsetAt::End)? })
-    }
-
-    fn range(&self, partition: i32) -> Option<(i64, i64)> {
-        Some((self.starts.get(&partition)?.get(), self.ends.get(&partition)?.get()))
-    }
-}
-
-fn describe(cluster: &mut Cluster, wanted: &TopicsArg, json: bool) -> Result<(), CliError> {
-    if wanted.names().next().is_none() {
-        let words = "which topic? `millstream topics list` shows those that exist";
-        return Err(CliError::Message(words.to_owned()));
-    }
-    let topics = wanted.resolve(cluster, |cluster, name| {
-        cluster.topic(name, false).map_err(|error| with_remedy(name, error))
-    })?;
-    for (at, topic) in topics.into_iter().enumerate() {
-        if at > 0 && !json {
-            print("\n")?;
-        }
-        describe_one(cluster, &topic, json)?;
-    }
-    Ok(())
-}
-
-fn describe_one(cluster: &mut Cluster, topic: &TopicInfo, json: bool) -> Result<(), CliError> {
-    let resource = Resource::Topic(topic.name.clone());
-    let settings = match configs::describe(cluster, &resource) {
-        // Old brokers cannot describe settings, so show the topic without them.
-        Err(ClientError::Unsupported { .. }) => Vec::new(),
-        other => other?,
-    };
-    let own = settings.into_iter().filter(|setting| setting.is_own(&resource));
-    let settings: Vec<(String, String)> = own
-        .map(|setting| (setting.name, setting.value.unwrap_or_else(|| "(hidden)".to_owned())))
-        .collect();
-    let extent = Extent::of(cluster, topic)?;
-    if json {
-        return print_json(&description(topic, &settings, &extent));
-    }
-    let replicas = replication_factor(topic);
-    let mut text = format!("topic         {}\n", topic.name);
-    text += &format!("id            {}\n", topic.id);
-    text += &format!("partitions    {}\n", topic.partitions.len());
-    text += &format!("replicas      {replicas}\n");
-    for (at, (name, value)) in settings.iter().enumerate() {
-        let label = if at == 0 { "settings" } else { "" };
-        text += &format!("{label:<14}{name}={value}\n");
-    }
-    let columns = ["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "OFFSETS"];
-    let mut table = Table::new(&columns);
-    for info in &topic.partitions {
-        table.row(row(info, &extent));
-    }
-    text.push('\n');
-    text += &table.render(0);
-    print(text)
-}
-
-fn row(info: &PartitionInfo, extent: &Extent) -> Vec<String> {
-    let [start, end, count] = match extent.range(info.index) {
-        Some((start, end)) => [start, end, end - start].map(|number| number.to_string()),
-        None => ["-", "-", "-"].map(str::to_owned),
-    };
-    let leader = if info.leader >= 0 { info.leader.to_string() } else { "none".to_owned() };
-    let (replicas, in_sync) = (units::ids(&info.replicas), units::ids(&info.in_sync_replicas));
-    vec![info.index.to_string(), leader, replicas, in_sync, start, end, count]
-}
-
-fn description(topic: &TopicInfo, settings: &[(String, String)], extent: &Extent) -> Json {
-    let ids = |ids: &[i32]| Json::list(ids.iter().map(|id| Json::from(*id)));
-    let settings = settings.iter().map(|(name, value)| (name.clone(), Json::text(value)));
-    let partitions = topic.partitions.iter().map(|info| {
-        let range = extent.range(info.index);
-        Json::object([
-            ("partition", info.index.into()),
-            ("leader", info.leader.into()),
-            ("replicas", ids(&info.replicas)),
-            ("in_sync_replicas", ids(&info.in_sync_replicas)),
-            ("start_offset", range.map_or(Json::Null, |(start, _)| start.into())),
-            ("end_offset", range.map_or(Json::Null, |(_, end)| end.into())),
-        ])
-    });
-    Json::object([
-        ("name", Json::text(&topic.name)),
-        ("id", Json::text(topic.id)),
-        ("internal", Json::Bool(topic.is_internal)),
-        ("settings", Json::Object(settings.collect())),
-        ("partitions", Json::list(partitions)),
-    ])
 }

@@ -12,7 +12,7 @@ use crate::migration::{Obstacle, ObstacleKind};
 /// Maximum number of partitions of each topic whose first batch is fetched for a diagnosis.
 const PROBES_MAX: usize = 20;
 
-/// The names of the topics that use Kafka's tiered storage.
+/// The names of the topics that use tiered storage.
 ///
 /// # Errors
 ///
@@ -99,7 +99,11 @@ pub fn reasons(
         }
     }
     topics.retain(|topic| to_millstream.contains_key(&*topic.name));
-    let tiered = if topics.is_empty() { Vec::new() } else { tiered(cluster, &topics)? };
+    // Millstream's own tiered topics move like any other.
+    let has_kafka =
+        status.nodes.iter().any(|it| it.details.as_ref().is_ok_and(|it| it.version.is_none()));
+    let tiered =
+        if topics.is_empty() || !has_kafka { Vec::new() } else { tiered(cluster, &topics)? };
     reasons.extend(tiered.iter().map(|topic| Obstacle::tiered_topic(topic)));
     for topic in topics.iter().filter(|topic| !tiered.contains(&topic.name)) {
         let partitions = &to_millstream[&*topic.name];

@@ -3,10 +3,10 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
-use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings};
+use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, tiering};
 use crate::config::{
-    self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
-    altered_list, check_alterable,
+    self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, altered_list,
+    check_alterable,
 };
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
@@ -127,7 +127,7 @@ fn alter(
             None => drop(after.remove(name)),
         }
     }
-    check_settings(image, policy, alteration, &after)?;
+    check_settings(image, policy, alteration, (&before, &after))?;
     let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
     own_settings::check(image, policy, new).map_err(AlterSettingsError::Setting)?;
     Ok((before, after))
@@ -267,10 +267,13 @@ fn check_settings(
     image: &Image,
     policy: &Policy<'_>,
     alteration: &Alteration,
-    after: &Settings,
+    (before, after): (&Settings, &Settings),
 ) -> Result<(), AlterSettingsError> {
     let result = match alteration.resource_type {
-        resource_type::TOPIC => TopicSettings::resolve(after, policy.settings).map(drop),
+        resource_type::TOPIC => {
+            return tiering::check_topic(image, policy, [before, after])
+                .map_err(AlterSettingsError::Setting);
+        }
         resource_type::GROUP => GroupSettings::resolve(after, policy.settings).map(drop),
         resource_type::CLIENT_METRICS => {
             let error = ClientMetricsSettings::resolve(after).err();

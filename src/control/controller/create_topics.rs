@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE};
-use crate::config::TopicSettings;
 use crate::metadata::{
     Image, InvalidTopicName, MetadataRecord, name_in_metrics, resource_type, validate_topic_name,
 };
@@ -232,9 +231,8 @@ fn plan(
         };
         settings.insert(name.clone(), value.clone());
     }
-    TopicSettings::resolve(&settings, policy.settings)
-        .map_err(|error| CreateTopicError::Setting(error.to_string()))?;
-    super::own_settings::check(image, policy, settings.iter())
+    super::tiering::check_topic(image, policy, [&BTreeMap::new(), &settings])
+        .and_then(|()| super::own_settings::check(image, policy, settings.iter()))
         .map_err(CreateTopicError::Setting)?;
     Ok(Plan { replicas, settings })
 }

@@ -21,6 +21,7 @@ mod start;
 mod striping;
 #[cfg(test)]
 mod tests;
+mod tiering;
 
 use core::fmt;
 

@@ -2,23 +2,26 @@
 //! release. Such a node would drop them, or refuse later changes of the same topic.
 
 use super::Policy;
-use crate::config::{BALANCING, MAINTENANCE, OBJECTIVES};
-use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION, UPKEEP_LEVEL};
+use crate::config::{BALANCING, MAINTENANCE, OBJECTIVES, TIERED_TOPIC};
+use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION, TIERING_LEVEL, UPKEEP_LEVEL};
 
 /// Checks that these settings may get these values now.
 pub(super) fn check<'a>(
     image: &Image,
     policy: &Policy<'_>,
-    mut settings: impl Iterator<Item = (&'a String, &'a String)>,
+    settings: impl Iterator<Item = (&'a String, &'a String)>,
 ) -> Result<(), String> {
     let is_own = |(name, value): &(&String, &String)| match name.as_str() {
         // It may have been turned on before such a node joined.
         BALANCING => *value != "off",
+        TIERED_TOPIC => value.trim().eq_ignore_ascii_case("true"),
         name => [OBJECTIVES, MAINTENANCE].contains(&name) || name.starts_with(BALANCING),
     };
-    let Some((name, _)) = settings.find(is_own).filter(|_| image.is_member) else { return Ok(()) };
+    let level_of = |name: &str| if name == TIERED_TOPIC { TIERING_LEVEL } else { UPKEEP_LEVEL };
+    let newest = settings.filter(is_own).min_by_key(|(name, _)| -level_of(name));
+    let Some((name, _)) = newest.filter(|_| image.is_member) else { return Ok(()) };
     let obstacle = |features: &FeatureRanges| match features.get(MILLSTREAM_REPLICATION) {
-        Some((_, level_max)) if *level_max >= UPKEEP_LEVEL => None,
+        Some((_, level_max)) if *level_max >= level_of(name) => None,
         Some(_) => Some(("an earlier release", "upgrade")),
         None => (!features.is_empty()).then_some(("Apache Kafka", "migration")),
     };

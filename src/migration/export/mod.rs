@@ -5,6 +5,7 @@ mod replica;
 
 use self::replica::StoredReplica;
 use crate::config::Endpoint;
+use crate::config::asks_for_tiering;
 use crate::consensus::{
     COMMITTED_FILE, InheritedImage, METADATA_DIRECTORY, SurvivingLog, founding_snapshot,
 };
@@ -70,6 +71,8 @@ impl ExportPlan {
         let homes = find_log_directories(disk, node, &image)?;
         let replicas = stored_replicas(&image, sources, &homes)?;
         let mut obstacles = Vec::from_iter(features_beyond_kafka(&image.features));
+        let tiered = image.topics().filter(|topic| asks_for_tiering(&topic.settings));
+        obstacles.extend(tiered.map(|topic| Obstacle::tiered_topic(&topic.name)));
         obstacles.extend(check_metadata_log(disk, node, &image).err());
         let completions = files.map(&replicas, |disk, replica| replica.plan(disk));
         let completions = all_or_obstacles(completions, obstacles)?;

@@ -171,7 +171,12 @@ fn read_metadata_log(
 }
 
 /// The changes that stage `wal`, with a checkpoint and the journal's snapshot, and rename it.
-fn commit(node: &NodeDirectories, image: &Image, slot: SlotWriter, wal_id: u64) -> Vec<Change> {
+pub(crate) fn commit(
+    node: &NodeDirectories,
+    image: &Image,
+    slot: SlotWriter,
+    wal_id: u64,
+) -> Vec<Change> {
     let (root, staging) = (&node.root, node.staging());
     let log = staging.join(&directory_name(wal_id));
     vec![

@@ -10,6 +10,7 @@ mod process;
 mod security;
 mod share_delivery;
 mod share_states;
+mod tiering;
 mod topics;
 mod transactions;
 
@@ -55,6 +56,7 @@ pub(super) fn text(
     page.share_delivery(reports, &sum);
     page.share_states(reports, &sum);
     page.dead_letters(&sum);
+    page.tiering(&sum.tier, reports);
     page.lags(lags, timestamps, now);
     reports.first().iter().for_each(|report| page.security(&report.security));
     page.process();

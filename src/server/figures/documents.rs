@@ -220,6 +220,10 @@ pub struct PartitionExtent {
     pub start: i64,
     pub end: i64,
     pub size_bytes: u64,
+    /// For a tiered partition: its bytes in the bucket, and for how many seconds its oldest record
+    /// that is not uploaded has waited.
+    #[serde(default)]
+    pub tier: Option<(u64, u64)>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

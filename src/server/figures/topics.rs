@@ -66,6 +66,7 @@ pub(super) fn figures(observer: &Observer, name: &str) -> Option<TopicFigures> {
         start: it.log_start_offset.get(),
         end: it.high_watermark.get(),
         size_bytes: it.size_bytes,
+        tier: it.tier.map(|tier| (tier.uploaded_bytes, tier.upload_lag.as_secs())),
     });
     let name: Arc<str> = name.into();
     let connected = observer.read(PATIENCE, move |core| core.shard.clients_of(&name))?;

@@ -31,6 +31,7 @@ const DEVICE_FULL: &str = "device full: produce to its partitions is refused unt
 const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing is old enough to be deleted by the new time alone";
 
 /// Rate limiters shared by all shards, since a client's connections can land on any shard.
+static BUCKET: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static DEAD_LETTERS: Mutex<Limiter<(String, bool)>> = Mutex::new(Limiter::new());
@@ -66,6 +67,7 @@ impl Log {
             }
             Event::Cluster(_) => Some(LeftOut::default()),
             Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
+            Event::BucketProblem(text) => admit(&BUCKET, now, text.clone()),
             _ if self.is_news(now, &event) => {
                 self.remember(now, event.clone());
                 Some(LeftOut::default())
@@ -218,6 +220,7 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::Recovered { partitions } => log!(debug, shard, partitions, "recovered"),
         Event::Cluster(text) => log!(info, shard, "{text}"),
         Event::ClusterProblem(text) => log!(warn, shard, "{text}"),
+        Event::BucketProblem(text) => log!(warn, shard, "tiered storage: {text}"),
         Event::Serving => log!(debug, shard, "serving"),
         Event::Stopping => log!(debug, shard, "stopping"),
         Event::LogDamaged { .. }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, SyncSender};
 use std::time::Duration;
 
+use millstream_bucket::Bucket;
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
 use self::securing::Published;
@@ -85,6 +86,8 @@ pub(super) struct Core {
     /// Queue to the client metrics thread. Pushes are dropped when it is full.
     pub(super) client_metrics: SyncSender<PushedMetrics>,
     pub(super) figures: FigureQueue,
+    /// `None` if tiered storage is off.
+    pub(super) bucket: Option<Bucket>,
     pub(super) security: Arc<Security>,
 }
 
@@ -394,6 +397,7 @@ impl Pump {
                 }
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
+            Done::Bucket { token, result } => Input::Bucket { token, result },
             Done::Resolved(lookup) => Input::Resolved(lookup),
             Done::Figures { reply, document } => Input::Figures { reply, document },
         };
@@ -609,6 +613,12 @@ impl Pump {
                 Ok(op) => self.ring.start((owner, token), op),
                 Err(op) => self.core.door.order(Work::Disk { owner, token, op }),
             },
+            Effect::Bucket { token, op } => {
+                let (bucket, bell) = (self.core.bucket.as_ref(), self.core.door.bell());
+                let done =
+                    move |result| bell.ring(Done::Bucket { token, result: Box::new(result) });
+                bucket.expect("tiered storage is on").submit(*op, done);
+            }
             Effect::Send { to, message } => self.core.mesh.send(to, Mail::Message(message)),
             Effect::HandOver { connection, to, state } => {
                 self.hand_over(connection.get(), to, state)

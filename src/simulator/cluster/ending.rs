@@ -173,6 +173,7 @@ impl ClusterWorld<'_> {
         shards.try_for_each(check::ends::check).map_err(Violation::of("ends"))?;
         drop(shards);
         self.check_caught_up(&image).map_err(Violation::of("healed"))?;
+        check::tiered::check_end(&self.bucket.store, &image).map_err(Violation::of("tiered"))?;
         let mut clients = self.clients.iter();
         let known = &mut self.model.transactions;
         known.have_ended |=
@@ -215,10 +216,12 @@ impl ClusterWorld<'_> {
                 let shard = broker.shard(0).expect("it serves").placement().owner(id).get();
                 let store = broker.shard(shard).expect("it serves").store_mut();
                 let slot = store.slot(id).ok_or_else(|| format!("{name} is missing"))?;
-                let start = store.partition(slot).log.start_offset().get();
-                let bytes = contents::read_all(store, slot, &mut node.disks, clock);
-                let bytes = bytes.map_err(|what| format!("{name}: {what}"))?;
-                logs.entry(id).or_default().push((*replica, start, bytes));
+                let start = store.partition(slot).log.start_offset();
+                let (start, mut bytes) =
+                    check::tiered::uploaded(&self.bucket.store, image, id, start);
+                let local = contents::read_all(store, slot, &mut node.disks, clock);
+                bytes.extend(local.map_err(|what| format!("{name}: {what}"))?);
+                logs.entry(id).or_default().push((*replica, start.get(), bytes));
             }
         }
         Ok(logs)

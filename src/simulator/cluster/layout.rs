@@ -2,6 +2,7 @@
 
 use super::FIRST_CLUSTER_SEED;
 use super::faults::has_worn_disks;
+use super::tiering::{self, is_tiered};
 use crate::balance::BalanceConfig;
 use crate::balancing;
 use crate::broker::LISTENER;
@@ -53,6 +54,7 @@ pub(super) struct ClusterLayout {
     pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
     pub(super) balances_replicas: bool,
+    pub(super) is_tiered: bool,
     has_broker_listener: bool,
     /// If set, every second broker still uses the client listener for inter-broker traffic, as in
     /// the middle of a rolling change.
@@ -151,6 +153,7 @@ impl ClusterLayout {
             is_secured: is_secured(seed),
             balance: balancing::config(seed),
             balances_replicas: balances_replicas(seed),
+            is_tiered: is_tiered(seed),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
@@ -160,15 +163,19 @@ impl ClusterLayout {
             cluster_settings: Vec::new(),
         };
         layout.cluster_settings = layout.choose_cluster_settings(factor, &mut prng);
-        layout
-            .cluster_settings
-            .extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
-        layout.has_racks = has_worn_disks(seed) && prng.percent(50);
-        layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
-        layout.cluster_settings.extend(from_memory.then(|| "ack.durability=memory".into()));
-        layout.cluster_settings.extend(balanced::settings().filter(|_| balances_replicas(seed)));
+        layout.add_variations(seed, &mut prng);
         layout.plan_share_groups(seed);
         layout
+    }
+
+    fn add_variations(&mut self, seed: u64, prng: &mut Prng) {
+        let settings = &mut self.cluster_settings;
+        settings.extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
+        self.has_racks = has_worn_disks(seed) && prng.percent(50);
+        settings.extend(self.has_racks.then(|| RACK_AWARE.to_owned()));
+        settings.extend(self.acknowledges_from_memory.then(|| "ack.durability=memory".into()));
+        settings.extend(balanced::settings().filter(|_| balances_replicas(seed)));
+        self.common_settings.extend(tiering::settings(seed).into_iter().filter(|_| self.is_tiered));
     }
 
     /// Runs that may lose records get no share groups, whose state would outlive those records.
@@ -287,6 +294,7 @@ impl ClusterLayout {
             all.extend_from_slice(&self.cluster_settings);
         }
         let all: Vec<_> = all.iter().map(String::as_str).collect();
-        self.shares.shorten_locks(resolve(&all, self.segment_bytes))
+        let settings = self.shares.shorten_locks(resolve(&all, self.segment_bytes));
+        if self.is_tiered { settings.with_tiered_topics() } else { settings }
     }
 }

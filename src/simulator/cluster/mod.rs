@@ -12,6 +12,7 @@ mod rot;
 mod routes;
 mod security;
 mod story;
+mod tiering;
 mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +24,7 @@ use self::layout::ClusterLayout;
 use self::names::{NameEvent, SimNames};
 use self::network::{SimNetwork, SocketId};
 use self::nodes::SimNode;
+use self::tiering::{BucketEvent, FaultyBucket};
 use self::watch::Observations;
 use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
@@ -35,6 +37,7 @@ use crate::shares::ShareModel;
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::layout::balances_replicas;
 pub use self::story::{ClusterCounts, Narrator};
+pub use self::tiering::is_tiered;
 
 /// Seeds from this one on simulate clusters.
 pub const FIRST_CLUSTER_SEED: u64 = 2_000_001;
@@ -64,6 +67,7 @@ enum ClusterEvent {
     /// The oldest packet in flight from this socket arrives.
     Packet(SocketId),
     Name(NameEvent),
+    Bucket(BucketEvent),
     WakeClient(usize),
     /// A client connects, sends its requests, or gives up on their responses.
     RouteClient(usize),
@@ -83,6 +87,7 @@ struct ClusterWorld<'a> {
     nodes: Vec<SimNode>,
     network: SimNetwork,
     names: SimNames,
+    bucket: FaultyBucket,
     clients: Vec<RoutedClient>,
     model: Model,
     seen: Observations,
@@ -127,6 +132,7 @@ impl<'a> ClusterWorld<'a> {
             nodes: (0..layout.nodes()).map(|node| SimNode::new(&layout, node, &mut prng)).collect(),
             network: SimNetwork::new(&mut prng),
             names: SimNames::new(seed, layout.nodes()),
+            bucket: FaultyBucket::default(),
             model: Model {
                 cleanup: layout.cleanup,
                 shares: ShareModel::new(&layout.shares),
@@ -215,6 +221,7 @@ impl<'a> ClusterWorld<'a> {
             ClusterEvent::Login(place, check) => self.give(place, mechanism::answer(&check)),
             ClusterEvent::Packet(from) => self.packet_arrives(from),
             ClusterEvent::Name(event) => self.name_event(event),
+            ClusterEvent::Bucket(event) => self.bucket_event(event),
             ClusterEvent::WakeClient(client) => self.wake_client(client),
             ClusterEvent::RouteClient(client) => self.route_client(client),
             ClusterEvent::Start(node) => self.start(node),

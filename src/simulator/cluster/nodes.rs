@@ -391,6 +391,7 @@ impl ClusterWorld<'_> {
                 self.model
                     .broken("recovery", format!("{place} set its own segments aside: {from}"));
             }
+            Effect::Bucket { token, op } => self.ask_bucket(place, token, op),
             Effect::Resolve(host) => self.look_up(place, host),
             Effect::Log(event) => self.tell(|_| format!("{place}: {event:?}")),
             _ => {}

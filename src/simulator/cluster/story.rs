@@ -40,6 +40,8 @@ pub struct ClusterCounts {
     pub(super) replacements: u64,
     pub(super) balanced: u64,
     pub(super) even: u64,
+    pub(super) uploads: u64,
+    pub(super) remote_reads: u64,
     pub(crate) voter_changes: u64,
 }
 
@@ -58,6 +60,8 @@ impl ClusterCounts {
             ("moves away from fenced brokers, with balancing", &mut self.replacements),
             ("runs whose balancing came to rest", &mut self.balanced),
             ("runs that ended within 10 %", &mut self.even),
+            ("segments uploaded", &mut self.uploads),
+            ("reads from the bucket", &mut self.remote_reads),
             ("voter changes", &mut self.voter_changes),
         ];
         let kinds = ClusterFaultKind::ALL.iter().map(|(kind, _)| format!("clusters: {kind:?}"));

@@ -11,7 +11,7 @@ use crate::check::complete::CommittedEnds;
 use crate::check::one_leader::QuorumLeaders;
 use crate::check::same_image::ImageHistory;
 use crate::check::session::LeaderDuties;
-use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated};
+use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated, tiered};
 use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::model::CLUSTER_PACE;
@@ -74,6 +74,8 @@ impl ClusterWorld<'_> {
             self.seen.duties.note(place.node, partition, has_session, self.now);
             let id = partition.id;
             let Some(state) = image.partition(id) else { continue };
+            self.model
+                .judge("tiered", tiered::check_replica(&self.bucket.store, &image, partition));
             let has_risen = self.seen.committed.note(node_id(place.node), partition);
             let result = self.check_complete(id, state, Some(place.node).filter(|_| !has_risen));
             self.model.judge("complete", result);

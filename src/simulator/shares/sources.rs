@@ -76,7 +76,7 @@ impl ShareModel {
                 log_start: 0,
                 ends: Vec::new(),
             });
-            source.log_start = source.log_start.max(partition.log.start_offset().get());
+            source.log_start = source.log_start.max(partition.log_start().get());
             let end = partition.high_watermark().offset.get();
             if end > source.end() {
                 source.ends.push((end, now));

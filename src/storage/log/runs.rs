@@ -116,6 +116,14 @@ impl RunSearch {
         self.wanted.first().map_or(Offset::ZERO, |wanted| wanted.first)
     }
 
+    /// Drops the wanted offsets from `end` on, and lowers the size limit. Call it before the first
+    /// step.
+    pub fn limit(&mut self, end: Offset, bytes_max: u64) {
+        self.wanted.retain(|wanted| wanted.first < end);
+        self.wanted.iter_mut().for_each(|wanted| wanted.end = wanted.end.min(end));
+        self.limits.bytes_max = self.limits.bytes_max.min(bytes_max);
+    }
+
     /// Supplies the bytes read for a [`Load::Bytes`].
     pub fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         if let Some(cursor) = &mut self.progress.search.cursor {

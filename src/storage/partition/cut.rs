@@ -211,13 +211,18 @@ impl Partition {
         shortening
     }
 
-    /// Drops all records, producers and epochs in memory, and restarts the log at `start`.
-    pub fn begin_anew(&mut self, start: Offset, chunks: &mut Chunks) -> Shortening {
+    /// Drops all records and epochs in memory, and restarts the log at `start` with `producers`.
+    pub fn begin_anew(
+        &mut self,
+        start: Offset,
+        producers: Producers,
+        chunks: &mut Chunks,
+    ) -> Shortening {
         assert_eq!(self.durable_end.offset, self.end.offset);
         let shortening = self.log.begin_anew(start, chunks);
         (self.end.offset, self.end.place) = (start, self.log.end());
         self.durable_end = self.end;
-        (self.producers, self.epochs) = Default::default();
+        (self.producers, self.epochs) = (producers, Default::default());
         self.first_dirty_offset = start;
         self.replica.begin_anew(start);
         shortening

@@ -4,9 +4,10 @@
 mod cut;
 mod producers;
 mod replica;
+mod tier;
 mod waiting;
 
-use crate::config::CleanupSettings;
+use crate::config::{CleanupSettings, TierMode};
 use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Stamp};
@@ -18,6 +19,7 @@ pub use self::producers::{
     TooMany, VerificationGuard,
 };
 pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
+pub use self::tier::{ReplicaTier, TierExtent};
 pub use self::waiting::{Waiter, Waiting};
 
 /// Number of low bits of a partition sequence number that count changes; the high bits hold the
@@ -45,8 +47,9 @@ pub struct PartitionSettings {
     pub log: LogSettings,
     /// When an append is acknowledged.
     pub durability: Durability,
-    /// Retention and compaction settings.
+    /// Retention and compaction of the local log.
     pub cleanup: CleanupSettings,
+    pub tiering: TierMode,
     /// Set for a partition of an internal topic, whose appends may use the disk reserve when the
     /// device is full.
     pub is_internal: bool,
@@ -87,6 +90,7 @@ pub struct Partition {
     /// The first offset that compaction has not scanned.
     pub first_dirty_offset: Offset,
     pub replica: Replica,
+    pub tier: ReplicaTier,
     /// In-memory producer snapshots that speed up truncation. There are at most two, and the older
     /// of two is not above the high watermark.
     bookmarks: Vec<cut::Bookmark>,
@@ -122,6 +126,7 @@ impl Partition {
             first_dirty_offset: Offset::ZERO,
             truncation_sequence: PartitionSequence::new(0),
             replica: Replica::new(start),
+            tier: ReplicaTier::default(),
             bookmarks: Vec::new(),
             end,
             durable_end: end,

@@ -545,7 +545,7 @@ impl Store {
         let appended = Appended {
             base_offset: prepared.header.base_offset,
             log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
-            log_start_offset: partition.log.start_offset(),
+            log_start_offset: partition.log_start(),
             at: (now.instant, now.instant),
             checkpoint_until: self.checkpointer.ran_until(now.instant),
         };
@@ -639,7 +639,7 @@ impl Store {
         let base_offset = original.base_offset();
         let log_append_time = batch.log_append_time.map_or(Timestamp::NONE, |_| original.timestamp);
         let partition = &self.partitions[slot as usize];
-        let log_start_offset = partition.log.start_offset();
+        let log_start_offset = partition.log_start();
         let appended =
             Appended { base_offset, log_append_time, log_start_offset, ..Appended::default() };
         let (end, durable) = (partition.end(), partition.durable_end());

@@ -83,7 +83,7 @@ pub use self::layout::{
 pub use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 pub use self::moves::FUTURE_SUFFIX;
 pub use self::owner::Owner;
-pub use self::reading::{ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
+pub use self::reading::{LogQuery, ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
 pub use self::record::PartitionRecord;
 pub use self::removal::{DELETED_SUFFIX, is_name_aside, name_aside};
 pub use self::reply::{Acks, Destination, Reply};

@@ -297,7 +297,7 @@ impl Store {
 
     /// Starts sealing the active segment, unless a segment is already being sealed. Does nothing if
     /// the write-ahead log lacks room for that; the caller tries again later.
-    pub(super) fn seal_log(&mut self, slot: u32) {
+    pub fn seal_log(&mut self, slot: u32) {
         if !self.partitions[slot as usize].log.is_sealing() && self.may_end_active(slot) {
             self.end_active(slot);
             // Sealing may have copied the segment's partial last block into the write-ahead log.

@@ -22,6 +22,8 @@ pub enum Destination {
     Lookup,
     /// The writer of dead letters. The key identifies its attempt.
     DeadLetters,
+    /// The host of tiered storage. The key identifies one of its questions.
+    Tiering,
     /// The store's compaction. The job names its partition, so there is no key.
     Compaction,
 }

@@ -5,8 +5,11 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::{Owner, Reply, Store, StoreEvent};
+use crate::config::TierMode;
 use crate::io::{DiskOp, DiskQueue, DiskResult};
 use crate::log::{Expired, Lack, Load, RetentionLimits, SegmentScan};
+use crate::partition::Partition;
+use crate::planted::{Bug, planted};
 use crate::record::Batches;
 use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, Offset, Timestamp, TopicPartition};
@@ -132,12 +135,28 @@ impl Store {
         if cleanup.delete {
             let limits =
                 RetentionLimits { age_max: cleanup.retention, bytes_max: cleanup.retention_bytes };
-            let visible = partition.high_watermark().offset;
+            let (high_watermark, tiering) =
+                (partition.high_watermark().offset, partition.settings.tiering);
+            let mut visible = high_watermark;
+            if tiering.is_on() && !planted(Bug::DeleteBeforeUpload) {
+                visible = visible.min(partition.tier.extent.uploaded_end);
+            }
             let expired = partition.log.expired(&limits, now.trusted, visible);
             if expired.lack.is_none() && expired.start_offset > partition.log.start_offset() {
                 self.expire(slot, &expired);
             }
             lack = expired.lack.or(lack);
+            // Without uploads, the leader of tiered storage expires the later segments too.
+            if lack.is_none() && tiering == TierMode::ReadOnly {
+                lack = self.partition(slot).log.expired(&limits, now.trusted, high_watermark).lack;
+            }
+        }
+        // Only the leader's retention moves the start of a tiered log. A follower's active segment
+        // would otherwise stay for ever after its last record was deleted (KAFKA-17020).
+        let Partition { log, settings, .. } = self.partition(slot);
+        let is_spent = log.start_offset() == log.end_offset() && log.end().position.get() > 0;
+        if is_spent && settings.tiering.is_on() && !self.is_truncating(slot) {
+            self.seal_log(slot);
         }
         if let Some(lack) = lack {
             self.find_out(slot, id, lack);

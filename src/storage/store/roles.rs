@@ -95,6 +95,12 @@ impl Store {
         self.set_replicated(slot, Some(replicated));
     }
 
+    /// Lets a standalone broker serve a partition again after [`Store::resign`].
+    pub fn lead_alone(&mut self, slot: u32) {
+        self.partitions[slot as usize].replica.role = ReplicaRole::Standalone;
+        self.partitions[slot as usize].set_replicated(None);
+    }
+
     /// Ends a partition's role when its leader changes. Waiting producers and fetches get
     /// responses, queued fetched batches are dropped, and the high watermark is frozen.
     pub fn resign(&mut self, slot: u32, now: Now) {

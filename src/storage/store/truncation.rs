@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{AppendError, Owner, Store, StoreEvent, StoreFault, record};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
 use crate::log::{Chunks, ReadError, Shortening};
-use crate::partition::{CutSearch, CutShortcut, Partition};
+use crate::partition::{CutSearch, CutShortcut, Partition, Producers};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, Offset};
@@ -50,6 +50,8 @@ pub(super) struct Truncations {
     offsets: BTreeMap<u32, Offset>,
     /// The new start offset of each log that is reset instead of truncated.
     new_starts: BTreeMap<u32, Offset>,
+    /// The producers with which such a log begins, if any.
+    new_producers: BTreeMap<u32, Producers>,
     queued: VecDeque<u32>,
     running: BTreeMap<u32, RunningTruncation>,
 }
@@ -73,6 +75,7 @@ impl Truncations {
     pub(super) fn forget(&mut self, slot: u32) {
         self.offsets.remove(&slot);
         self.new_starts.remove(&slot);
+        self.new_producers.remove(&slot);
         self.queued.retain(|queued| *queued != slot);
         self.running.remove(&slot);
     }
@@ -100,6 +103,14 @@ impl Store {
         self.truncate(slot, start, now);
         self.truncations.offsets.insert(slot, start);
         self.truncations.new_starts.insert(slot, start);
+        self.truncations.new_producers.remove(&slot);
+    }
+
+    /// Like [`Store::begin_anew`], for a log whose earlier records and their `producers` are in
+    /// tiered storage.
+    pub fn begin_after_uploaded(&mut self, slot: u32, end: Offset, producers: Producers, now: Now) {
+        self.begin_anew(slot, end, now);
+        self.truncations.new_producers.insert(slot, producers);
     }
 
     #[inline]
@@ -170,11 +181,10 @@ impl Store {
                     let TruncationStage::Searching(search) = running.stage else { unreachable!() };
                     self.cut(slot, |partition, chunks| partition.truncate(*search, chunks, now))
                 }
-                TruncationStage::Emptying(_) if !self.has_truncation_room(slot, (0, 0)) => break,
-                TruncationStage::Emptying(start) => {
-                    self.truncations.new_starts.remove(&slot);
-                    self.cut(slot, |partition, chunks| partition.begin_anew(*start, chunks))
-                }
+                TruncationStage::Emptying(start) => match self.empty(slot, *start) {
+                    Some(next) => next,
+                    None => break,
+                },
                 TruncationStage::Shortening(lsn, shortening) => {
                     let is_logged =
                         self.wal.durable_lsn() >= *lsn || planted(Bug::ShortenBeforeCommit);
@@ -191,6 +201,15 @@ impl Store {
             };
         }
         self.truncations.running.insert(slot, running);
+    }
+
+    /// Restarts the log in memory. Returns `None` if the write-ahead log has no room for that.
+    fn empty(&mut self, slot: u32, start: Offset) -> Option<TruncationStage> {
+        let count = self.truncations.new_producers.get(&slot).map_or(0, Producers::len);
+        self.has_truncation_room(slot, (count, 0)).then_some(())?;
+        self.truncations.new_starts.remove(&slot);
+        let producers = self.truncations.new_producers.remove(&slot).unwrap_or_default();
+        Some(self.cut(slot, |partition, chunks| partition.begin_anew(start, producers, chunks)))
     }
 
     fn shortened(&mut self, slot: u32) {

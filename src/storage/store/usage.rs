@@ -1,6 +1,7 @@
 //! The recent load of each partition, by which a shard chooses partitions to transfer.
 
 use super::Store;
+use crate::config::TierMode;
 use crate::partition::Partition;
 use crate::types::TopicPartition;
 
@@ -34,9 +35,11 @@ impl Usage {
 
 /// Whether a partition may move to another shard. An internal partition must stay on the shard of
 /// its coordinator. A compacted partition stays too: a shard compacts one partition at a time, so
-/// gathering several on one shard would slow their compaction.
+/// gathering several on one shard would slow their compaction. A tiered partition stays with the
+/// machine that uploads it.
 pub(super) fn is_transferable(partition: &Partition) -> bool {
-    !partition.settings.is_internal && !partition.settings.cleanup.compact
+    let settings = &partition.settings;
+    !settings.is_internal && !settings.cleanup.compact && settings.tiering == TierMode::Off
 }
 
 impl Store {

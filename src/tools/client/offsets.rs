@@ -18,6 +18,10 @@ pub enum OffsetAt {
     End,
     /// The first record with this timestamp or a later one, or the end if there is none.
     Time(Timestamp),
+    /// The first offset on the leader's disk.
+    LocalStart,
+    /// The last offset in tiered storage, or -1.
+    LastUploaded,
 }
 
 impl OffsetAt {
@@ -25,6 +29,8 @@ impl OffsetAt {
         match self {
             Self::Start => -2,
             Self::End => -1,
+            Self::LocalStart => -4,
+            Self::LastUploaded => -5,
             Self::Time(timestamp) => timestamp.get(),
         }
     }
@@ -65,7 +71,7 @@ pub fn offsets(
     }
     let unknown: Vec<i32> =
         found.iter().filter(|(_, offset)| offset.get() < 0).map(|(it, _)| *it).collect();
-    if at != OffsetAt::End && !unknown.is_empty() {
+    if !matches!(at, OffsetAt::End | OffsetAt::LastUploaded) && !unknown.is_empty() {
         found.extend(offsets(cluster, topic, &unknown, OffsetAt::End, patience)?);
     }
     Ok(found)

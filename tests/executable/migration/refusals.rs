@@ -54,7 +54,7 @@ fn old_messages_are_refused_in_any_segment() {
 fn tiered_topics_and_unknown_features_are_refused() {
     let sample = Sample::unpack(NEWEST, "clean");
     append_metadata(&sample, b"\x01\x04\x00\x02\x06plain\x16remote.storage.enable\x05true\x00");
-    assert_refused(&sample, "topic plain uses Kafka's tiered storage");
+    assert_refused(&sample, "topic plain uses tiered storage");
     append_metadata(&sample, b"\x01\x0c\x00\x0egroup.version\x00\x63\x00");
     assert_refused(&sample, "group.version has level 99");
     sample.set("remote.log.storage.system.enable=true");

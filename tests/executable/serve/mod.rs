@@ -23,6 +23,7 @@ mod share_state;
 mod signals;
 mod starting;
 mod streams_groups;
+mod tiering;
 mod transactions;
 mod versions;
 mod watched;

@@ -101,7 +101,16 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector", &[]),
     ("leader.replication.throttled.replicas", "0:1", &[]),
     ("follower.replication.throttled.replicas", "*", &[]),
+    ("remote.log.storage.system.enable", "true", &[BUCKET]),
+    ("remote.log.storage.url", "s3://other", &[TIERING, BUCKET]),
+    ("remote.log.storage.endpoint", "http://h:1", &[TIERING, BUCKET]),
+    ("remote.log.storage.access.key.id", "b", &[TIERING, BUCKET, KEY_ID, SECRET_KEY]),
+    ("remote.log.storage.secret.access.key", "b", &[TIERING, BUCKET, KEY_ID]),
 ];
+const TIERING: &str = "remote.log.storage.system.enable=true";
+const BUCKET: &str = "remote.log.storage.url=s3://bucket";
+const KEY_ID: &str = "remote.log.storage.access.key.id=a";
+const SECRET_KEY: &str = "remote.log.storage.secret.access.key=a";
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SASL_NODE: &str = "listeners=SASL_SSL://:9092,CONTROLLER://:9093";
@@ -128,8 +137,15 @@ fn sample(definition: &Definition) -> String {
 
 fn sampled(definition: &Definition) -> (String, &'static [&'static str]) {
     let known = SAMPLES.iter().find(|(name, ..)| *name == definition.name);
+    let needed: &[&str] = match definition.name {
+        "remote.log.copy.disable" => &["remote.storage.enable=true"],
+        "remote.storage.enable" | "remote.log.delete.on.disable" => &[],
+        name if name.starts_with("remote.") => &[TIERING, BUCKET],
+        name if name.starts_with("local.") => &["remote.storage.enable=true"],
+        _ => &[],
+    };
     known.map_or_else(
-        || (sample(definition), &[][..]),
+        || (sample(definition), needed),
         |(_, value, beside)| ((*value).to_owned(), *beside),
     )
 }

@@ -80,7 +80,7 @@ fn what_would_protect_is_refused_with_the_way_out() {
             assert!(resolved.notices.is_empty(), "{:?}", resolved.notices);
         }
     }
-    assert_eq!(refused, 6);
+    assert_eq!(refused, 5);
     for setting in [
         "listener.name.external.principal.builder.class=com.example.Class",
         "listener.name.external.max.connections=100",

@@ -110,10 +110,6 @@ fn refusals_say_what_would_do() {
             &[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")],
             "min.compaction.lag.ms=10: expected at most max.compaction.lag.ms, which is 5",
         ),
-        (
-            &[("remote.storage.enable", "true")],
-            "remote.storage.enable=true: expected false: there is no tiered storage yet",
-        ),
         (&[("retention", "1")], "retention: unknown setting"),
         (&[("retntion.ms", "1")], "retntion.ms: unknown setting; did you mean retention.ms?"),
         (

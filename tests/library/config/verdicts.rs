@@ -56,7 +56,6 @@ const OTHERWISE: &[(&str, &str)] = &[
     ("log.cleaner.dedupe.buffer.size=100", "no effect"),
     ("min.cleanable.dirty.ratio=NaN", "no comparison with NaN ever holds"),
     ("min.cleanable.dirty.ratio=0x1p-1", "nobody writes hexadecimal fractions"),
-    ("remote.storage.enable=true", "Kafka judges by another setting, which has no effect here"),
 ];
 
 fn broker(settings: &BTreeMap<String, String>) -> Result<BrokerSettings, String> {

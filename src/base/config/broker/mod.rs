@@ -16,8 +16,10 @@ mod sharing;
 mod solitude;
 mod sources;
 mod storage;
+mod tiering;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub use self::balancing::{BALANCING, BalancingMeasure, BalancingSettings};
 pub use self::cluster::{ClusterSettings, RUNS_STANDALONE};
@@ -34,6 +36,7 @@ pub use self::security::{
 pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups};
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
+pub use self::tiering::{BucketLocation, S3Settings, TIERING_SYSTEM, TieringSettings};
 use super::alteration::fitting;
 use super::definition::Definition;
 use super::definitions;
@@ -86,6 +89,8 @@ pub struct BrokerSettings {
     pub operation: OperationSettings,
     /// Memory, write-ahead log, background work.
     pub storage: StorageSettings,
+    /// `None` if tiered storage is off.
+    pub tiering: Option<Arc<TieringSettings>>,
     pub topic_creation: TopicCreation,
     /// The settings of a topic without overrides.
     pub topic_defaults: TopicSettings,
@@ -199,6 +204,14 @@ impl BrokerSettings {
         self.over(layers).expect("no checked value has changed")
     }
 
+    /// Returns these settings with all topics tiered by default, for a simulation.
+    #[cfg(feature = "simulation")]
+    #[must_use]
+    pub fn with_tiered_topics(&self) -> Self {
+        let layers = self.layers.with_default(super::TIERED_TOPIC, "true".to_owned());
+        self.over(layers).expect("only a default has changed")
+    }
+
     /// Whether the file, the command line or an alteration gives this setting a value.
     pub fn is_set(&self, name: &str) -> bool {
         self.layers.given(name).is_some()
@@ -247,6 +260,7 @@ impl BrokerSettings {
             operation: operation::read(&reader)?,
             cordoned_log_directories: directories::cordoned(&reader, &log_directories)?,
             log_directories,
+            tiering: tiering::read(&reader)?.map(Arc::new),
             topic_creation: topic_creation(&reader)?,
             topic_defaults: topic_defaults(&reader, &layers)?,
             offsets: coordination::offsets(&reader)?,

@@ -41,6 +41,30 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("latency.objectives", List, Some(""), ItemsOrNone, ClusterWide, Effective,
         "Up to four limits on the time until a produce request is acknowledged, such as \
          ack.p99<5ms, for all topics that have none of their own."),
+    row("remote.log.storage.url", Text, None, Any, ReadOnly, Effective,
+        "The place of tiered storage, as s3://BUCKET/PREFIX or file:///DIRECTORY."),
+    row("remote.log.storage.endpoint", Text, None, Any, ReadOnly, Effective,
+        "The URL of an S3 server other than Amazon's."),
+    row("remote.log.storage.region", Text, None, Any, ReadOnly, Effective,
+        "The bucket's region; if unset, AWS_REGION or else us-east-1."),
+    row("remote.log.storage.access.key.id", Text, None, Any, ReadOnly, Effective,
+        "The id of the access key for the bucket."),
+    row("remote.log.storage.secret.access.key", Password, None, Any, ReadOnly, Effective,
+        "The secret of the access key for the bucket."),
+    row("remote.log.storage.credentials.file", Text, None, Any, ReadOnly, Effective,
+        "A file with the access key for the bucket, in the format of ~/.aws/credentials; changes \
+         take effect at once."),
+    row("remote.log.storage.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
+        Effective,
+        "Whether the cloud's metadata service is asked for credentials if there are no others."),
+    row("remote.log.storage.ca.file", Text, None, Any, ReadOnly, Effective,
+        "A PEM file with the authorities that may sign the S3 server's certificate; if unset, the \
+         system's."),
+    row("remote.log.cache.bytes", Long, Some("2147483648"), from(0), ReadOnly, Effective,
+        "The space in the first log directory for records that were read from tiered storage."),
+    row("remote.log.upload.interval.max.ms", Long, Some("3600000"), from(1), ClusterWide, Effective,
+        "How long records of a tiered topic wait in the active segment before it is closed for \
+         an upload."),
     row("replica.balancing", Text, Some("off"), OneOf(&["off", "bytes", "load"]), ClusterWide,
         Effective,
         "Whether the controller moves replicas to even out the brokers' bytes on disk or bytes \

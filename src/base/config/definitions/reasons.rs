@@ -27,13 +27,6 @@ pub(super) const QUOTA_CLASS: Effect = Refused {
     way_out: "Java classes cannot be loaded, so clients would not get the quotas of this class: \
               remove this setting, and set quotas with `millstream quotas set`",
 };
-pub(super) const TIERED_STORAGE: Effect = Refused {
-    harmless: &["false"],
-    way_out: "tiered storage is not supported yet, so all records stay in log.dirs: set false to \
-              start without it",
-};
-pub(super) const TIERED_TOPIC: Effect =
-    Refused { harmless: &["false"], way_out: "expected false: there is no tiered storage yet" };
 
 pub(super) const CHECKPOINTS: Effect =
     NoEffect("see checkpoint.bytes and checkpoint.interval.ms instead");
@@ -61,7 +54,16 @@ pub(super) const SCOPES: Effect =
     NoEffect("ACLs decide by the subject of a token, not by its scope");
 pub(super) const ONE_ASSIGNOR: Effect = NoEffect("share groups always use the simple assignor");
 pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served");
-pub(super) const TIERED: Effect = NoEffect("there is no tiered storage yet");
+pub(super) const TIER_PLUGINS: Effect =
+    NoEffect("tiered storage is built in; see remote.log.storage.url");
+pub(super) const TIER_CACHE: Effect = NoEffect("see remote.log.cache.bytes instead");
+pub(super) const TIER_THREADS: Effect = NoEffect("tiered storage has fixed numbers of threads");
+pub(super) const TIER_RETRIES: Effect =
+    NoEffect("retries back off from 100 ms to remote.log.manager.task.interval.ms");
+pub(super) const TIER_PACE: Effect =
+    NoEffect("the bucket is used at an even pace, without samples");
+pub(super) const TIER_FOLLOWERS: Effect =
+    NoEffect("an empty follower always skips uploaded records");
 pub(super) const TLS_VERSIONS: Effect = NoEffect("see ssl.enabled.protocols instead");
 pub(super) const ANY_RENEWAL: Effect = NoEffect("a renewed certificate may have other names");
 pub(super) const TRANSACTION_WAITS: Effect =

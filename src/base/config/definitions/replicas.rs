@@ -1,6 +1,6 @@
 //! Settings for followers, in-sync replicas and leader election.
 
-use super::reasons::{MOVES, ONE_THREAD_PER_CORE, SYSTEM_BUFFERS, TIERED};
+use super::reasons::{MOVES, ONE_THREAD_PER_CORE, SYSTEM_BUFFERS, TIER_FOLLOWERS};
 use crate::config::definition::{
     Allowed::Any,
     Definition,
@@ -42,6 +42,6 @@ pub(super) static ROWS: &[Definition] = &[
         "How often the controller checks for partitions that are not led by their preferred \
          replica."),
     row("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide,
-        TIERED,
+        TIER_FOLLOWERS,
         "Whether an empty follower skips the records that are in tiered storage."),
 ];

@@ -1,6 +1,6 @@
 //! Per-topic settings, with the broker settings they default to.
 
-use super::reasons::{FLUSHES, PREALLOCATED, REMOVED_AT_ONCE, TIERED, TIERED_TOPIC};
+use super::reasons::{FLUSHES, PREALLOCATED, REMOVED_AT_ONCE};
 use crate::config::definition::{
     Allowed::{Any, Number, ThrottledReplicas},
     CLEANUP_POLICIES, CODECS, Definition,
@@ -110,19 +110,19 @@ pub(super) static ROWS: &[Definition] = &[
          means all replicas."),
     inheriting("errors.deadletterqueue.group.enable", Boolean, Some("false"), Any, &[], Effective,
         "Whether share groups may write their dead letters to the topic."),
-    inheriting("remote.storage.enable", Boolean, Some("false"), Any, &[], TIERED_TOPIC,
+    inheriting("remote.storage.enable", Boolean, Some("false"), Any, &[], Effective,
         "Whether the topic's closed segments are copied to tiered storage."),
-    inheriting("remote.log.copy.disable", Boolean, Some("false"), Any, &[], TIERED,
+    inheriting("remote.log.copy.disable", Boolean, Some("false"), Any, &[], Effective,
         "Whether the topic stops copying segments to tiered storage."),
-    inheriting("remote.log.delete.on.disable", Boolean, Some("false"), Any, &[], TIERED,
+    inheriting("remote.log.delete.on.disable", Boolean, Some("false"), Any, &[], Effective,
         "Whether the topic's segments in tiered storage are deleted when tiered storage is \
          disabled."),
     inheriting("local.retention.ms", Long, Some("-2"), from(-2), &[same("log.local.retention.ms")],
-        TIERED,
+        Effective,
         "How long segments in tiered storage are also kept on local disk; -2 means the value of \
          retention.ms."),
     inheriting("local.retention.bytes", Long, Some("-2"), from(-2),
-        &[same("log.local.retention.bytes")], TIERED,
+        &[same("log.local.retention.bytes")], Effective,
         "How many bytes of a tiered partition are kept on local disk; -2 means the value of \
          retention.bytes."),
 ];

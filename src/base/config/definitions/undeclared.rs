@@ -1,7 +1,7 @@
 //! Names that appear in Kafka configuration files although Kafka 4.3 does not define them: settings
 //! of older versions, and of components that parse their own settings.
 
-use super::reasons::TIERED;
+use super::reasons::TIER_PLUGINS;
 use crate::config::definition::Effect::{self, Effective, NoEffect};
 
 const BROKER_IDS: Effect = NoEffect("node.id sets the broker's id");
@@ -43,8 +43,8 @@ pub(super) static NAMES: &[(&str, Effect)] = &[
 pub(super) static PREFIXES: &[(&str, Effect)] = &[
     ("config.providers.", Effective),
     ("password.encoder.", ZOOKEEPER),
-    ("rlmm.config.", TIERED),
-    ("rsm.config.", TIERED),
+    ("rlmm.config.", TIER_PLUGINS),
+    ("rsm.config.", TIER_PLUGINS),
     ("zookeeper.", ZOOKEEPER),
 ];
 

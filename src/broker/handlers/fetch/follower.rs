@@ -209,6 +209,9 @@ impl FollowerFetch {
             Answer::Read(Err(error)) => Err(error.into()),
             other => unreachable!("a follower's read was answered by {other:?}"),
         };
+        if let Ok(bounds) | Err(Unread::Diverging { bounds, .. }) = &mut item.result {
+            bounds.log_start = bounds.local_log_start;
+        }
         self.is_urgent |= match (&item.result, partition.told) {
             (Err(_), _) => true,
             (Ok(bounds), Some((log_start, high_watermark))) => {

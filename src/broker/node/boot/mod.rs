@@ -143,6 +143,8 @@ pub struct Boot {
     node: NodeId,
     is_member: bool,
     shards: u16,
+    /// Set if deleted topics may still have objects in a bucket, which are found by their ids.
+    pub keeps_removed_topics: bool,
     outputs: VecDeque<BootOutput>,
     replayed: Vec<(u64, Replayed)>,
     replays_missing: u16,
@@ -224,6 +226,7 @@ impl Boot {
             node,
             is_member,
             shards,
+            keeps_removed_topics: false,
             replays_missing: shards,
             recoveries_missing: shards,
             drains_missing: shards,

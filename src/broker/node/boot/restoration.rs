@@ -16,6 +16,9 @@ use crate::trace::Event;
 use crate::types::{CollectTree as _, Now, ShardId, Uuid};
 use crate::wal::{Replayed, ReplayedEntry};
 
+/// Maximum ids of deleted topics that a start keeps for tiered storage.
+const KEPT_REMOVALS_MAX: usize = 10_000;
+
 impl Boot {
     pub(super) fn begin_journal(&mut self, image: Arc<Image>) {
         let (snapshots, is_amended) = (std::mem::take(&mut self.snapshots), self.amended.is_some());
@@ -135,7 +138,8 @@ impl Boot {
     fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
         let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
         let has_all = self.offline.is_empty();
-        if !has_all || image.removed.iter().all(|id| logged.contains(id)) {
+        let keeps = self.keeps_removed_topics && image.removed.len() <= KEPT_REMOVALS_MAX;
+        if !has_all || keeps || image.removed.iter().all(|id| logged.contains(id)) {
             return Arc::clone(image);
         }
         Arc::new(image.without_traces(|id| logged.contains(id)))

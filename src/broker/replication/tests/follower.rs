@@ -221,7 +221,13 @@ fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_electe
         index_bytes_max: 4096,
     };
     let (durability, cleanup) = (Durability::Disk, topic.cleanup);
-    let settings = PartitionSettings { log, durability, cleanup, is_internal: false };
+    let settings = PartitionSettings {
+        log,
+        durability,
+        cleanup,
+        tiering: Default::default(),
+        is_internal: false,
+    };
     let directory =
         LogDirectory { index: 0, id: Uuid::ZERO, path: crate::io::FileName::new("data") };
     let empty = Log::new(&directory, "t-0", Vec::new());

@@ -259,6 +259,12 @@ impl Coordinators {
         self.by_partition.values().filter_map(|it| (&*it.machine as &dyn Any).downcast_ref())
     }
 
+    /// The state machines of the type `G` that have read their whole partitions.
+    pub(super) fn loaded<G: Any>(&self) -> impl Iterator<Item = (TopicPartition, &G)> {
+        let loaded = self.by_partition.iter().filter(|(_, it)| it.loading.is_none());
+        loaded.filter_map(|(id, it)| Some((*id, (&*it.machine as &dyn Any).downcast_ref()?)))
+    }
+
     fn kind(&self, id: TopicPartition) -> Option<CoordinatorKind> {
         self.by_partition.get(&id).map(|coordinator| coordinator.machine.kind())
     }

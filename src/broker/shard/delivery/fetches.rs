@@ -142,7 +142,7 @@ impl DeliveryHost<'_> {
         let Some(partition) = self.partition_of(share) else { return 0 };
         let end = visible_end(partition, share).offset;
         let Some(machine) = share.machine() else { return 0 };
-        machine.follow_log_start(partition.log.start_offset(), self.now.instant);
+        machine.follow_log_start(partition.log_start(), self.now.instant);
         machine.acquirable_records(end) - share.waiting.offered_records()
     }
 
@@ -211,7 +211,7 @@ impl DeliveryHost<'_> {
         if let Some(partition) = self.partition_of(share) {
             let end = visible_end(partition, share).offset;
             if let Some(machine) = share.machine() {
-                machine.follow_log_start(partition.log.start_offset(), self.now.instant);
+                machine.follow_log_start(partition.log_start(), self.now.instant);
                 selection = machine.select(&acquire.demand, end);
             }
         }

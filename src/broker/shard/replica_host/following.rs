@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
+use crate::partitions::TierRequest;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
@@ -39,7 +40,7 @@ pub(in crate::shard) struct Following {
 }
 
 impl Following {
-    pub(super) fn leader_of(&self, id: TopicPartition) -> Option<(NodeId, LeaderEpoch)> {
+    pub(in crate::shard) fn leader_of(&self, id: TopicPartition) -> Option<(NodeId, LeaderEpoch)> {
         self.leaders.get(&id).copied()
     }
 
@@ -310,7 +311,7 @@ impl FetcherHost<'_> {
             Some(ErrorCode::None) if diverging.epoch >= 0 => {
                 let end = Offset::new(diverging.end_offset);
                 match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end) {
-                    Some(repair) => self.repair(id, slot, repair),
+                    Some(repair) => self.cut(id, slot, repair),
                     None => self.back_off(id, &"it reports a divergence outside this log"),
                 }
             }
@@ -320,7 +321,7 @@ impl FetcherHost<'_> {
             }
             Some(ErrorCode::FencedLeaderEpoch) => self.fetcher.set_step(id, FollowerStep::Rest),
             Some(ErrorCode::OffsetMovedToTieredStorage) => {
-                self.back_off(id, &"tiered storage is not supported");
+                self.back_off(id, &"its records are in Kafka's tiered storage");
             }
             _ => self.back_off(id, &error_name(data.error_code)),
         }
@@ -336,6 +337,10 @@ impl FetcherHost<'_> {
         let (start, end) = (Offset::new(data.log_start_offset), Offset::new(data.high_watermark));
         self.fetcher.set_committed(id, start..end);
         let records = data.records.as_ref().map_or(&[][..], Records::bytes);
+        let log = &self.parts.store.partition(slot).log;
+        if log.start_offset() == log.end_offset() && !records.is_empty() && self.skips(id, slot) {
+            return;
+        }
         let batches = match self.log(slot).appendable(records) {
             Ok(batches) => batches,
             Err(UnfitBatch::BeginsAt(at)) => {
@@ -423,13 +428,47 @@ impl FetcherHost<'_> {
         for (id, lookup) in self.fetcher.sent_lookups() {
             let Some(slot) = self.slot(id) else { continue };
             match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
-                Some(Some(repair)) => self.repair(id, slot, repair),
+                Some(Some(_)) if lookup == OffsetLookup::LogStart && self.skips(id, slot) => {}
+                Some(Some(repair)) => self.cut(id, slot, repair),
                 Some(None) if lookup == OffsetLookup::LogStart => {
                     self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogEnd));
                 }
                 _ => self.back_off(id, &ErrorCode::OffsetOutOfRange.name()),
             }
         }
+    }
+
+    /// Whether the replica is tiered and out of sync.
+    fn may_restart_tiered(&self, id: TopicPartition, slot: u32) -> bool {
+        let (own, state) = (self.parts.identity.node, self.parts.image.partition(id));
+        self.parts.store.partition(slot).settings.tiering.is_on()
+            && state.is_some_and(|it| !it.in_sync_replicas.contains(&own))
+    }
+
+    /// Pauses a replica that has to begin anew while the bucket is asked how many records it can
+    /// skip. Returns `false` if it has to copy the leader's local log.
+    #[cold]
+    fn skips(&mut self, id: TopicPartition, slot: u32) -> bool {
+        if !self.may_restart_tiered(id, slot)
+            || core::mem::take(&mut self.parts.store.partition_mut(slot).tier.has_looked)
+        {
+            return false;
+        }
+        self.parts.outbound.tier_requests.push(TierRequest::SkipUploaded(id));
+        self.fetcher.set_step(id, FollowerStep::Rest);
+        true
+    }
+
+    /// Repairs a log that has records which the leader lacks.
+    fn cut(&mut self, id: TopicPartition, slot: u32, mut repair: LogRepair) {
+        // A tiered log that loses all its records must not begin where it diverged: the leader's
+        // records before that offset may not be uploaded.
+        if matches!(repair, LogRepair::BeginAnew(offset) if offset < self.log(slot).start)
+            && self.may_restart_tiered(id, slot)
+        {
+            repair = LogRepair::BeginAnew(Offset::ZERO);
+        }
+        self.repair(id, slot, repair);
     }
 
     fn repair(&mut self, id: TopicPartition, slot: u32, repair: LogRepair) {

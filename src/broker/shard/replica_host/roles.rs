@@ -45,10 +45,15 @@ impl Roles<'_> {
         let replica = &mut self.parts.store.partition_mut(slot).replica;
         replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
         replica.is_current |= state.in_sync_replicas.contains(&self.parts.identity.node);
-        if state.leader == self.parts.identity.node {
-            self.lead(now, slot, id, state);
-        } else {
+        if state.leader != self.parts.identity.node {
             self.follow(now, slot, id, state);
+        } else if state.is_recovering && self.parts.store.partition(slot).awaits_comparison() {
+            // After an unclean election, the bucket may have records that this log lacks. The host
+            // of tiered storage calls this method again.
+            self.give_up(id);
+            self.parts.store.resign(slot, now);
+        } else {
+            self.lead(now, slot, id, state);
         }
     }
 

@@ -91,6 +91,11 @@ fn refused_setting(owner: &str, name: &str, value: &str) -> Option<Obstacle> {
         Some(Effect::Refused { harmless, way_out }) if !harmless.contains(&value) => {
             way_out.to_owned()
         }
+        _ if name == "remote.log.storage.manager.class.name" => {
+            "Kafka's plugins cannot be loaded: turn tiered storage off for the move, and then set \
+             remote.log.storage.url (docs/tiered-storage.md)"
+                .to_owned()
+        }
         _ if is_plugin => {
             "Java classes cannot be loaded: use a mechanism of docs/authentication.md".to_owned()
         }

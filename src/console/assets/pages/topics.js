@@ -1,7 +1,7 @@
 // The list of topics, and one topic.
 
 import { html, part, tiles } from "../dom.js";
-import { byteRate, bytes, count, plain } from "../format.js";
+import { byteRate, bytes, count, plain, seconds } from "../format.js";
 import { change, field, form, numberOrNull, offered } from "../forms.js";
 import { address, linkTo } from "../location.js";
 import { badge, table, toneOf } from "../tables.js";
@@ -45,7 +45,7 @@ export function topic(viewer, name) {
   const state = part("topic",
     tiles((it) => [
       ["State", it.state, toneOf(it.state)], ["Partitions", count(it.partition_count)], ["Records", count(it.records)],
-      ["Size of one copy", bytes(it.size_bytes)],
+      ["Size of one copy", bytes(it.size_bytes)], ...tierTiles(it),
     ]),
     table("clients", "Clients", "No connected client has written or read this topic.", [
       ["role", "Role", badge], ["user", "User", plain, "long"], ["client", "Client id", plain, "long"], ["address", "Address"],
@@ -59,4 +59,13 @@ export function topic(viewer, name) {
   );
   const tools = [html("a", { class: "button", href: address("records", name) }, "Browse records")];
   return { title: `Topic ${name}`, view: "topic", tools, widgets: [state, settings(viewer, { topic: name })] };
+}
+
+/**
+ * @param {any} topic
+ * @returns {[string, string][]} Nothing for a topic that is not tiered.
+ */
+function tierTiles(topic) {
+  if (topic.tiered_bytes == null) return [];
+  return [["In the bucket", bytes(topic.tiered_bytes)], ["Oldest not uploaded", seconds(topic.upload_lag_seconds)]];
 }

@@ -60,6 +60,7 @@ pub(super) fn one(cluster: &mut Cluster, name: &str) -> Result<Document, ApiErro
     let topic = cluster.topic(name, false)?;
     let nodes = optional_figures::<TopicFigures>(cluster, &FigureQuery::Topic(name.to_owned()));
     let led = nodes.answers.iter().flat_map(|(_, it)| &it.partitions);
+    let tiers = led.clone().filter_map(|it| it.tier);
     let mut extents: BTreeMap<i32, _> =
         led.map(|it| (it.partition, (it.start, it.end, Some(it.size_bytes)))).collect();
     // Kafka's nodes have no figures, and a viewer may lack the permission for them.
@@ -102,6 +103,8 @@ pub(super) fn one(cluster: &mut Cluster, name: &str) -> Result<Document, ApiErro
         "partition_count": topic.partitions.len(),
         "records": extents.values().fold(0_u64, |sum, it| sum.saturating_add(it.1.abs_diff(it.0))),
         "size_bytes": extents.values().filter_map(|it| it.2).reduce(u64::saturating_add),
+        "tiered_bytes": tiers.clone().map(|it| it.0).reduce(u64::saturating_add),
+        "upload_lag_seconds": tiers.map(|it| it.1).max(),
     });
     Ok(Document::new(facts)
         .with(

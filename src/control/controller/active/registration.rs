@@ -182,6 +182,8 @@ impl ActiveController {
         {
             return invalid(add_listeners_advice(&[own]));
         }
+        crate::controller::tiering::check_broker(image, broker)
+            .map_err(ControlError::Unsupported)?;
         check_features(image, broker)
     }
 

@@ -2,16 +2,9 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::io::{self, Read as _, Write as _};
 
-use rustls::{ClientConnection, StreamOwned};
 use ureq::Agent;
 use ureq::http::Uri;
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
-    Transport, TransportAdapter,
-};
 
 use super::{millis, refuse};
 use crate::SecurityError;
@@ -84,8 +77,7 @@ impl ProviderEndpoint {
             .user_agent("millstream")
             .accept("application/json")
             .build();
-        let connector = ().chain(TcpConnector::default()).chain(ProviderTls(tls));
-        Ok(Some(Self::Http(Agent::with_parts(config, connector, DefaultResolver::default()), uri)))
+        Ok(Some(Self::Http(crate::http_agent(config, tls), uri)))
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -141,72 +133,5 @@ fn describe(error: ureq::Error) -> String {
             tls::explain(error, false)
         ),
         None => error.to_string(),
-    }
-}
-
-/// Gives ureq the TLS client of this crate, which reads Java's stores.
-#[derive(Debug)]
-struct ProviderTls(Option<TlsClient>);
-
-impl<In: Transport> Connector<In> for ProviderTls {
-    type Out = Either<In, ProviderStream>;
-
-    fn connect(
-        &self,
-        details: &ConnectionDetails<'_>,
-        chained: Option<In>,
-    ) -> Result<Option<Self::Out>, ureq::Error> {
-        let Some(transport) = chained else { return Ok(None) };
-        if !details.needs_tls() {
-            return Ok(Some(Either::A(transport)));
-        }
-        let tls = self.0.as_ref().ok_or_else(|| io::Error::other("it redirects to https"))?;
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let connection = tls.connect(host).map_err(io::Error::other)?;
-        let socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
-        let config = details.config;
-        Ok(Some(Either::B(ProviderStream {
-            buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
-            stream: StreamOwned::new(connection, socket),
-        })))
-    }
-}
-
-/// The first write performs the handshake.
-struct ProviderStream {
-    buffers: LazyBuffers,
-    stream: StreamOwned<ClientConnection, TransportAdapter>,
-}
-
-impl fmt::Debug for ProviderStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ProviderStream")
-    }
-}
-
-impl Transport for ProviderStream {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        let amount = self.stream.read(self.buffers.input_append_buf())?;
-        self.buffers.input_appended(amount);
-        Ok(amount > 0)
-    }
-
-    /// No connection is used twice.
-    fn is_open(&mut self) -> bool {
-        false
-    }
-
-    fn is_tls(&self) -> bool {
-        true
     }
 }

@@ -15,7 +15,7 @@ const SKIPPED_MAX: usize = 4096;
 /// A search for the first batch in an offset range that has records for consumers. It reads only
 /// batch headers and transaction indexes.
 #[derive(Debug)]
-pub(super) struct FirstRecordSearch {
+pub struct FirstRecordSearch {
     end: Offset,
     /// Reads the next header or, if there is a `candidate`, the aborted transactions that overlap
     /// it.

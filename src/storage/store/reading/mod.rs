@@ -55,16 +55,17 @@ pub enum ReadOutcome {
     Pending,
 }
 
+/// A read or search in progress.
 #[derive(Debug)]
-enum Kind {
+pub enum LogQuery {
     Read(Read),
     Search(TimestampSearch),
     Header(Box<FirstRecordSearch>),
     Runs(Box<RunSearch>),
 }
 
-impl Kind {
-    fn step(&mut self, log: &Log) -> Result<ReadStep<ReadDone>, ReadError> {
+impl LogQuery {
+    pub(crate) fn step(&mut self, log: &Log) -> Result<ReadStep<ReadDone>, ReadError> {
         Ok(match self {
             Self::Read(read) => match read.step(log)? {
                 ReadStep::Done(parts) => ReadStep::Done(match read.take_aborted() {
@@ -89,7 +90,7 @@ impl Kind {
         })
     }
 
-    fn loaded(&mut self, load: Load, bytes: MemoryRange) {
+    pub(crate) fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         match self {
             Self::Read(read) => read.loaded(load, bytes),
             Self::Header(search) => search.loaded(load, bytes),
@@ -103,7 +104,7 @@ impl Kind {
 struct Job {
     slot: u32,
     id: TopicPartition,
-    kind: Kind,
+    kind: LogQuery,
     reply: Reply,
     waits_for: Option<Load>,
     /// The log's layout version when the load was requested.
@@ -127,7 +128,7 @@ impl Reading {
 
 impl ReadDone {
     #[inline]
-    fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         match self {
             Self::Parts(parts) | Self::WithAborted(parts, _) => parts.iter().map(Part::len).sum(),
             Self::Runs(found) => found.bytes(),
@@ -139,32 +140,32 @@ impl ReadDone {
 impl Store {
     /// Reads a part of the log of `slot`.
     pub fn read(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, Kind::Read(Read::new(limits)), reply)
+        self.start_job(slot, LogQuery::Read(Read::new(limits)), reply)
     }
 
     /// Like [`Store::read`], but also returns the aborted transactions among the records.
     pub fn read_committed(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, Kind::Read(Read::with_aborted(limits)), reply)
+        self.start_job(slot, LogQuery::Read(Read::with_aborted(limits)), reply)
     }
 
     /// Reads the whole batches that hold ranges of offsets.
     pub fn read_runs(&mut self, slot: u32, search: RunSearch, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, Kind::Runs(Box::new(search)), reply)
+        self.start_job(slot, LogQuery::Runs(Box::new(search)), reply)
     }
 
     /// Looks for a timestamp in the log of `slot`.
     pub fn search(&mut self, slot: u32, target: TimestampTarget, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, Kind::Search(TimestampSearch::new(target)), reply)
+        self.start_job(slot, LogQuery::Search(TimestampSearch::new(target)), reply)
     }
 
     /// Reads the header of the first batch at or after `limits.offset` that is neither a
     /// transaction marker nor aborted.
     pub fn read_header(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
         let search = FirstRecordSearch::new(limits.offset, limits.end.offset);
-        self.start_job(slot, Kind::Header(Box::new(search)), reply)
+        self.start_job(slot, LogQuery::Header(Box::new(search)), reply)
     }
 
-    fn start_job(&mut self, slot: u32, mut kind: Kind, reply: Reply) -> ReadOutcome {
+    fn start_job(&mut self, slot: u32, mut kind: LogQuery, reply: Reply) -> ReadOutcome {
         let log = &self.partitions[slot as usize].log;
         match kind.step(log) {
             Ok(ReadStep::Done(done)) => {
@@ -175,9 +176,9 @@ impl Store {
             Ok(ReadStep::Load(_)) => {}
         }
         match &kind {
-            Kind::Read(read) => self.note_cold_read(slot, read.offset()),
-            Kind::Runs(search) => self.note_cold_read(slot, search.offset()),
-            Kind::Search(_) | Kind::Header(_) => {}
+            LogQuery::Read(read) => self.note_cold_read(slot, read.offset()),
+            LogQuery::Runs(search) => self.note_cold_read(slot, search.offset()),
+            LogQuery::Search(_) | LogQuery::Header(_) => {}
         }
         let id = self.partitions[slot as usize].id;
         let job = Job { slot, id, kind, reply, waits_for: None, layout: 0 };
@@ -259,8 +260,10 @@ impl Store {
             let job = self.reading.jobs.remove(key as usize);
             let failure = ReadFailure::Segment(error);
             self.events.push(StoreEvent::Read(job.reply, job.id, Err(failure)));
-        } else if matches!(self.reading.jobs[key as usize].kind, Kind::Search(_) | Kind::Header(_))
-        {
+        } else if matches!(
+            self.reading.jobs[key as usize].kind,
+            LogQuery::Search(_) | LogQuery::Header(_)
+        ) {
             // A search may read a whole segment, so let other reads go first.
             self.reading.queued.push_back(key);
         } else {

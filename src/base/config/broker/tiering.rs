@@ -1,0 +1,132 @@
+//! The broker's settings for tiered storage.
+
+use core::time::Duration;
+
+use crate::config::error::SettingError;
+use crate::config::reader::Reader;
+use crate::config::security_options::Secret;
+
+/// The main switch.
+pub const TIERING_SYSTEM: &str = "remote.log.storage.system.enable";
+const URL: &str = "remote.log.storage.url";
+const ENDPOINT: &str = "remote.log.storage.endpoint";
+const KEY_ID: &str = "remote.log.storage.access.key.id";
+const SECRET_KEY: &str = "remote.log.storage.secret.access.key";
+/// Keeps multiples of the interval from overflowing.
+const INTERVAL_MAX: Duration = Duration::from_secs(365 * 86_400);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BucketLocation {
+    /// An absolute path.
+    Directory(String),
+    S3(Box<S3Settings>),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct S3Settings {
+    pub bucket: String,
+    /// Without a slash at either end.
+    pub prefix: String,
+    /// `None` for Amazon's.
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    /// The access key's id and secret.
+    pub key: Option<(String, Secret)>,
+    pub credentials_file: Option<String>,
+    pub asks_metadata_service: bool,
+    /// A PEM file that replaces the system's certificate authorities.
+    pub authorities_file: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TieringSettings {
+    pub location: BucketLocation,
+    pub cache_bytes: u64,
+    /// How often a leader looks for segments to upload or delete.
+    pub interval: Duration,
+    /// How long records may wait in the active segment before it is rolled for an upload.
+    pub roll_after: Duration,
+    pub upload_bytes_per_second: u64,
+    pub download_bytes_per_second: u64,
+    pub fetch_wait_max: Duration,
+    pub lookup_wait_max: Duration,
+    /// Maximum reads that one shard has in flight.
+    pub reads_max: usize,
+}
+
+/// `None` if tiered storage is off.
+pub(super) fn read(reader: &Reader<'_>) -> Result<Option<TieringSettings>, SettingError> {
+    if !reader.boolean(TIERING_SYSTEM)? {
+        return Ok(None);
+    }
+    Ok(Some(TieringSettings {
+        location: location(reader)?,
+        cache_bytes: reader.whole("remote.log.cache.bytes")?,
+        interval: reader.millis("remote.log.manager.task.interval.ms")?.min(INTERVAL_MAX),
+        roll_after: reader.millis("remote.log.upload.interval.max.ms")?,
+        upload_bytes_per_second: reader.whole("remote.log.manager.copy.max.bytes.per.second")?,
+        download_bytes_per_second: reader.whole("remote.log.manager.fetch.max.bytes.per.second")?,
+        fetch_wait_max: reader.millis("remote.fetch.max.wait.ms")?,
+        lookup_wait_max: reader.millis("remote.list.offsets.request.timeout.ms")?,
+        reads_max: reader.whole("remote.log.reader.max.pending.tasks")?,
+    }))
+}
+
+fn optional(reader: &Reader<'_>, name: &str) -> Result<Option<String>, SettingError> {
+    Ok(Some(reader.text(name)?).filter(|text| !text.is_empty()))
+}
+
+fn location(reader: &Reader<'_>) -> Result<BucketLocation, SettingError> {
+    let Some(url) = optional(reader, URL)? else {
+        let problem = format!(
+            "Kafka's plugins cannot be loaded: set {URL} to s3://BUCKET/PREFIX or \
+             file:///DIRECTORY, or set false to start without tiered storage"
+        );
+        return Err(reader.refuse(TIERING_SYSTEM, problem));
+    };
+    if let Some(path) = url.strip_prefix("file://").filter(|path| path.starts_with('/')) {
+        return Ok(BucketLocation::Directory(path.to_owned()));
+    }
+    let is_plain = |part: &str| {
+        !matches!(part, "" | "." | "..")
+            && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-=".contains(&byte))
+    };
+    let path = url.strip_prefix("s3://").map(|path| path.trim_end_matches('/'));
+    let Some(path) = path.filter(|path| path.split('/').all(is_plain)) else {
+        let problem = "expected file:///DIRECTORY, or s3://BUCKET/PREFIX with ASCII letters, \
+                       digits, '.', '_', '-' and '=' between the slashes";
+        return Err(reader.refuse(URL, problem.to_owned()));
+    };
+    let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+    Ok(BucketLocation::S3(Box::new(S3Settings {
+        bucket: bucket.to_owned(),
+        prefix: prefix.to_owned(),
+        endpoint: endpoint(reader)?,
+        region: optional(reader, "remote.log.storage.region")?,
+        key: access_key(reader)?,
+        credentials_file: optional(reader, "remote.log.storage.credentials.file")?,
+        asks_metadata_service: reader.boolean("remote.log.storage.instance.credentials.enable")?,
+        authorities_file: optional(reader, "remote.log.storage.ca.file")?,
+    })))
+}
+
+fn endpoint(reader: &Reader<'_>) -> Result<Option<String>, SettingError> {
+    let Some(endpoint) = optional(reader, ENDPOINT)? else { return Ok(None) };
+    let address = ["https://", "http://"].iter().find_map(|scheme| endpoint.strip_prefix(scheme));
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:[]/".contains(&byte);
+    match address.is_some_and(|it| !it.is_empty() && it.bytes().all(is_plain)) {
+        true => Ok(Some(endpoint)),
+        false => {
+            Err(reader.refuse(ENDPOINT, "expected https://HOST:PORT or http://HOST:PORT".into()))
+        }
+    }
+}
+
+fn access_key(reader: &Reader<'_>) -> Result<Option<(String, Secret)>, SettingError> {
+    match (optional(reader, KEY_ID)?, optional(reader, SECRET_KEY)?) {
+        (Some(id), Some(secret)) => Ok(Some((id, Secret(secret)))),
+        (None, None) => Ok(None),
+        (Some(_), None) => Err(reader.refuse(KEY_ID, format!("set {SECRET_KEY} too"))),
+        (None, Some(_)) => Err(reader.refuse(SECRET_KEY, format!("set {KEY_ID} too"))),
+    }
+}

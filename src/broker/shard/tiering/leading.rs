@@ -1,0 +1,262 @@
+//! Runs a [`TierLeader`] for each tiered partition that this shard leads.
+
+use core::time::Duration;
+
+use super::{Recipient, TieringHost};
+use crate::config::TierMode;
+use crate::log::RetentionLimits;
+use crate::partition::TierExtent;
+use crate::partitions::{Answer, Ask};
+use crate::tier::{BucketDone, BucketResult, TierFacts, TierLeader, TierStep};
+use crate::types::{Instant, LeaderEpoch, Offset, TopicPartition};
+
+/// Maximum uploads that one shard has in flight.
+const UPLOADS_MAX: usize = 4;
+/// How often a leader looks whether the restart of its log is complete.
+const RESTART_POLL: Duration = Duration::from_millis(10);
+
+#[derive(Debug)]
+pub(super) struct HostedLeader {
+    pub(super) machine: TierLeader,
+    serial: u64,
+    generation: u32,
+    mode: TierMode,
+    /// Set while the replica serves no clients, because its log may lack uploaded records. It
+    /// serves from this time on even if the bucket has not answered.
+    pub(super) held_until: Option<Instant>,
+    /// Its entry in the schedule.
+    due: Option<Instant>,
+    /// The questions that wait for the manifest.
+    pub(super) parked: Vec<u64>,
+}
+
+impl TieringHost<'_> {
+    /// The slot of a partition that the image makes this shard lead.
+    fn elected_slot(&self, id: TopicPartition) -> Option<u32> {
+        let state = self.parts.image.partition(id).filter(|_| self.parts.is_running())?;
+        self.parts.store.slot(id).filter(|_| state.leader == self.parts.identity.node)
+    }
+
+    /// The slot of a partition whose hosted leader is up to date.
+    pub(super) fn hosted_slot(&self, id: TopicPartition) -> Option<u32> {
+        let (slot, hosted) = (self.elected_slot(id)?, self.tiering.leaders.get(&id)?);
+        let partition = self.parts.store.partition(slot);
+        let own = (hosted.machine.leader_epoch, hosted.generation);
+        (own == (partition.leader_epoch, partition.generation)).then_some(slot)
+    }
+
+    /// Creates, updates or drops a partition's machine after a change of the metadata.
+    pub(super) fn review_leader(&mut self, id: TopicPartition) {
+        if self.hosted_slot(id).is_none() {
+            self.drop_leader(id);
+        }
+        let Some(slot) = self.elected_slot(id) else { return };
+        let mode = self.parts.store.partition(slot).settings.tiering;
+        if mode != TierMode::Off && !self.tiering.leaders.contains_key(&id) {
+            self.add_leader(id, slot);
+        }
+        let Some(hosted) = self.tiering.leaders.get_mut(&id) else { return };
+        if !mode.is_on() {
+            hosted.machine.close();
+        }
+        if core::mem::replace(&mut hosted.mode, mode) != mode {
+            hosted.machine.hurry();
+        }
+        self.run_leader(id);
+    }
+
+    fn add_leader(&mut self, id: TopicPartition, slot: u32) {
+        let partition = self.parts.store.partition(slot);
+        let (epoch, generation) = (partition.leader_epoch, partition.generation);
+        let may_lack_records = match self.parts.cluster.is_member {
+            true => self.parts.image.partition(id).is_some_and(|state| state.is_recovering),
+            // The disk was replaced, or the partition given up.
+            false => {
+                partition.end().offset == Offset::ZERO
+                    && (generation > 0 || epoch > LeaderEpoch::new(0))
+            }
+        };
+        let (is_held, mode) =
+            (may_lack_records && partition.awaits_comparison(), partition.settings.tiering);
+        let due = if is_held { self.now.instant } else { self.tiering.quiet_until };
+        match is_held {
+            true => self.parts.store.resign(slot, self.now),
+            // Tiering may be turned on later in this epoch, and nothing would end a hold then.
+            false => self.parts.store.partition_mut(slot).tier.compared_in = Some(epoch),
+        }
+        let machine =
+            TierLeader::new(self.keys().partition(id), epoch, self.parts.prng.fork(), due);
+        let held_until = is_held.then(|| self.now.instant.after(self.settings.lookup_wait_max));
+        let (serial, parked) = (self.tiering.next_number(), Vec::new());
+        let hosted =
+            HostedLeader { machine, serial, generation, mode, held_until, due: None, parked };
+        self.tiering.leaders.insert(id, hosted);
+    }
+
+    pub(super) fn drop_leader(&mut self, id: TopicPartition) {
+        self.schedule_leader(id, None);
+        let Some(hosted) = self.tiering.leaders.remove(&id) else { return };
+        if let Some(slot) = self.parts.store.slot(id) {
+            self.parts.store.partition_mut(slot).tier.extent = TierExtent::default();
+        }
+        hosted.parked.into_iter().for_each(|key| self.evaluate(key));
+    }
+
+    fn schedule_leader(&mut self, id: TopicPartition, due: Option<Instant>) {
+        let Some(hosted) = self.tiering.leaders.get_mut(&id) else { return };
+        if let Some(before) = core::mem::replace(&mut hosted.due, due) {
+            self.tiering.leaders_due.remove(&(before, id));
+        }
+        self.tiering.leaders_due.extend(due.map(|due| (due, id)));
+    }
+
+    /// Lets the machine make its next request at the end of this turn, if it may.
+    pub(super) fn hurry_leader(&mut self, id: TopicPartition) {
+        let Some(hosted) = self.tiering.leaders.get_mut(&id) else { return };
+        hosted.machine.hurry();
+        let due = hosted.machine.deadline().into_iter().chain(hosted.due).min();
+        self.schedule_leader(id, due);
+    }
+
+    /// Calls the machine of a partition with the current facts.
+    fn with_leader<T>(
+        &mut self,
+        (id, slot): (TopicPartition, u32),
+        input: impl FnOnce(&mut TierLeader, &TierFacts<'_>) -> T,
+    ) -> T {
+        let (tiering, store) = (&mut *self.tiering, &self.parts.store);
+        let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
+        let total = self.parts.topics.by_id(id.topic).expect("it is led").settings.cleanup;
+        let facts = TierFacts {
+            now: self.now,
+            partition: store.partition(slot),
+            settings: &self.settings,
+            retention: RetentionLimits {
+                age_max: total.retention.filter(|_| total.delete),
+                bytes_max: total.retention_bytes.filter(|_| total.delete),
+            },
+            is_held: hosted.held_until.is_some(),
+            may_write: store.has_session(self.now.instant),
+            may_upload: tiering.uploads < UPLOADS_MAX,
+        };
+        input(&mut hosted.machine, &facts)
+    }
+
+    /// Takes the machine's next step if one is due, and applies its state to the partition.
+    pub(super) fn run_leader(&mut self, id: TopicPartition) {
+        let Some(slot) = self.hosted_slot(id) else { return self.drop_leader(id) };
+        if self.parts.store.is_truncating(slot) {
+            return self.schedule_leader(id, Some(self.now.instant.after(RESTART_POLL)));
+        }
+        self.release_if_compared(id, slot);
+        let step = self.with_leader((id, slot), TierLeader::next);
+        let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
+        let (machine, parked) = (&mut hosted.machine, core::mem::take(&mut hosted.parked));
+        let (problems, start) =
+            (machine.take_problems(), machine.claimed_manifest().map(|it| it.start));
+        let due = machine.deadline().into_iter().chain(hosted.held_until).min();
+        self.parts.store.partition_mut(slot).tier.extent = machine.extent();
+        // If the write-ahead log has no room, the next run tries again.
+        start.into_iter().for_each(|start| _ = self.parts.store.follow_log_start(slot, start));
+        self.schedule_leader(id, due);
+        problems.iter().for_each(|problem| self.report(id, problem));
+        step.into_iter().for_each(|step| self.take_step(id, slot, step));
+        parked.into_iter().for_each(|key| self.evaluate(key));
+    }
+
+    fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {
+        let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
+        let is_compared = hosted.machine.has_compared() || !hosted.mode.is_on();
+        if hosted.held_until.take_if(|until| is_compared || *until <= self.now.instant).is_none() {
+            return;
+        }
+        let partition = self.parts.store.partition_mut(slot);
+        partition.tier.compared_in = Some(partition.leader_epoch);
+        if !is_compared {
+            self.report(
+                id,
+                "a leader serves without the uploaded records that its log may lack, \
+                             because the bucket has not answered",
+            );
+        }
+        let now = self.now;
+        match self.parts.cluster.is_member {
+            true => self.roles().take(now, id),
+            false => self.parts.store.lead_alone(slot),
+        }
+    }
+
+    fn take_step(&mut self, id: TopicPartition, slot: u32, step: TierStep) {
+        let serial = self.tiering.leaders[&id].serial;
+        match step {
+            TierStep::Ask(op) => {
+                self.ask_bucket(Recipient::Leader { id, serial, is_upload: false }, op)
+            }
+            TierStep::FindAborted(offset) => {
+                self.tiering.uploads += 1;
+                let read = Ask::own_read(offset, 1, true, true);
+                let recipient = Recipient::Leader { id, serial, is_upload: true };
+                self.ask_log(recipient, |partitions, reply| partitions.serve(id, read, reply));
+            }
+            TierStep::AwaitUpload if self.tiering.upload_queue.contains(&id) => {}
+            TierStep::AwaitUpload => self.tiering.upload_queue.push_back(id),
+            TierStep::Roll => self.parts.store.seal_log(slot),
+            TierStep::BeginAfterUploaded => self.begin_restart(id, None),
+            TierStep::EndTransactions(markers) => {
+                for ask in markers.into_iter().map(Ask::EndTransaction) {
+                    self.ask_log(Recipient::Marker, |partitions, to| partitions.serve(id, ask, to));
+                }
+            }
+        }
+    }
+
+    fn is_hosted(&self, id: TopicPartition, serial: u64) -> bool {
+        self.tiering.leaders.get(&id).is_some_and(|hosted| hosted.serial == serial)
+    }
+
+    pub(super) fn aborted_found(&mut self, id: TopicPartition, serial: u64, answer: Answer) {
+        let aborted = match answer {
+            Answer::Read(Ok(read)) if !read.parts.is_empty() => Some(read.aborted),
+            _ => None,
+        };
+        let hosted = self.tiering.leaders.get_mut(&id).filter(|hosted| hosted.serial == serial);
+        let Some(hosted) = hosted else { return self.end_upload(true) };
+        match hosted.machine.aborted_found(aborted) {
+            Some(op) => self.ask_bucket(Recipient::Leader { id, serial, is_upload: true }, op),
+            None => {
+                let due = hosted.machine.deadline();
+                self.schedule_leader(id, due);
+                self.end_upload(true);
+            }
+        }
+    }
+
+    pub(super) fn leader_answered(
+        &mut self,
+        id: TopicPartition,
+        serial: u64,
+        result: BucketResult,
+    ) {
+        if let Ok(BucketDone::Uploaded(uploaded)) = &result {
+            self.metrics.uploaded_bytes += uploaded.segment.map_or(0, |segment| segment.bytes);
+        }
+        if !self.is_hosted(id, serial) {
+            return;
+        }
+        if let Some(slot) = self.hosted_slot(id) {
+            self.with_leader((id, slot), |machine, facts| machine.completed(result, facts));
+        }
+        self.run_leader(id);
+    }
+
+    /// Gives the turn of a finished upload to the partition that has waited longest.
+    pub(super) fn end_upload(&mut self, is_upload: bool) {
+        self.tiering.uploads -= usize::from(is_upload);
+        while is_upload && let Some(id) = self.tiering.upload_queue.pop_front() {
+            self.hurry_leader(id);
+            if self.tiering.leaders.get(&id).is_some_and(|it| it.due <= Some(self.now.instant)) {
+                break;
+            }
+        }
+    }
+}

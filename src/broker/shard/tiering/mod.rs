@@ -1,0 +1,291 @@
+//! Hosts the machines of tiered storage: it feeds them the state of the shard, sends their requests
+//! to the bucket, and routes the results.
+
+mod backups;
+mod leading;
+mod questions;
+mod reading;
+mod restarts;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use self::leading::HostedLeader;
+use self::questions::TierQuestion;
+use self::restarts::PendingRestart;
+use super::coordinators::Coordinators;
+use super::images::partitions_of;
+use super::replica_host::{Following, Roles};
+use super::{Effect, Effects, Parts};
+use crate::config::{TIERING_SYSTEM, TierMode, TieringSettings, asks_for_tiering};
+use crate::metadata::LogIndex;
+use crate::metrics::TierMetrics;
+use crate::partitions::{Answer, TierRequest};
+use crate::store::{Destination, Reply};
+use crate::tier::{
+    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, RemoteReader, TopicPurge,
+};
+use crate::trace::Event;
+use crate::types::{Instant, Now, ShardId, TopicPartition, Uuid};
+
+/// The part that waits for the bucket or for the local log.
+#[derive(Clone, Copy, Debug)]
+enum Recipient {
+    /// The hosted leader with this serial number. `is_upload` is set while it counts as one of the
+    /// shard's uploads.
+    Leader {
+        id: TopicPartition,
+        serial: u64,
+        is_upload: bool,
+    },
+    /// The restart with this serial number.
+    Restart(TopicPartition, u64),
+    /// The reader's request with this number.
+    Reader(u64),
+    Question(u64),
+    /// A marker that a leader writes again. If the log refuses it, the next round finds it missing.
+    Marker,
+    Purge,
+    Backup,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tiering {
+    leaders: BTreeMap<TopicPartition, HostedLeader>,
+    leaders_due: BTreeSet<(Instant, TopicPartition)>,
+    uploads: usize,
+    /// The partitions that wait for their turn to upload.
+    upload_queue: VecDeque<TopicPartition>,
+    /// Leaders leave the bucket alone until then, unless a client needs it.
+    quiet_until: Instant,
+    questions: BTreeMap<u64, TierQuestion>,
+    questions_due: BTreeSet<(Instant, u64)>,
+    /// The questions that wait because too many reads are in flight.
+    read_queue: VecDeque<u64>,
+    reader: RemoteReader,
+    restarts: BTreeMap<TopicPartition, PendingRestart>,
+    restarts_due: BTreeSet<(Instant, TopicPartition)>,
+    purge: Option<TopicPurge>,
+    backup: Option<BackupWriter>,
+    /// The backup of the image at this position.
+    encoded_metadata: Option<(LogIndex, Vec<u8>)>,
+    recipients: BTreeMap<u64, Recipient>,
+    last_number: u64,
+    deadline: Option<Instant>,
+    /// Answers for the shard to deliver.
+    pub(super) answers: VecDeque<(Reply, Answer)>,
+}
+
+impl Tiering {
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn reschedule(&mut self) {
+        let all = [
+            self.leaders_due.first().map(|it| it.0),
+            self.questions_due.first().map(|it| it.0),
+            self.restarts_due.first().map(|it| it.0),
+            self.purge.as_ref().and_then(TopicPurge::deadline),
+            self.backup.as_ref().and_then(BackupWriter::deadline),
+        ];
+        self.deadline = all.into_iter().flatten().min();
+    }
+
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn await_result(&mut self, recipient: Recipient) -> u64 {
+        let token = self.next_number();
+        self.recipients.insert(token, recipient);
+        token
+    }
+}
+
+/// Removes the first entry of a schedule, if it is due.
+fn pop_due<T: Ord>(schedule: &mut BTreeSet<(Instant, T)>, now: Instant) -> Option<T> {
+    schedule.first().filter(|(due, _)| *due <= now)?;
+    schedule.pop_first().map(|(_, item)| item)
+}
+
+/// Refuses the start of a standalone broker whose tiered topics would lose their uploaded records.
+/// In a cluster, the controller refuses such a broker.
+pub(super) fn obstacle_to_start(parts: &Parts) -> Option<String> {
+    let is_exposed = parts.settings.tiering.is_none() && !parts.cluster.is_member;
+    let mut topics = parts.image.topics().take_while(|_| is_exposed);
+    topics.find(|topic| asks_for_tiering(&topic.settings)).map(|topic| {
+        format!(
+            "topic {} is tiered, but tiered storage is off: set {TIERING_SYSTEM}=true and \
+             remote.log.storage.url",
+            topic.name
+        )
+    })
+}
+
+pub(super) struct TieringHost<'a> {
+    pub(super) now: Now,
+    pub(super) settings: Arc<TieringSettings>,
+    pub(super) tiering: &'a mut Tiering,
+    pub(super) following: &'a mut Following,
+    pub(super) coordinators: &'a Coordinators,
+    pub(super) parts: &'a mut Parts,
+    pub(super) effects: &'a mut Effects,
+    pub(super) metrics: &'a mut TierMetrics,
+}
+
+impl TieringHost<'_> {
+    /// Starts to serve.
+    pub(super) fn begin(&mut self) {
+        self.tiering.quiet_until = self.now.instant.after(self.settings.interval);
+        let writer = BackupWriter::new(self.keys(), self.tiering.quiet_until);
+        self.tiering.backup.get_or_insert(writer);
+        if self.parts.shard == ShardId::FIRST {
+            self.purge();
+        }
+        self.topics_changed(&self.parts.image.topics().map(|it| it.id).collect::<Vec<_>>());
+    }
+
+    pub(super) fn stop(&mut self) {
+        for id in self.tiering.leaders.keys().copied().collect::<Vec<_>>() {
+            self.drop_leader(id);
+        }
+        self.tiering.restarts.clear();
+        self.tiering.restarts_due.clear();
+    }
+
+    pub(super) fn topics_changed(&mut self, topics: &[Uuid]) {
+        for topic in topics {
+            let first = TopicPartition { topic: *topic, ..TopicPartition::default() };
+            let hosted = self.tiering.leaders.range(first..).map(|(id, _)| *id);
+            let mut ids: BTreeSet<_> = hosted.take_while(|id| id.topic == *topic).collect();
+            let entry = self.parts.topics.by_id(*topic).filter(|it| it.tiering != TierMode::Off);
+            ids.extend(entry.into_iter().flat_map(|it| partitions_of(&it.topic)));
+            ids.into_iter().for_each(|id| self.review_leader(id));
+        }
+    }
+
+    pub(super) fn topic_deleted(&mut self, topic: Uuid) {
+        let now = self.now.instant;
+        self.purge().topic_deleted(topic, now);
+    }
+
+    fn purge(&mut self) -> &mut TopicPurge {
+        let (keys, due) = (self.keys(), self.tiering.quiet_until);
+        // In a cluster, the removed topics include those that restored controllers have forgotten.
+        let recalls = self.parts.shard == ShardId::FIRST && !self.parts.cluster.is_member;
+        let deleted = self.parts.image.removed.iter().copied().take_while(|_| recalls);
+        self.tiering.purge.get_or_insert_with(|| TopicPurge::new(keys, deleted.collect(), due))
+    }
+
+    pub(super) fn take_requests(&mut self) {
+        for request in core::mem::take(&mut self.parts.outbound.tier_requests) {
+            match request {
+                TierRequest::Ask(id, ask, reply) => self.asked(id, ask, reply),
+                TierRequest::SkipUploaded(id) => self.begin_skip(id),
+            }
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        const LEADERS_PER_TURN: usize = 256;
+        let now = self.now.instant;
+        for _ in 0..LEADERS_PER_TURN {
+            let Some(id) = pop_due(&mut self.tiering.leaders_due, now) else { break };
+            self.run_leader(id);
+        }
+        while let Some(key) = pop_due(&mut self.tiering.questions_due, now) {
+            self.give_up(key);
+        }
+        while let Some(id) = pop_due(&mut self.tiering.restarts_due, now) {
+            self.end_restart(id, None);
+        }
+        self.run_purge();
+        self.run_backup();
+    }
+
+    /// Whether this is the one shard that does the work of the whole cluster.
+    fn acts_for_cluster(&self) -> bool {
+        let Parts { image, identity, shard, store, cluster, .. } = &*self.parts;
+        let first_broker = image.brokers.values().find(|it| !it.is_fenced).map(|it| it.id);
+        *shard == ShardId::FIRST
+            && store.has_session(self.now.instant)
+            && (!cluster.is_member || first_broker == Some(identity.node))
+    }
+
+    fn run_purge(&mut self) {
+        let empties = self.acts_for_cluster();
+        let Some(purge) = &mut self.tiering.purge else { return };
+        if let Some(op) = purge.next(self.now.instant, self.settings.interval, empties) {
+            self.ask_bucket(Recipient::Purge, op);
+        }
+    }
+
+    pub(super) fn bucket_answered(&mut self, token: u64, result: BucketResult) {
+        self.metrics.failures += u64::from(matches!(result, Err(BucketError::Failed(_))));
+        match self.tiering.recipients.remove(&token).expect("a request was made") {
+            Recipient::Leader { id, serial, is_upload } => {
+                self.leader_answered(id, serial, result);
+                self.end_upload(is_upload);
+            }
+            Recipient::Restart(id, serial) => self.restart_answered(id, serial, result),
+            Recipient::Reader(number) => {
+                self.tiering.reader.completed(number, result);
+                self.run_reader();
+            }
+            Recipient::Backup => self.backup_answered(result),
+            Recipient::Purge => {
+                let now = self.now.instant;
+                if let Err(problem) = self.purge().completed(result, now) {
+                    self.effects.log(Event::BucketProblem(problem));
+                }
+            }
+            other => unreachable!("{other:?} does not ask the bucket"),
+        }
+    }
+
+    /// Handles an answer of the local log.
+    pub(super) fn answered(&mut self, token: u64, answer: Answer) {
+        match self.tiering.recipients.remove(&token).expect("the log was asked") {
+            Recipient::Leader { id, serial, .. } => self.aborted_found(id, serial, answer),
+            Recipient::Question(key) => self.locally_answered(key, answer),
+            Recipient::Marker => {}
+            other => unreachable!("{other:?} does not ask the log"),
+        }
+    }
+
+    fn ask_bucket(&mut self, recipient: Recipient, op: BucketOp) {
+        let token = self.tiering.await_result(recipient);
+        self.effects.push(Effect::Bucket { token, op: Box::new(op) });
+    }
+
+    /// Lets `ask` put a question to the local log, whose answer goes to [`TieringHost::answered`].
+    fn ask_log(
+        &mut self,
+        recipient: Recipient,
+        ask: impl FnOnce(&mut crate::partitions::Partitions<'_>, Reply) -> Option<Answer>,
+    ) {
+        let token = self.tiering.await_result(recipient);
+        let reply = Reply::new(self.parts.shard, Destination::Tiering, token);
+        if let Some(answer) = ask(&mut self.parts.partitions(self.now), reply) {
+            self.answered(token, answer);
+        }
+    }
+
+    fn keys(&self) -> ClusterKeys {
+        ClusterKeys(self.parts.image.cluster_id.digest())
+    }
+
+    fn roles(&mut self) -> Roles<'_> {
+        Roles { following: self.following, parts: self.parts }
+    }
+
+    /// Logs a problem under its topic's name. Lines are limited by their text, so all partitions of a
+    /// topic with the same problem share one limit.
+    fn report(&mut self, id: TopicPartition, problem: &str) {
+        let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
+        self.effects.log(Event::BucketProblem(format!("topic {topic}: {problem}")));
+    }
+}

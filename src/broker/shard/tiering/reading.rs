@@ -1,0 +1,196 @@
+//! Reads and searches of uploaded segments. Only offsets before the local log are read from the
+//! bucket.
+
+use super::{Recipient, TieringHost};
+use crate::log::{BatchRuns, Read, ReadEnd, ReadLimits, TimestampSearch, TimestampTarget};
+use crate::partitions::{Answer, Ask, AskError, FoundRecord, TierAsk};
+use crate::store::{LogQuery, ReadDone};
+use crate::tier::{ReaderOutput, RemoteRead, RemoteSegment};
+use crate::trace::Event;
+use crate::types::{Offset, Timestamp};
+
+/// The size limit of one partition's read, which bounds the chunks that a fetch keeps in the cache.
+const READ_BYTES_MAX: u64 = 4 << 20;
+
+/// Where a question continues.
+#[expect(clippy::large_enum_variant, reason = "it is returned once, and never stored")]
+enum ReadSource {
+    Bucket(RemoteSegment, LogQuery),
+    LocalLog,
+    Deleted,
+}
+
+impl TieringHost<'_> {
+    /// Continues a read or search whose partition has a manifest.
+    pub(super) fn read(&mut self, key: u64, slot: u32) {
+        if self.tiering.reader.reads() >= self.settings.reads_max {
+            return self.tiering.read_queue.push_back(key);
+        }
+        let question = self.tiering.questions.get_mut(&key).expect("it is open");
+        let machine = &self.tiering.leaders[&question.id].machine;
+        let (manifest, local_start) =
+            (machine.manifest().expect("it is known"), question.local_start);
+        let remote = |offset| {
+            let segments = manifest.segments_after(offset).iter().copied();
+            segments.take_while(move |segment| segment.name.base_offset < local_start)
+        };
+        let source = match question.ask.as_ref().expect("it is not being read") {
+            TierAsk::Find(TimestampTarget::AtOrAfter(wanted)) => {
+                let target = TimestampTarget::AtOrAfter(*wanted);
+                match remote(question.searched).find(|it| it.largest_timestamp >= *wanted) {
+                    Some(segment) => {
+                        question.searched = segment.end_offset;
+                        ReadSource::Bucket(segment, LogQuery::Search(TimestampSearch::new(target)))
+                    }
+                    None => ReadSource::LocalLog,
+                }
+            }
+            TierAsk::Find(TimestampTarget::Largest) => ReadSource::LocalLog,
+            ask => match first_offset(ask) {
+                offset if offset < manifest.start => ReadSource::Deleted,
+                offset => remote(offset).next().map_or(ReadSource::LocalLog, |segment| {
+                    let ask = question.ask.take().expect("just seen");
+                    ReadSource::Bucket(segment, query_of(ask, &segment, local_start))
+                }),
+            },
+        };
+        match source {
+            ReadSource::Bucket(segment, query) => {
+                let is_search = matches!(query, LogQuery::Search(_));
+                let read = RemoteRead {
+                    keys: machine.keys().clone(),
+                    segment,
+                    next: remote(segment.end_offset).next().filter(|_| !is_search),
+                    log_start: manifest.start,
+                    query,
+                    bytes_per_second: self.settings.download_bytes_per_second,
+                };
+                self.tiering.reader.start(key, Box::new(read));
+                self.run_reader();
+            }
+            ReadSource::LocalLog => self.read_locally(key, slot),
+            ReadSource::Deleted => {
+                let answer = self.parts.partitions(self.now).out_of_range(slot);
+                self.answer(key, Some(answer));
+            }
+        }
+    }
+
+    /// Continues in the local log: no uploaded segment has a record for the question.
+    fn read_locally(&mut self, key: u64, slot: u32) {
+        let question = &self.tiering.questions[&key];
+        let (id, reply, offset) = (question.id, question.reply, question.local_start);
+        let answer = match *question.ask.as_ref().expect("it is not being read") {
+            TierAsk::Find(target) => return self.search_locally(key, slot, target),
+            TierAsk::Read { bytes_max, first_whole, read_committed, .. } => {
+                let read = Ask::own_read(offset, bytes_max, first_whole, read_committed);
+                self.parts.partitions(self.now).serve(id, read, reply)
+            }
+            _ => Some(Answer::Runs(Box::new(BatchRuns { runs: Vec::new(), reached: offset }))),
+        };
+        self.answer(key, answer);
+    }
+
+    pub(super) fn search_locally(&mut self, key: u64, slot: u32, target: TimestampTarget) {
+        self.ask_log(Recipient::Question(key), |partitions, reply| {
+            partitions.search_locally(slot, target, reply)
+        });
+    }
+
+    pub(super) fn locally_found(&mut self, key: u64, slot: u32, found: Option<FoundRecord>) {
+        let question = self.tiering.questions.get_mut(&key).expect("it is open");
+        let (partition, local_start) = (self.parts.store.partition(slot), question.local_start);
+        if partition.log.start_offset() != local_start {
+            // The search may have missed records that left the local log meanwhile.
+            return self.evaluate(key);
+        }
+        let manifest = self.tiering.leaders[&question.id].machine.manifest();
+        let remote = manifest.iter().flat_map(|it| &it.segments);
+        let largest =
+            remote.filter(|it| it.name.base_offset < local_start).map(|it| it.largest_timestamp);
+        let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
+        match (&question.ask, largest.max().filter(|largest| *largest >= local)) {
+            (Some(TierAsk::Find(TimestampTarget::Largest)), Some(largest)) => {
+                question.ask = Some(TierAsk::Find(TimestampTarget::AtOrAfter(largest)));
+                self.evaluate(key);
+            }
+            _ => self.answer(key, Some(Answer::Found(Ok(found)))),
+        }
+    }
+
+    /// Carries out the reader's outputs, and lets waiting questions take the place of finished ones.
+    pub(super) fn run_reader(&mut self) {
+        while let Some(output) = self.tiering.reader.outputs.pop_front() {
+            match output {
+                ReaderOutput::Ask(number, op) => self.ask_bucket(Recipient::Reader(number), op),
+                ReaderOutput::Done(key, result) => self.read_ended(key, result),
+            }
+        }
+        while self.tiering.reader.reads() < self.settings.reads_max
+            && let Some(key) = self.tiering.read_queue.pop_front()
+        {
+            self.evaluate(key);
+        }
+    }
+
+    fn read_ended(&mut self, key: u64, result: Result<ReadDone, String>) {
+        let Some(question) = self.tiering.questions.get(&key) else {
+            if let Err(problem) = result {
+                self.effects.log(Event::BucketProblem(format!("cannot read records: {problem}")));
+            }
+            return;
+        };
+        let (id, reply, searched) = (question.id, question.reply, question.searched);
+        if self.served_slot(id).is_none() {
+            return self.refuse(key, AskError::NotHere);
+        }
+        match result {
+            Ok(ReadDone::Found(found))
+                if found.as_ref().is_none_or(|it| it.header.base_offset >= searched) =>
+            {
+                self.evaluate(key);
+            }
+            Ok(done) => {
+                self.metrics.read_bytes += done.bytes();
+                let answer = self.parts.partitions(self.now).read_ended(id, reply, Ok(done));
+                self.answer(key, answer);
+            }
+            Err(problem) => {
+                self.report(id, &format!("cannot read records: {problem}"));
+                self.fail(key);
+            }
+        }
+    }
+}
+
+fn first_offset(ask: &TierAsk) -> Offset {
+    match ask {
+        TierAsk::Read { offset, .. } => *offset,
+        TierAsk::Runs(search) => search.offset(),
+        other => unreachable!("{other:?} is not a read"),
+    }
+}
+
+fn query_of(ask: TierAsk, segment: &RemoteSegment, local_start: Offset) -> LogQuery {
+    let end = segment.end_offset.min(local_start);
+    match ask {
+        TierAsk::Read { offset, bytes_max, first_whole, read_committed } => {
+            let limits = ReadLimits {
+                offset: offset.max(segment.name.base_offset),
+                end: ReadEnd { offset: end, place: None },
+                bytes_max: bytes_max.min(READ_BYTES_MAX),
+                first_whole,
+            };
+            LogQuery::Read(if read_committed {
+                Read::with_aborted(limits)
+            } else {
+                Read::new(limits)
+            })
+        }
+        TierAsk::Runs(mut search) => {
+            search.limit(end, READ_BYTES_MAX);
+            LogQuery::Runs(search)
+        }
+        other => unreachable!("{other:?} is not a read"),
+    }
+}

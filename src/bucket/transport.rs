@@ -1,0 +1,87 @@
+//! Sends the HTTP requests of `object_store` with ureq. Each call blocks the thread that awaits it,
+//! which belongs to a pool and has nothing else to do.
+
+use core::time::Duration;
+use std::io::{self, Read as _};
+
+use http_body_util::BodyExt as _;
+use millstream_security::tls::TlsClient;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use ureq::Agent;
+use ureq::http::{Method, Request, Response};
+
+/// The largest response. A manifest of this size has four million segments.
+const BODY_BYTES_MAX: u64 = 256 << 20;
+/// The most memory that an announced length reserves: one chunk.
+const RESERVED_BYTES_MAX: u64 = 4 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const BODY_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug)]
+pub(crate) struct BlockingHttp(Agent);
+
+impl BlockingHttp {
+    pub(crate) fn new(tls: Option<TlsClient>) -> Self {
+        let config = Agent::config_builder()
+            .timeout_resolve(Some(CONNECT_TIMEOUT))
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .timeout_send_request(Some(RESPONSE_TIMEOUT))
+            .timeout_send_body(Some(BODY_TIMEOUT))
+            .timeout_recv_response(Some(RESPONSE_TIMEOUT))
+            .timeout_recv_body(Some(BODY_TIMEOUT))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .max_idle_connections(32)
+            .max_idle_connections_per_host(32)
+            .proxy(None)
+            .user_agent("millstream")
+            .build();
+        Self(millstream_security::http_agent(config, tls))
+    }
+
+    fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, ureq::Error> {
+        let response = match *request.method() {
+            Method::PUT | Method::POST => self.0.run(request)?,
+            _ => self.0.run(request.map(drop))?,
+        };
+        let (head, body) = response.into_parts();
+        let reserved = body.content_length().unwrap_or(0).min(RESERVED_BYTES_MAX);
+        let mut bytes = Vec::with_capacity(reserved as usize);
+        body.into_with_config().limit(BODY_BYTES_MAX).reader().read_to_end(&mut bytes)?;
+        Ok(Response::from_parts(head, bytes))
+    }
+}
+
+impl HttpConnector for BlockingHttp {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for BlockingHttp {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        match self.send(Request::from_parts(head, body.into())) {
+            Ok(response) => Ok(response.map(Into::into)),
+            Err(error) => Err(HttpError::new(kind_of(&error), error)),
+        }
+    }
+}
+
+/// The kind decides whether `object_store` retries. Every request of tiered storage may be repeated,
+/// but one that has timed out has taken long enough.
+fn kind_of(error: &ureq::Error) -> HttpErrorKind {
+    match error {
+        ureq::Error::Io(error) if error.kind() != io::ErrorKind::InvalidData => {
+            HttpErrorKind::Request
+        }
+        ureq::Error::ConnectionFailed | ureq::Error::HostNotFound => HttpErrorKind::Connect,
+        _ => HttpErrorKind::Unknown,
+    }
+}

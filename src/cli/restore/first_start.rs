@@ -1,0 +1,82 @@
+//! Runs a restored broker once, on loopback: its partitions claim their manifests, and its groups get
+//! their offsets.
+
+use core::time::Duration;
+use std::io::{self, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::{env, thread};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::cli::CliError;
+use crate::client::{Cluster, OffsetAt, groups, offsets};
+use crate::migration::RestorePlan;
+
+const POLL: Duration = Duration::from_millis(50);
+/// How long one request may be repeated.
+const TIMEOUT: Duration = Duration::from_secs(600);
+const SETTINGS: [&str; 5] = [
+    "admin.listen=",
+    "log.level=warn",
+    // No backup is written while the offsets are incomplete.
+    "remote.log.manager.task.interval.ms=1d",
+    // No partition starts without its uploaded records.
+    "remote.list.offsets.request.timeout.ms=1d",
+    "cores=1",
+];
+
+pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), CliError> {
+    let failed = |error: io::Error| CliError::io("the restored broker", &error);
+    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let address = free.map_err(failed)?.to_string();
+    let mut broker = spawn(settings, data, &address).map_err(failed)?;
+    while TcpStream::connect(&address).is_err() {
+        if let Some(status) = broker.try_wait().map_err(failed)? {
+            return Err(CliError::Message(format!("the restored broker ended with {status}")));
+        }
+        thread::sleep(POLL);
+    }
+    let filled = fill(plan, &address);
+    kill_process(Pid::from_child(&broker), Signal::TERM).map_err(|error| failed(error.into()))?;
+    let status = broker.wait().map_err(failed)?;
+    filled?;
+    match status.success() {
+        true => Ok(()),
+        false => Err(CliError::Message(format!("the restored broker ended with {status}"))),
+    }
+}
+
+/// The settings go through a pipe, because they may have a secret.
+fn spawn(settings: &str, data: &str, address: &str) -> io::Result<Child> {
+    let mut command = Command::new(env::current_exe()?);
+    command.args(["serve", "--stop-with-parent", "--config", "/dev/stdin"]);
+    command.args(["--data", data, "--listen", address]);
+    command.args(SETTINGS.into_iter().flat_map(|setting| ["--set", setting]));
+    let mut broker = command.stdin(Stdio::piped()).stdout(io::stderr()).spawn()?;
+    broker.stdin.take().expect("it is piped").write_all(settings.as_bytes())?;
+    Ok(broker)
+}
+
+fn fill(plan: &RestorePlan, address: &str) -> Result<(), CliError> {
+    let mut cluster = Cluster::new(address)?;
+    cluster.set_timeout(TIMEOUT);
+    for restored in plan.topics.iter().filter(|it| it.manifests.iter().any(Option::is_some)) {
+        let mut topic = cluster.topic(&restored.name, false)?;
+        let all: Vec<i32> = (0..restored.manifests.len() as i32).collect();
+        let patience = cluster.patience();
+        let ends = offsets(&mut cluster, &mut topic, &all, OffsetAt::End, patience)?;
+        for ((partition, end), manifest) in ends.iter().zip(&restored.manifests) {
+            if let Some(manifest) = manifest.as_ref().filter(|it| it.end > *end) {
+                return Err(CliError::Message(format!(
+                    "partition {partition} of {} ends at {end} instead of {}",
+                    restored.name, manifest.end
+                )));
+            }
+        }
+    }
+    for (group, committed) in &plan.offsets {
+        groups::commit(&mut cluster, group, None, committed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! `millstream restore`.
+
+mod first_start;
+mod report;
+
+use core::time::Duration;
+use std::path::PathBuf;
+use std::{fs, io, thread};
+
+use clap::Args;
+
+use super::files::Files;
+use super::migrate::import_options;
+use super::serve::surroundings::Process;
+use super::{CliError, serve};
+use crate::config::{
+    BrokerSettings, Machine, Properties, Sources, TIERING_SYSTEM, TieringSettings,
+};
+use crate::io::FileName;
+use crate::migration::{Disk, NodeDirectories, RestorePlan};
+use crate::runtime::create_directory;
+use crate::types::{ClusterId, NodeId};
+
+/// Build a broker from the bucket of a lost cluster
+///
+/// It gets the topics, settings, quotas, ACLs, committed offsets and all uploaded records. No record is
+/// downloaded. Start it with `millstream serve`, and add further nodes to it. Without --execute, the command only
+/// shows its plan.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream restore --config server.properties --data /var/lib/millstream
+  millstream restore --config server.properties --data /var/lib/millstream --execute
+  millstream restore --set remote.log.storage.url=file:///mnt/bucket --data ./restored --execute")]
+pub struct RestoreArgs {
+    /// A broker's file of settings, for those that name the bucket
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// A setting that wins over the file; may be given several times
+    #[arg(long, short, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+    /// The new broker's log directory, which must be empty or missing
+    #[arg(long, short, value_name = "DIR")]
+    data: PathBuf,
+    /// The lost cluster, if the bucket has several
+    #[arg(long, value_name = "ID", value_parser = cluster_id, allow_hyphen_values = true)]
+    cluster_id: Option<ClusterId>,
+    /// The number of a backup of the metadata [default: the newest]
+    #[arg(long, value_name = "N")]
+    backup: Option<u32>,
+    /// Restore, instead of showing the plan
+    #[arg(long)]
+    execute: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
+    ClusterId::parse(text).ok_or("expected a cluster id, as in meta.properties")
+}
+
+/// The settings that a restore takes from the user. The others may describe the lost cluster.
+struct RestoreSettings {
+    /// As a file of settings. They may be secret.
+    text: String,
+    node: NodeId,
+    tiering: TieringSettings,
+}
+
+impl RestoreArgs {
+    fn settings(&self) -> Result<RestoreSettings, CliError> {
+        const TAKEN: [&str; 5] =
+            ["remote.log.", "config.providers", "node.id", "broker.id", "offsets.topic.num."];
+        let parse = |name: &str, bytes: &[u8]| {
+            Properties::parse_bytes(name, bytes).map_err(|it| CliError::Message(it.to_string()))
+        };
+        let mut pairs = Vec::new();
+        if let Some(path) = &self.config {
+            let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
+            let file = parse(&path.to_string_lossy(), &bytes)?;
+            pairs.extend(file.counting().map(|it| format!("{}={}", it.name, it.value)));
+        }
+        pairs.retain(|pair| TAKEN.iter().any(|prefix| pair.starts_with(prefix)));
+        pairs.extend(self.set.iter().cloned().chain([format!("{TIERING_SYSTEM}=true")]));
+        let escaped = |pair: &String| pair.replace('\\', "\\\\").replace('\n', "\\n") + "\n";
+        let text: String = pairs.iter().map(escaped).collect();
+        let file = parse("the settings", text.as_bytes())?;
+        let machine = Machine { memory_bytes: serve::memory_bytes(), cores: serve::cores() };
+        let sources = Sources { file: Some(&file), overrides: &[], machine, strict: false };
+        let resolved = BrokerSettings::resolve_in(&sources, &Process);
+        let settings = resolved.map_err(|errors| CliError::Message(errors.to_string()))?.settings;
+        let tiering = TieringSettings::clone(settings.tiering.as_ref().expect("it is turned on"));
+        Ok(RestoreSettings { text, node: settings.node_id, tiering })
+    }
+
+    fn check_empty(&self) -> Result<(), CliError> {
+        match fs::read_dir(&self.data) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(CliError::io(self.data.display(), &error)),
+            Ok(entries) => match entries.flatten().all(|it| it.file_name() == "lost+found") {
+                true => Ok(()),
+                false => Err(CliError::Message(format!(
+                    "{} is not empty: restore into an empty directory",
+                    self.data.display()
+                ))),
+            },
+        }
+    }
+}
+
+/// # Errors
+///
+/// The bucket cannot be read or is in use, or the directory is not empty or cannot be written.
+pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
+    let settings = args.settings()?;
+    args.check_empty()?;
+    let store = millstream_bucket::open_store(&settings.tiering.location);
+    let store = store.map_err(CliError::Message)?;
+    let read = || RestorePlan::read(&*store, args.cluster_id, args.backup);
+    let plan = read().map_err(CliError::Message)?;
+    if !args.execute {
+        return report::show(&plan, args);
+    }
+    let wait = 2 * settings.tiering.interval + Duration::from_secs(1);
+    eprintln!("watching the bucket for {} s, to see that the cluster is gone", wait.as_secs());
+    thread::sleep(wait);
+    if read().map_err(CliError::Message)?.has_changed_since(&plan) {
+        return Err(CliError::Message(format!(
+            "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers",
+            plan.cluster_id
+        )));
+    }
+    args.check_empty()?;
+    let failed = |error: io::Error| CliError::io(args.data.display(), &error);
+    create_directory(&args.data).map_err(failed)?;
+    let path = fs::canonicalize(&args.data).map_err(failed)?;
+    restore(&plan, &settings, &path.to_string_lossy()).map_err(|error| {
+        CliError::Message(format!(
+            "{error}\nThe restore is incomplete: empty {}, and run this command again",
+            path.display()
+        ))
+    })?;
+    report::show(&plan, args)
+}
+
+fn restore(plan: &RestorePlan, settings: &RestoreSettings, path: &str) -> Result<(), CliError> {
+    let (files, root) = (Files::like(path)?, FileName::new(path));
+    let lock = files.lock(&root)?;
+    let node =
+        NodeDirectories { node: settings.node, metadata: root.clone(), root, others: Vec::new() };
+    let written = plan.write(Disk(&files), &node, import_options(false, false).seed);
+    written.map_err(|obstacle| CliError::Message(obstacle.to_string()))?;
+    drop(lock);
+    first_start::run(plan, &settings.text, path)
+}

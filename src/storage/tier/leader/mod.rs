@@ -1,0 +1,341 @@
+//! A leader's work for one tiered partition: it claims the manifest, uploads segments, applies
+//! retention, and deletes objects. It makes one request at a time.
+//!
+//! The manifest is replaced only if it is unchanged, so a claim fences all earlier leaders. After
+//! any failed write it is read again, because the write may have taken effect.
+
+mod claim;
+mod markers;
+mod upkeep;
+
+use core::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
+
+use super::{
+    BucketDone, BucketError, BucketOp, BucketResult, Manifest, ObjectVersion, PartitionKeys,
+    Precondition, RemoteSegment, SegmentName, SegmentUpload, UploadedSegment,
+};
+use crate::config::TieringSettings;
+use crate::log::{AbortedTransaction, RetentionLimits};
+use crate::partition::{Marker, Partition, TierExtent};
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::types::{Instant, LeaderEpoch, Now, Offset};
+
+/// The pause after a first failure. It doubles up to the task interval.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// The longest pause after a failure while clients wait.
+const HURRIED_BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// The state of the shard that the decisions depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct TierFacts<'a> {
+    pub now: Now,
+    pub partition: &'a Partition,
+    pub settings: &'a TieringSettings,
+    /// The topic's limits over both tiers.
+    pub retention: RetentionLimits,
+    /// Set while the leader takes no appends, so that its log can still be replaced.
+    pub is_held: bool,
+    /// Unset while the broker has no session, and may have been deposed.
+    pub may_write: bool,
+    /// Unset while the shard has its maximum of uploads.
+    pub may_upload: bool,
+}
+
+#[derive(Debug)]
+pub enum TierStep {
+    /// Pass the result to [`TierLeader::completed`].
+    Ask(BucketOp),
+    /// Find the aborted transactions from this offset to the end of its segment, and pass them to
+    /// [`TierLeader::aborted_found`].
+    FindAborted(Offset),
+    /// Call again when an upload may begin.
+    AwaitUpload,
+    /// Seal the active segment.
+    Roll,
+    /// Replace the log by an empty one that begins after the uploaded records.
+    BeginAfterUploaded,
+    /// Append these markers.
+    EndTransactions(Vec<Marker>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Standing {
+    /// The manifest has to be read.
+    Unread,
+    /// There is none. The folder has to be checked for segments before one is created.
+    Absent,
+    Unclaimed,
+    Claimed,
+    /// Another leader has claimed the manifest.
+    Fenced,
+    /// Tiering is off, and the bucket has nothing of the partition.
+    Unused,
+}
+
+#[derive(Debug)]
+enum PendingStep {
+    Read,
+    CheckFolder,
+    Write(Manifest),
+    FindAborted(Box<SegmentUpload>),
+    Upload,
+    FindOutcomes(RemoteSegment),
+    FindOrphans,
+    Delete,
+}
+
+#[derive(Debug)]
+pub struct TierLeader {
+    keys: PartitionKeys,
+    pub leader_epoch: LeaderEpoch,
+    /// Tells this machine's writes from those of an earlier run in the same epoch.
+    writer: u64,
+    prng: Prng,
+    standing: Standing,
+    has_claimed: bool,
+    /// The manifest as it was last read or written.
+    manifest: Option<Manifest>,
+    /// `None` if the manifest is not in the bucket yet.
+    version: Option<ObjectVersion>,
+    pending: Option<PendingStep>,
+    due: Instant,
+    /// The number of failures in a row, and the time of the last.
+    failures: (u32, Instant),
+    /// An upload that is not in the manifest yet.
+    uploaded: Option<Box<UploadedSegment>>,
+    /// Segments that the manifest did not name when they were listed. They may be deleted only after
+    /// a successful write: until then, a write that seemed to fail may still add them.
+    orphans: BTreeSet<SegmentName>,
+    /// Segments that no manifest can name any more.
+    doomed: BTreeSet<SegmentName>,
+    /// When to look for orphans next.
+    sweep_at: Instant,
+    /// The log start offset that DeleteRecords asks for.
+    wanted_start: Offset,
+    /// Set from the moment tiering is turned off until the manifest says so, even if it is turned on
+    /// again meanwhile.
+    must_close: bool,
+    /// The local segments that are not uploaded, each with the time at which it was first seen.
+    waiting: VecDeque<(Offset, Instant)>,
+    markers: Vec<Marker>,
+    problems: Vec<String>,
+}
+
+impl TierLeader {
+    /// Creates a machine that makes no request before `due`, unless it is hurried.
+    pub fn new(
+        keys: PartitionKeys,
+        leader_epoch: LeaderEpoch,
+        mut prng: Prng,
+        due: Instant,
+    ) -> Self {
+        Self {
+            keys,
+            leader_epoch,
+            writer: prng.next_u64(),
+            prng,
+            standing: Standing::Unread,
+            has_claimed: false,
+            manifest: None,
+            version: None,
+            pending: None,
+            due,
+            failures: (0, Instant::new(0)),
+            uploaded: None,
+            orphans: BTreeSet::new(),
+            doomed: BTreeSet::new(),
+            sweep_at: Instant::new(0),
+            wanted_start: Offset::ZERO,
+            must_close: false,
+            waiting: VecDeque::new(),
+            markers: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    pub fn keys(&self) -> &PartitionKeys {
+        &self.keys
+    }
+
+    /// The manifest to read by. `None` until it is known, and while it is about to be replaced by an
+    /// empty one.
+    pub fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref().filter(|it| !it.is_closed && !self.must_close)
+    }
+
+    /// The manifest, once it is known to agree with this leader's log.
+    pub fn claimed_manifest(&self) -> Option<&Manifest> {
+        self.manifest().filter(|it| it.writer == self.writer && self.has_claimed)
+    }
+
+    /// Whether the leader's log has been compared with the manifest, or never will be.
+    pub fn has_compared(&self) -> bool {
+        self.has_claimed || matches!(self.standing, Standing::Fenced | Standing::Unused)
+    }
+
+    pub fn is_fenced(&self) -> bool {
+        self.standing == Standing::Fenced
+    }
+
+    /// Whether a request has failed at or after `instant`.
+    pub fn has_failed_since(&self, instant: Instant) -> bool {
+        self.failures.0 > 0 && self.failures.1 >= instant
+    }
+
+    pub fn extent(&self) -> TierExtent {
+        TierExtent {
+            start: self.manifest().map_or(Offset::ZERO, |it| it.start),
+            uploaded_end: self.claimed_manifest().map_or(Offset::ZERO, |it| it.end),
+            bytes: self.manifest().map_or(0, Manifest::bytes),
+            waiting_since: self.waiting.front().map(|(_, since)| *since),
+        }
+    }
+
+    /// When [`TierLeader::next`] has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.pending.is_none().then_some(self.due)
+    }
+
+    /// Shortens the current pause, because a client waits or a setting has changed.
+    pub fn hurry(&mut self) {
+        let (failures, last) = self.failures;
+        let earliest = if failures > 0 { last.after(HURRIED_BACKOFF_MAX) } else { Instant::new(0) };
+        self.due = self.due.min(earliest);
+    }
+
+    /// Asks for the manifest's log start offset to rise.
+    pub fn delete_before(&mut self, offset: Offset) {
+        self.wanted_start = self.wanted_start.max(offset);
+    }
+
+    /// Notes that tiering was turned off.
+    pub fn close(&mut self) {
+        self.must_close = self.standing != Standing::Unused;
+    }
+
+    /// The problems to log since the last call.
+    pub fn take_problems(&mut self) -> Vec<String> {
+        core::mem::take(&mut self.problems)
+    }
+
+    /// The next step, if one is due.
+    pub fn next(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        let now = facts.now.instant;
+        self.note_waiting(facts);
+        self.deadline().filter(|due| *due <= now)?;
+        let half = facts.settings.interval / 2;
+        self.due = now.after(half + Duration::from_nanos(self.prng.below(half.as_nanos() as u64)));
+        match self.standing {
+            Standing::Unused if !facts.partition.settings.tiering.is_on() => None,
+            Standing::Unread | Standing::Unused => {
+                self.ask(PendingStep::Read, BucketOp::Get { key: self.keys.manifest() })
+            }
+            Standing::Absent => self.list(PendingStep::CheckFolder),
+            Standing::Unclaimed if facts.may_write => self.claim(facts),
+            Standing::Claimed if facts.may_write => self.keep_up(facts),
+            Standing::Unclaimed | Standing::Claimed | Standing::Fenced => None,
+        }
+    }
+
+    fn ask(&mut self, step: PendingStep, op: BucketOp) -> Option<TierStep> {
+        self.pending = Some(step);
+        Some(TierStep::Ask(op))
+    }
+
+    fn list(&mut self, step: PendingStep) -> Option<TierStep> {
+        self.ask(step, BucketOp::List { folder: self.keys.folder() })
+    }
+
+    fn write(&mut self, mut next: Manifest) -> Option<TierStep> {
+        (next.number, next.leader_epoch, next.writer) =
+            (next.number + 1, self.leader_epoch, self.writer);
+        let precondition =
+            self.version.clone().map_or(Precondition::Absent, Precondition::Unchanged);
+        let op = BucketOp::Put { key: self.keys.manifest(), bytes: next.encode(), precondition };
+        self.ask(PendingStep::Write(next), op)
+    }
+
+    /// Continues after [`TierStep::FindAborted`], and returns the upload. `None` means that the local
+    /// log cannot be read.
+    pub fn aborted_found(&mut self, aborted: Option<Vec<AbortedTransaction>>) -> Option<BucketOp> {
+        let Some(PendingStep::FindAborted(mut upload)) = self.pending.take() else {
+            unreachable!("no search was asked for")
+        };
+        upload.aborted = aborted?;
+        upload.aborted.retain(|_| !planted(Bug::UploadWithoutAborted));
+        self.pending = Some(PendingStep::Upload);
+        Some(BucketOp::Upload(upload))
+    }
+
+    /// Handles the result of [`TierStep::Ask`].
+    pub fn completed(&mut self, result: BucketResult, facts: &TierFacts<'_>) {
+        let (step, now) = (self.pending.take().expect("a request was made"), facts.now.instant);
+        // A store that only serves reads must not end the backoff.
+        let is_progress = !matches!(step, PendingStep::Read | PendingStep::CheckFolder);
+        let is_write = matches!(step, PendingStep::Write(_));
+        let doing = match step {
+            PendingStep::Read | PendingStep::CheckFolder => "read the manifest",
+            PendingStep::Write(_) => "write the manifest",
+            PendingStep::FindAborted(_) | PendingStep::Upload => "upload a segment",
+            PendingStep::FindOutcomes(_) => "end the uploaded transactions",
+            PendingStep::FindOrphans | PendingStep::Delete => "delete objects",
+        };
+        self.due = now;
+        let result = match result {
+            Err(_) if is_write && planted(Bug::TrustFailedManifestWrite) => {
+                Ok(BucketDone::Written(ObjectVersion(String::new())))
+            }
+            result => result,
+        };
+        let Err(error) = result.and_then(|done| self.succeeded(step, done, facts)) else {
+            self.failures.0 *= u32::from(!is_progress);
+            return;
+        };
+        if is_write {
+            self.standing = Standing::Unread;
+        }
+        if error != BucketError::Conflict {
+            self.problems.push(format!("cannot {doing}: {error}"));
+        }
+        let backoff = BACKOFF_MIN * (1 << self.failures.0.min(20));
+        self.failures = (self.failures.0.saturating_add(1), now);
+        let pause_max = if facts.is_held { HURRIED_BACKOFF_MAX } else { facts.settings.interval };
+        self.due = now.after(backoff.min(pause_max));
+        // The request may have left objects behind. Uploads go on meanwhile if it was a sweep.
+        self.sweep_at = now.after(2 * facts.settings.interval);
+    }
+
+    fn succeeded(
+        &mut self,
+        step: PendingStep,
+        done: BucketDone,
+        facts: &TierFacts<'_>,
+    ) -> Result<(), BucketError> {
+        match (step, done) {
+            (PendingStep::Read, BucketDone::Object(object)) => return self.manifest_read(object),
+            (PendingStep::CheckFolder, BucketDone::Names(names)) => {
+                return self.folder_checked(&names, facts);
+            }
+            (PendingStep::FindOutcomes(last), done) => {
+                return self.outcomes_found(&last, done, facts);
+            }
+            (PendingStep::Write(next), BucketDone::Written(version)) => self.written(next, version),
+            (PendingStep::Upload, BucketDone::Uploaded(it)) => self.uploaded = Some(it),
+            (PendingStep::FindOrphans, BucketDone::Names(names)) => self.swept(&names, facts),
+            (PendingStep::Delete, BucketDone::Done) => {}
+            (step, done) => unreachable!("{step:?} was answered by {done:?}"),
+        }
+        Ok(())
+    }
+
+    fn written(&mut self, next: Manifest, version: ObjectVersion) {
+        let mut before = self.manifest.as_ref().map(Manifest::names).unwrap_or_default();
+        before.append(&mut self.orphans);
+        self.doomed.extend(before.difference(&next.names()));
+        self.must_close &= !next.is_closed;
+        (self.manifest, self.version) = (Some(next), Some(version));
+        (self.standing, self.has_claimed) = (Standing::Claimed, true);
+    }
+}

@@ -1,0 +1,125 @@
+//! The work of a leader that has claimed the manifest.
+
+use super::{PendingStep, TierFacts, TierLeader, TierStep};
+use crate::config::TierMode;
+use crate::log::{FileKind, file_name};
+use crate::planted::{Bug, planted};
+use crate::tier::purge::DELETIONS_MAX;
+use crate::tier::{BucketOp, Manifest, SegmentName, SegmentUpload};
+use crate::types::Offset;
+
+/// Task intervals between two searches for orphans when nothing has failed: an hour by default.
+const INTERVALS_PER_SWEEP: u32 = 120;
+
+impl TierLeader {
+    pub(super) fn keep_up(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        if let Some(next) = self.changed_manifest(facts) {
+            return self.write(next);
+        }
+        if !self.doomed.is_empty() {
+            // If the request fails, the next sweep finds these segments again.
+            let names = core::iter::from_fn(|| self.doomed.pop_first()).take(DELETIONS_MAX / 2);
+            let keys = names.flat_map(|name| self.keys.segment(name)).collect();
+            return self.ask(PendingStep::Delete, BucketOp::Delete { keys });
+        }
+        if let Some(step) = self.find_lost_markers(facts) {
+            return Some(step);
+        }
+        if self.sweep_at <= facts.now.instant && !planted(Bug::LeaveOrphans) {
+            return self.list(PendingStep::FindOrphans);
+        }
+        let is_uploading = facts.partition.settings.tiering == TierMode::Uploading;
+        is_uploading.then(|| self.upload(facts)).flatten()
+    }
+
+    /// The manifest to write, if it has to change or to confirm orphans.
+    fn changed_manifest(&mut self, facts: &TierFacts<'_>) -> Option<Manifest> {
+        let (log, current) = (&facts.partition.log, self.manifest.as_ref().expect("it is claimed"));
+        let (mut next, is_on) = (current.clone(), facts.partition.settings.tiering.is_on());
+        self.must_close &= !current.is_closed;
+        if self.must_close || (current.is_closed && is_on) {
+            self.uploaded = None;
+            next.restart(log.start_offset(), self.must_close);
+        } else if is_on {
+            self.uploaded.take_if(|it| !(it.from..it.end).contains(&current.end));
+            self.uploaded.iter().for_each(|it| next.append(it, facts.now.trusted));
+            next.raise_start(self.wanted_start.max(expired(&next, facts)));
+            if next.end < log.start_offset() {
+                self.problems.push(format!(
+                    "the offsets from {} to {} are neither uploaded nor in the leader's log, so \
+                     consumers skip them",
+                    next.end,
+                    log.start_offset()
+                ));
+                next.end = log.start_offset();
+            }
+        }
+        (next != *current || !self.orphans.is_empty()).then_some(next)
+    }
+
+    pub(super) fn swept(&mut self, names: &[String], facts: &TierFacts<'_>) {
+        let named = self.manifest.as_ref().expect("it is claimed").names();
+        let found = names.iter().filter_map(|name| SegmentName::of_object(name));
+        self.orphans = found.filter(|name| !named.contains(name)).collect();
+        self.sweep_at = facts.now.instant.after(INTERVALS_PER_SWEEP * facts.settings.interval);
+    }
+
+    /// Begins the upload of the next segment whose records are final, durable and decided.
+    fn upload(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        let (partition, from) = (facts.partition, self.manifest.as_ref()?.end);
+        let Some(segment) = partition.log.sealed_after(from) else {
+            let (_, since) = self.waiting.front()?;
+            let is_late = facts.now.instant.since(*since) >= facts.settings.roll_after;
+            return is_late.then_some(TierStep::Roll);
+        };
+        if segment.end_offset > partition.last_stable().offset.min(partition.durable_end().offset) {
+            return None;
+        }
+        if !facts.may_upload {
+            return Some(TierStep::AwaitUpload);
+        }
+        let directory = partition.log.directory();
+        self.pending = Some(PendingStep::FindAborted(Box::new(SegmentUpload {
+            keys: self.keys.clone(),
+            leader_epoch: self.leader_epoch,
+            random: self.prng.next_u64(),
+            log_file: segment.path(directory, FileKind::Log),
+            log_file_bytes: segment.size.get(),
+            snapshot_file: directory
+                .join(&file_name(segment.end_offset, FileKind::ProducerSnapshot)),
+            offsets: from..segment.end_offset,
+            aborted: Vec::new(),
+            bytes_per_second: facts.settings.upload_bytes_per_second,
+        })));
+        Some(TierStep::FindAborted(from.max(segment.base_offset)))
+    }
+
+    /// Tracks since when each local segment has had records that are not uploaded.
+    pub(super) fn note_waiting(&mut self, facts: &TierFacts<'_>) {
+        let log = &facts.partition.log;
+        let from = self.manifest().map_or(Offset::ZERO, |it| it.end).max(log.start_offset());
+        if from >= log.end_offset() || facts.partition.settings.tiering != TierMode::Uploading {
+            return self.waiting.clear();
+        }
+        let first = log.segment_of(from).unwrap_or(from);
+        self.waiting.retain(|(base, _)| *base >= first);
+        let known = self.waiting.back().map(|(base, _)| *base);
+        let new = log.segment_bases().filter(|base| *base >= first && Some(*base) > known);
+        self.waiting.extend(new.map(|base| (base, facts.now.instant)));
+    }
+}
+
+/// The log start offset after retention. A local segment counts only if none of its records is
+/// uploaded, so no byte counts twice (KAFKA-20732).
+fn expired(manifest: &Manifest, facts: &TierFacts<'_>) -> Offset {
+    let (partition, now) = (facts.partition, facts.now.trusted);
+    let start = manifest.expired(&facts.retention, partition.log.bytes_from(manifest.end), now);
+    // Segments that will be uploaded stay until then, however long the bucket is away.
+    if partition.settings.tiering == TierMode::Uploading
+        || !manifest.segments_after(start).is_empty()
+    {
+        return start;
+    }
+    let visible = partition.high_watermark().offset;
+    start.max(partition.log.expired(&facts.retention, now, visible).start_offset)
+}

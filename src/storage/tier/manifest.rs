@@ -1,0 +1,232 @@
+//! A partition's manifest: the list of its uploaded segments, and the only truth about them.
+
+use std::collections::BTreeSet;
+
+use flatbuffers::FlatBufferBuilder;
+
+use super::envelope::{self, DAMAGED};
+use super::{SegmentName, UploadedSegment};
+use crate::formats::tier as format;
+use crate::log::{LeaderEpochs, RetentionLimits};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+const MAGIC: u64 = u64::from_le_bytes(*b"MILLMANI");
+/// Exclusive limit for decoded offsets and counters, so that adding to them cannot overflow.
+pub(super) const NUMBERS_BELOW: u64 = 1 << 61;
+/// Exclusive limit for a segment's size: its index has positions of 32 bits.
+pub(super) const SEGMENT_BYTES_BELOW: u64 = 1 << 32;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RemoteSegment {
+    pub name: SegmentName,
+    /// No record from this offset on is read from the segment.
+    pub end_offset: Offset,
+    pub bytes: u64,
+    pub first_timestamp: Timestamp,
+    /// Negative if no record has a timestamp.
+    pub largest_timestamp: Timestamp,
+    pub uploaded_at: Timestamp,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Manifest {
+    /// Rises with each write.
+    pub number: u64,
+    /// The epoch of the leader that may write, and a random number that it chose.
+    pub leader_epoch: LeaderEpoch,
+    pub writer: u64,
+    /// The log start offset.
+    pub start: Offset,
+    /// Uploads continue here. No record before it is needed from a local log.
+    pub end: Offset,
+    /// Ascending. Offsets between two segments have no records.
+    pub segments: Vec<RemoteSegment>,
+    pub epochs: LeaderEpochs,
+    /// Segments that a leader's log contradicted. They are neither read nor deleted.
+    pub set_aside: Vec<RemoteSegment>,
+    /// Set while tiering is turned off for the topic.
+    pub is_closed: bool,
+}
+
+impl Manifest {
+    /// Drops all segments, and continues at `start`.
+    pub(super) fn restart(&mut self, start: Offset, is_closed: bool) {
+        let Self { number, leader_epoch, writer, .. } = *self;
+        *self =
+            Self { number, leader_epoch, writer, start, end: start, is_closed, ..Self::default() };
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// The segments that end after `offset`.
+    pub fn segments_after(&self, offset: Offset) -> &[RemoteSegment] {
+        &self.segments[self.segments.partition_point(|it| it.end_offset <= offset)..]
+    }
+
+    /// The segments whose objects must stay.
+    pub fn names(&self) -> BTreeSet<SegmentName> {
+        self.segments.iter().chain(&self.set_aside).map(|segment| segment.name).collect()
+    }
+
+    pub(super) fn append(&mut self, uploaded: &UploadedSegment, now: Timestamp) {
+        let segment = uploaded.segment.filter(|segment| segment.end_offset > self.start);
+        self.segments.extend(segment.map(|it| RemoteSegment { uploaded_at: now, ..it }));
+        for (epoch, offset) in uploaded.epochs.entries() {
+            self.epochs.assign(*epoch, *offset);
+        }
+        self.end = uploaded.end;
+    }
+
+    pub(super) fn raise_start(&mut self, start: Offset) {
+        (self.start, self.end) = (self.start.max(start), self.end.max(start));
+        self.segments.retain(|segment| segment.end_offset > start);
+        self.epochs.truncate_start(self.start);
+    }
+
+    /// The log start offset after retention. `local_bytes` is the size of the records after `end`.
+    pub(super) fn expired(
+        &self,
+        limits: &RetentionLimits,
+        local_bytes: u64,
+        now: Timestamp,
+    ) -> Offset {
+        let age_max = limits.age_max.and_then(|age| i64::try_from(age.as_millis()).ok());
+        let horizon = age_max.map(|age| Timestamp::new(now.get().saturating_sub(age)));
+        let mut over =
+            limits.bytes_max.and_then(|max| (self.bytes() + local_bytes).checked_sub(max));
+        let mut start = self.start;
+        for segment in &self.segments {
+            over = over.and_then(|over| over.checked_sub(segment.bytes));
+            let newest = Some(segment.largest_timestamp).filter(|it| it.get() >= 0);
+            if over.is_none() && Some(newest.unwrap_or(segment.uploaded_at)) >= horizon {
+                break;
+            }
+            start = segment.end_offset;
+        }
+        start
+    }
+
+    /// The first offset at which a local log lacks or contradicts the uploaded records, if any.
+    pub(super) fn divergence(
+        &self,
+        (start, end): (Offset, Offset),
+        epochs: &LeaderEpochs,
+    ) -> Option<Offset> {
+        let differs = |offset: &Offset| {
+            let both = self.epochs.epoch_at(*offset).zip(epochs.epoch_at(*offset));
+            both.is_some_and(|(uploaded, local)| uploaded != local)
+        };
+        // Two logs that agree on a record's epoch agree on all earlier records.
+        let last = self.segments.last().map(|it| it.end_offset.plus(-1)).filter(|it| *it >= start);
+        if self.end <= end && !last.as_ref().is_some_and(differs) {
+            return None;
+        }
+        let changes =
+            self.epochs.entries().iter().chain(epochs.entries()).map(|it| it.1.max(start));
+        Some(changes.filter(differs).fold(end.min(self.end), Offset::min))
+    }
+
+    /// Gives up the records from `offset` on. Returns the number of segments that are set aside.
+    pub(super) fn cut(&mut self, offset: Offset) -> usize {
+        let is_lost = |it: &mut RemoteSegment| it.name.base_offset.max(self.start) >= offset;
+        let lost: Vec<_> = self.segments.extract_if(.., is_lost).collect();
+        if let Some(last) = self.segments.last_mut() {
+            last.end_offset = last.end_offset.min(offset);
+        }
+        (self.start, self.end) = (self.start.min(offset), offset);
+        self.epochs.truncate_end(offset);
+        self.set_aside.extend_from_slice(&lost);
+        lost.len()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut builder = FlatBufferBuilder::new();
+        let [segments, set_aside] = [&self.segments, &self.set_aside]
+            .map(|list| Some(builder.create_vector_from_iter(list.iter().map(encode_segment))));
+        let epochs = self.epochs.entries().iter();
+        let epochs = epochs.map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get()));
+        let epochs = Some(builder.create_vector_from_iter(epochs));
+        let arguments = format::ManifestArgs {
+            number: self.number,
+            leader_epoch: self.leader_epoch.get(),
+            writer: self.writer,
+            start_offset: self.start.get(),
+            end_offset: self.end.get(),
+            segments,
+            epochs,
+            set_aside,
+            is_closed: self.is_closed,
+        };
+        let table = format::Manifest::create(&mut builder, &arguments);
+        builder.finish(table, None);
+        envelope::seal(MAGIC, builder.finished_data())
+    }
+
+    /// # Errors
+    ///
+    /// The object is damaged or has an unknown version. The text continues a sentence about it.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let body = envelope::open(MAGIC, bytes)?;
+        let table = flatbuffers::root::<format::Manifest<'_>>(body).map_err(|_| DAMAGED)?;
+        let [segments, set_aside] = [table.segments(), table.set_aside()]
+            .map(|list| list.into_iter().flatten().map(decode_segment).collect());
+        let mut epochs = LeaderEpochs::default();
+        for it in table.epochs().into_iter().flatten() {
+            epochs.assign(LeaderEpoch::new(it.leader_epoch()), Offset::new(it.start_offset()));
+        }
+        let manifest = Self {
+            number: table.number(),
+            leader_epoch: LeaderEpoch::new(table.leader_epoch()),
+            writer: table.writer(),
+            start: Offset::new(table.start_offset()),
+            end: Offset::new(table.end_offset()),
+            segments,
+            epochs,
+            set_aside,
+            is_closed: table.is_closed(),
+        };
+        if manifest.is_possible() { Ok(manifest) } else { Err(DAMAGED.to_owned()) }
+    }
+
+    fn is_possible(&self) -> bool {
+        let fits = |it: &RemoteSegment| {
+            (Offset::ZERO..it.end_offset).contains(&it.name.base_offset)
+                && (self.start.plus(1)..=self.end).contains(&it.end_offset)
+                && it.bytes < SEGMENT_BYTES_BELOW
+        };
+        (Offset::ZERO..=self.end).contains(&self.start)
+            && self.end.get().cast_unsigned().max(self.number) < NUMBERS_BELOW
+            && self.segments.iter().all(fits)
+            && self.segments.is_sorted_by(|a, b| a.end_offset < b.end_offset)
+    }
+}
+
+fn encode_segment(segment: &RemoteSegment) -> format::Segment {
+    format::Segment::new(
+        segment.name.base_offset.get(),
+        segment.name.leader_epoch.get(),
+        segment.name.random,
+        segment.end_offset.get(),
+        segment.bytes,
+        segment.first_timestamp.get(),
+        segment.largest_timestamp.get(),
+        segment.uploaded_at.get(),
+    )
+}
+
+fn decode_segment(segment: &format::Segment) -> RemoteSegment {
+    RemoteSegment {
+        name: SegmentName {
+            base_offset: Offset::new(segment.base_offset()),
+            leader_epoch: LeaderEpoch::new(segment.leader_epoch()),
+            random: segment.random(),
+        },
+        end_offset: Offset::new(segment.end_offset()),
+        bytes: segment.bytes(),
+        first_timestamp: Timestamp::new(segment.first_timestamp()),
+        largest_timestamp: Timestamp::new(segment.largest_timestamp()),
+        uploaded_at: Timestamp::new(segment.uploaded_at()),
+    }
+}

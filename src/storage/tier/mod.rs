@@ -1,0 +1,31 @@
+//! Tiered storage: the objects in the bucket, and the state machines that upload, read and delete
+//! them. Requests to the bucket are data. `docs/tiered-storage.md` has the invariants.
+
+mod backup;
+mod bucket;
+mod envelope;
+mod keys;
+mod leader;
+mod manifest;
+mod meta;
+mod purge;
+mod reader;
+mod upload;
+mod uploaded_end;
+
+pub use self::backup::{BackedUpOffsets, BackupName, BackupRound, BackupWriter, ClusterBackup};
+pub use self::bucket::{
+    BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
+    ObjectWriter, Precondition, RangeRead, perform,
+};
+pub use self::keys::{ClusterKeys, MANIFEST, PartitionKeys, SegmentName};
+pub use self::leader::{TierFacts, TierLeader, TierStep};
+pub use self::manifest::{Manifest, RemoteSegment};
+pub use self::meta::SegmentMeta;
+pub use self::purge::TopicPurge;
+pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
+pub use self::upload::{SegmentSource, SegmentUpload, UploadedSegment, upload};
+pub use self::uploaded_end::{EndLookup, EndStep, UploadedEnd};
+
+#[cfg(test)]
+mod tests;

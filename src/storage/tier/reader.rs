@@ -1,0 +1,218 @@
+//! Runs reads and searches on uploaded segments. They are the queries of a local log, on a view of
+//! one segment whose bytes come from the bucket.
+
+use core::ops::Range;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::{
+    BucketDone, BucketOp, BucketResult, ChunkedObject, PartitionKeys, RangeRead, RemoteSegment,
+    SegmentMeta,
+};
+use crate::log::{Load, Log, Part, Parts, REMOTE_INDEX_INTERVAL_BYTES, ReadStep, SealedSegment};
+use crate::store::{LogQuery, ReadDone};
+use crate::types::{Offset, Position};
+
+/// Memory for the indexes of one shard's views. Those of searches in flight stay beyond it.
+const VIEWS_BYTES_MAX: usize = 32 << 20;
+/// A read this close to the end of a segment loads the view of the next one.
+const NEAR_END_BYTES: u64 = 32 << 20;
+/// The memory of a view without its indexes, roughly.
+const VIEW_BYTES_MIN: usize = 4 << 10;
+/// Bytes read in a search for a batch. One read usually reaches from an index entry to the next.
+const WINDOW_BYTES: u64 = REMOTE_INDEX_INTERVAL_BYTES * 3 / 2;
+
+#[derive(Debug)]
+pub struct RemoteRead {
+    pub keys: PartitionKeys,
+    pub segment: RemoteSegment,
+    /// The segment that a sequential reader needs next.
+    pub next: Option<RemoteSegment>,
+    /// Searches find no record before this offset.
+    pub log_start: Offset,
+    pub query: LogQuery,
+    pub bytes_per_second: u64,
+}
+
+#[derive(Debug)]
+pub enum ReaderOutput {
+    /// Pass the result and the number to [`RemoteReader::completed`].
+    Ask(u64, BucketOp),
+    /// The read with this id has ended. The error is a problem for the log.
+    Done(u64, Result<ReadDone, String>),
+}
+
+#[derive(Debug)]
+struct SegmentView {
+    log: Log,
+    object: Arc<ChunkedObject>,
+    memory_bytes: usize,
+    /// Orders the views by their last use.
+    used: u64,
+}
+
+#[derive(Debug)]
+enum ReaderRequest {
+    /// The `.meta` object with this key.
+    Meta(String, PartitionKeys, RemoteSegment),
+    Window(u64, Box<RemoteRead>, Load),
+    /// The bytes of the ranges that a finished query names.
+    Ranges(u64, ReadDone),
+}
+
+/// The remote reads of one shard. Each read ends with exactly one [`ReaderOutput::Done`].
+#[derive(Debug, Default)]
+pub struct RemoteReader {
+    /// By the key of the `.meta` object.
+    views: BTreeMap<String, SegmentView>,
+    /// The reads that wait for a `.meta` object, by its key.
+    loading: BTreeMap<String, Vec<(u64, Box<RemoteRead>)>>,
+    requests: BTreeMap<u64, ReaderRequest>,
+    last_number: u64,
+    reads: usize,
+    pub outputs: VecDeque<ReaderOutput>,
+}
+
+impl RemoteReader {
+    /// The number of reads that have not ended.
+    pub fn reads(&self) -> usize {
+        self.reads
+    }
+
+    pub fn start(&mut self, id: u64, read: Box<RemoteRead>) {
+        self.reads += 1;
+        self.run(id, read);
+    }
+
+    fn ask(&mut self, request: ReaderRequest, op: BucketOp) {
+        self.last_number += 1;
+        self.requests.insert(self.last_number, request);
+        self.outputs.push_back(ReaderOutput::Ask(self.last_number, op));
+    }
+
+    fn end(&mut self, id: u64, result: Result<ReadDone, String>) {
+        self.reads -= 1;
+        self.outputs.push_back(ReaderOutput::Done(id, result));
+    }
+
+    /// Returns a segment's object if its view is loaded, and otherwise begins to load the view.
+    fn load(&mut self, keys: &PartitionKeys, segment: RemoteSegment) -> Option<Arc<ChunkedObject>> {
+        let [_, key] = keys.segment(segment.name);
+        if let Some(view) = self.views.get_mut(&key) {
+            view.used = self.last_number;
+            return Some(Arc::clone(&view.object));
+        }
+        if !self.loading.contains_key(&key) {
+            self.loading.insert(key.clone(), Vec::new());
+            self.ask(
+                ReaderRequest::Meta(key.clone(), keys.clone(), segment),
+                BucketOp::Get { key },
+            );
+        }
+        None
+    }
+
+    fn run(&mut self, id: u64, mut read: Box<RemoteRead>) {
+        let [_, key] = read.keys.segment(read.segment.name);
+        let Some(object) = self.load(&read.keys, read.segment) else {
+            return self.loading.entry(key).or_default().push((id, read));
+        };
+        let (keys, next) = (read.keys.clone(), read.next);
+        let log = &mut self.views.get_mut(&key).expect("it is loaded").log;
+        log.set_view_start(read.log_start);
+        let bytes_per_second = read.bytes_per_second;
+        let (request, ranges) = match read.query.step(log) {
+            Ok(ReadStep::Done(mut done)) => match ranges_of(&mut done) {
+                ranges if ranges.is_empty() => return self.end(id, Ok(done)),
+                ranges => (ReaderRequest::Ranges(id, done), ranges),
+            },
+            Ok(ReadStep::Load(load @ Load::Bytes { position, len, .. })) => {
+                let end = object.bytes.min(position.get() + WINDOW_BYTES.max(len as u64));
+                (
+                    ReaderRequest::Window(id, read, load),
+                    core::iter::once(position.get()..end).collect(),
+                )
+            }
+            Ok(ReadStep::Load(load)) => unreachable!("a view has its {load:?}"),
+            Err(error) => return self.end(id, Err(format!("the object {}: {error}", object.key))),
+        };
+        let is_for_search = matches!(request, ReaderRequest::Window(..));
+        let is_near_end =
+            ranges.iter().any(|it: &Range<u64>| it.end + NEAR_END_BYTES >= object.bytes);
+        let next = next.filter(|_| is_near_end).and_then(|next| self.load(&keys, next));
+        let read = RangeRead { object, ranges, is_for_search, next, bytes_per_second };
+        self.ask(request, BucketOp::Read(Box::new(read)));
+    }
+
+    pub fn completed(&mut self, number: u64, result: BucketResult) {
+        match (self.requests.remove(&number).expect("a request was made"), result) {
+            (ReaderRequest::Meta(key, keys, segment), result) => {
+                let meta = SegmentMeta::of_result(result, &key, &segment);
+                let added = meta.map(|meta| self.add_view(&keys, &segment, meta));
+                for (id, read) in self.loading.remove(&key).unwrap_or_default() {
+                    match &added {
+                        Ok(()) => self.run(id, read),
+                        Err(problem) => self.end(id, Err(problem.clone())),
+                    }
+                }
+            }
+            (ReaderRequest::Window(id, ..) | ReaderRequest::Ranges(id, _), Err(error)) => {
+                self.end(id, Err(error.to_string()));
+            }
+            (ReaderRequest::Window(id, mut read, load), Ok(BucketDone::Bytes(bytes))) => {
+                read.query.loaded(load, bytes);
+                self.run(id, read);
+            }
+            (ReaderRequest::Ranges(id, mut done), Ok(BucketDone::Parts(loaded))) => {
+                parts_of(&mut done).into_iter().zip(loaded).for_each(|(parts, it)| *parts = it);
+                self.end(id, Ok(done));
+            }
+            (request, done) => unreachable!("{request:?} was answered by {done:?}"),
+        }
+    }
+
+    fn add_view(&mut self, keys: &PartitionKeys, segment: &RemoteSegment, meta: SegmentMeta) {
+        let SegmentMeta { base_offset, end_offset, bytes, indexes, aborted, .. } = meta;
+        let memory_bytes =
+            VIEW_BYTES_MIN + 2 * (indexes[0].len() + indexes[1].len()) + size_of_val(&*aborted);
+        let mut total = memory_bytes + self.views.values().map(|it| it.memory_bytes).sum::<usize>();
+        let searched = self.requests.values().filter_map(|request| match request {
+            ReaderRequest::Window(_, read, _) => Some(read.keys.segment(read.segment.name)),
+            ReaderRequest::Meta(..) | ReaderRequest::Ranges(..) => None,
+        });
+        let searched: BTreeSet<String> = searched.map(|[_, key]| key).collect();
+        let is_idle = |(key, _): &(&String, &SegmentView)| !searched.contains(*key);
+        while total > VIEWS_BYTES_MAX
+            && let Some((oldest, _)) =
+                self.views.iter().filter(is_idle).min_by_key(|(_, view)| view.used)
+        {
+            total -= self.views.remove(&oldest.clone()).expect("just found").memory_bytes;
+        }
+        let sealed = SealedSegment::new(base_offset, end_offset, Position::new(bytes));
+        let log = Log::remote_view(sealed, [&indexes[0], &indexes[1]], aborted);
+        let [key, meta_key] = keys.segment(segment.name);
+        let (chunk_bytes, crcs) = (meta.chunk_bytes.into(), meta.chunk_crcs);
+        let object = Arc::new(ChunkedObject { key, bytes, chunk_bytes, crcs });
+        self.views
+            .insert(meta_key, SegmentView { log, object, memory_bytes, used: self.last_number });
+    }
+}
+
+/// The lists of parts in a result that are not empty. On a view, each is one range of the object.
+fn parts_of(done: &mut ReadDone) -> Vec<&mut Parts> {
+    let mut all = match done {
+        ReadDone::Parts(parts) | ReadDone::WithAborted(parts, _) => vec![parts],
+        ReadDone::Runs(found) => found.runs.iter_mut().map(|run| &mut run.parts).collect(),
+        ReadDone::Found(_) | ReadDone::Header(_) => Vec::new(),
+    };
+    all.retain(|parts| !parts.is_empty());
+    all
+}
+
+fn ranges_of(done: &mut ReadDone) -> Vec<Range<u64>> {
+    let range = |parts: &mut Parts| match parts[..] {
+        [Part::File { position, len, .. }] => position..position + len,
+        _ => unreachable!("a view has one file and no memory"),
+    };
+    parts_of(done).into_iter().map(range).collect()
+}

@@ -1,0 +1,174 @@
+//! Copies a sealed segment to the bucket. It checks each batch and builds the indexes on the way, so
+//! it trusts no local file. It blocks, and runs on a thread of the driver.
+
+use core::ops::Range;
+
+use super::meta::CHUNK_BYTES;
+use super::{
+    BucketError, ObjectStore, ObjectWriter, PartitionKeys, Precondition, RemoteSegment,
+    SegmentMeta, SegmentName,
+};
+use crate::io::FileName;
+use crate::log::{AbortedTransaction, LeaderEpochs, RemoteIndexer};
+use crate::record::{Batch, Batches, BatchesEnd, Crc32c};
+use crate::types::{LeaderEpoch, Offset, Position, Timestamp};
+
+/// Bytes per read of the segment. Small reads keep commits on the same disk from waiting long.
+const WINDOW_BYTES: u64 = 256 << 10;
+
+#[derive(Debug)]
+pub struct SegmentUpload {
+    pub keys: PartitionKeys,
+    pub leader_epoch: LeaderEpoch,
+    pub random: u64,
+    pub log_file: FileName,
+    pub log_file_bytes: u64,
+    /// The producers at the segment's end. The file may be missing.
+    pub snapshot_file: FileName,
+    /// From the manifest's end to the segment's. Replicas roll at different offsets, so the segment
+    /// may begin earlier: those batches are left out.
+    pub offsets: Range<Offset>,
+    pub aborted: Vec<AbortedTransaction>,
+    pub bytes_per_second: u64,
+}
+
+#[derive(Debug)]
+pub struct UploadedSegment {
+    /// The offsets that were asked for begin here.
+    pub from: Offset,
+    pub end: Offset,
+    /// `None` if those offsets have no batches.
+    pub segment: Option<RemoteSegment>,
+    pub epochs: LeaderEpochs,
+}
+
+/// The local files of an upload.
+#[expect(clippy::missing_errors_doc, reason = "a read fails if the disk does")]
+pub trait SegmentSource {
+    /// Appends exactly the bytes `range` of the log file to `out`.
+    fn read(&mut self, range: Range<u64>, out: &mut Vec<u8>) -> Result<(), String>;
+
+    fn snapshot(&mut self) -> Option<Vec<u8>>;
+}
+
+/// The object that is being written, and the facts gathered about its batches.
+struct GrowingObject<'a> {
+    writer: Box<dyn ObjectWriter + 'a>,
+    segment: RemoteSegment,
+    indexer: RemoteIndexer,
+    epochs: LeaderEpochs,
+    /// The last one belongs to the chunk that is being filled.
+    crcs: Vec<Crc32c>,
+}
+
+impl<'a> GrowingObject<'a> {
+    fn begin(
+        store: &'a dyn ObjectStore,
+        order: &SegmentUpload,
+        first: &Batch<'_>,
+    ) -> Result<Self, BucketError> {
+        let base_offset = first.header().base_offset;
+        let name =
+            SegmentName { base_offset, leader_epoch: order.leader_epoch, random: order.random };
+        let segment = RemoteSegment {
+            name,
+            end_offset: base_offset,
+            bytes: 0,
+            first_timestamp: first.header().first_timestamp(),
+            largest_timestamp: Timestamp::NONE,
+            uploaded_at: Timestamp::NONE,
+        };
+        let writer = store.create(&order.keys.segment(name)[0])?;
+        let (indexer, epochs) = Default::default();
+        Ok(Self { writer, segment, indexer, epochs, crcs: Vec::new() })
+    }
+
+    fn add(&mut self, batch: &Batch<'_>) -> Result<(), BucketError> {
+        let (header, segment) = (batch.header(), &mut self.segment);
+        self.indexer.add(header, segment.name.base_offset);
+        self.epochs.assign(header.leader_epoch, header.base_offset);
+        segment.end_offset = header.next_offset();
+        segment.largest_timestamp = segment.largest_timestamp.max(header.max_timestamp);
+        let mut rest = batch.bytes();
+        while !rest.is_empty() {
+            let filled = (segment.bytes % u64::from(CHUNK_BYTES)) as usize;
+            self.crcs.extend((filled == 0).then(Crc32c::new));
+            let (piece, later) = rest.split_at(rest.len().min(CHUNK_BYTES as usize - filled));
+            self.crcs.last_mut().expect("one for each chunk begun").update(piece);
+            (segment.bytes, rest) = (segment.bytes + piece.len() as u64, later);
+        }
+        self.writer.write(batch.bytes())
+    }
+
+    fn finish(
+        self,
+        store: &dyn ObjectStore,
+        order: &SegmentUpload,
+        producer_snapshot: Vec<u8>,
+    ) -> Result<(RemoteSegment, LeaderEpochs), BucketError> {
+        self.writer.finish()?;
+        let RemoteSegment { name, end_offset, bytes, .. } = self.segment;
+        let meta = SegmentMeta {
+            base_offset: name.base_offset,
+            end_offset,
+            bytes,
+            chunk_bytes: CHUNK_BYTES,
+            chunk_crcs: self.crcs.into_iter().map(Crc32c::value).collect(),
+            indexes: self.indexer.finish(name.base_offset, end_offset, Position::new(bytes)),
+            aborted: order.aborted.clone(),
+            producer_snapshot,
+        };
+        store.put(&order.keys.segment(name)[1], meta.encode(), Precondition::None)?;
+        Ok((self.segment, self.epochs))
+    }
+}
+
+/// Writes a segment's two objects.
+///
+/// # Errors
+///
+/// The segment cannot be read or is damaged, or the store fails.
+pub fn upload(
+    store: &dyn ObjectStore,
+    source: &mut dyn SegmentSource,
+    order: &SegmentUpload,
+) -> Result<UploadedSegment, BucketError> {
+    let (file, size) = (&order.log_file, order.log_file_bytes);
+    let damaged = |at: u64| BucketError::Failed(format!("{file} is damaged at byte {at}"));
+    let (mut window, mut read) = (Vec::new(), 0);
+    let (mut object, mut next) = (None::<GrowingObject<'_>>, Offset::ZERO);
+    while read < size {
+        let (window_start, end) = (read - window.len() as u64, size.min(read + WINDOW_BYTES));
+        let unreadable = |why| BucketError::Failed(format!("{file} cannot be read: {why}"));
+        source.read(read..end, &mut window).map_err(unreadable)?;
+        read = end;
+        let (mut batches, mut position) = (Batches::new(&window), window_start);
+        for batch in batches.by_ref() {
+            // The checksum does not cover the base offset.
+            let header = batch.header();
+            let is_in_place = (next..order.offsets.end).contains(&header.base_offset)
+                && (header.base_offset..order.offsets.end).contains(&header.last_offset())
+                && order.offsets.end.get() - header.base_offset.get() <= i64::from(u32::MAX);
+            if !is_in_place || !batch.checksum_holds() {
+                return Err(damaged(position));
+            }
+            (next, position) = (header.next_offset(), position + batch.bytes().len() as u64);
+            if next > order.offsets.start && object.is_none() {
+                object = Some(GrowingObject::begin(store, order, &batch)?);
+            }
+            object.as_mut().map_or(Ok(()), |object| object.add(&batch))?;
+        }
+        match batches.end() {
+            Some(BatchesEnd::Exact) => {}
+            Some(BatchesEnd::Partial { bytes_needed })
+                if position + bytes_needed as u64 <= size => {}
+            _ => return Err(damaged(position)),
+        }
+        window.drain(..(position - window_start) as usize);
+    }
+    let finish =
+        |it: GrowingObject<'_>| it.finish(store, order, source.snapshot().unwrap_or_default());
+    let (segment, epochs) = object.map(finish).transpose()?.unzip();
+    let (from, end) = (order.offsets.start, order.offsets.end);
+    Ok(UploadedSegment { from, end, segment, epochs: epochs.unwrap_or_default() })
+}

@@ -1,0 +1,73 @@
+//! Finds the end of a partition's uploaded records and the producers there, so that an empty log can
+//! begin at that offset.
+
+use super::{
+    BucketDone, BucketOp, BucketResult, Manifest, PartitionKeys, RemoteSegment, SegmentMeta,
+};
+use crate::partition::Producers;
+use crate::types::{LeaderEpoch, Now, Offset};
+
+#[derive(Debug)]
+pub struct UploadedEnd {
+    pub offset: Offset,
+    /// `None` if the bucket does not have them.
+    pub producers: Option<Producers>,
+    /// The epoch of the last leader that has compared its log with the manifest.
+    pub leader_epoch: LeaderEpoch,
+}
+
+#[derive(Debug)]
+pub enum EndStep {
+    Ask(BucketOp),
+    /// `None` if the partition has no manifest. The error is a problem for the log.
+    Done(Result<Option<UploadedEnd>, String>),
+}
+
+/// A lookup in progress. It makes one request at a time.
+#[derive(Debug)]
+pub struct EndLookup {
+    keys: PartitionKeys,
+    /// Known once the manifest is read: its last segment and its leader epoch.
+    last: Option<(RemoteSegment, LeaderEpoch)>,
+}
+
+impl EndLookup {
+    pub fn begin(keys: PartitionKeys) -> (Self, BucketOp) {
+        let key = keys.manifest();
+        (Self { keys, last: None }, BucketOp::Get { key })
+    }
+
+    pub fn completed(&mut self, result: BucketResult, now: Now) -> EndStep {
+        let Some((segment, leader_epoch)) = self.last else { return self.manifest_read(result) };
+        let [_, key] = self.keys.segment(segment.name);
+        if let Err(error) = &result {
+            return EndStep::Done(Err(error.to_string()));
+        }
+        // The snapshot of a segment that was cut belongs to a later offset. A leader does without
+        // the producers of a damaged object, rather than give up all uploaded records.
+        let meta = SegmentMeta::of_result(result, &key, &segment).ok();
+        let meta = meta.filter(|meta| meta.end_offset == segment.end_offset);
+        let producers = meta.and_then(|it| Producers::from_snapshot(&it.producer_snapshot, now));
+        EndStep::Done(Ok(Some(UploadedEnd { offset: segment.end_offset, producers, leader_epoch })))
+    }
+
+    fn manifest_read(&mut self, result: BucketResult) -> EndStep {
+        let manifest = match result {
+            Ok(BucketDone::Object(Some((bytes, _)))) => Manifest::decode(&bytes)
+                .map_err(|what| format!("the object {} {what}", self.keys.manifest())),
+            Ok(_) => return EndStep::Done(Ok(None)),
+            Err(error) => Err(error.to_string()),
+        };
+        let Manifest { segments, end, leader_epoch, is_closed, .. } = match manifest {
+            Ok(manifest) => manifest,
+            Err(problem) => return EndStep::Done(Err(problem)),
+        };
+        let Some(last) = segments.last().filter(|last| last.end_offset == end) else {
+            let end = UploadedEnd { offset: end, producers: None, leader_epoch };
+            return EndStep::Done(Ok(Some(end).filter(|_| !is_closed)));
+        };
+        self.last = Some((*last, leader_epoch));
+        let [_, key] = self.keys.segment(last.name);
+        EndStep::Ask(BucketOp::Get { key })
+    }
+}

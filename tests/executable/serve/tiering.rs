@@ -1,0 +1,446 @@
+//! Tiered storage on one broker, with a directory as the bucket. `tests/chaos/cases/tiering.py` has
+//! S3 and clusters.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use millstream::protocol::ErrorCode;
+use millstream_testing::client::Client;
+use millstream_testing::command::{PATIENCE, failure};
+use millstream_testing::folder::{Folder, content};
+use millstream_testing::node::Node;
+use millstream_testing::requests::with_fetch;
+use serde_json::Value;
+
+use super::starting::{refused, started};
+
+const MEBIBYTE: usize = 1 << 20;
+
+/// A broker whose topic `t` is tiered and keeps nothing locally that is uploaded.
+struct Tiered {
+    node: Node,
+    bucket: Folder,
+    /// All values so far, one in each line.
+    written: String,
+}
+
+fn options(bucket: &Path) -> Vec<String> {
+    let url = format!("remote.log.storage.url=file://{}", bucket.display());
+    let settings = [
+        "remote.log.storage.system.enable=true",
+        &url,
+        "remote.log.manager.task.interval.ms=50",
+        "log.retention.check.interval.ms=50",
+        "checkpoint.interval.ms=100",
+        "share.coordinator.state.topic.num.partitions=1",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ];
+    settings.into_iter().flat_map(|it| ["--set", it]).map(str::to_owned).collect()
+}
+
+fn start_in(folder: Folder, bucket: &Path) -> Node {
+    Node::start_in(folder, &options(bucket).iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < PATIENCE, "waited in vain for {what}");
+        thread::sleep(Duration::from_millis(30));
+    }
+}
+
+impl Tiered {
+    fn start(segment_bytes: usize) -> Self {
+        let bucket = Folder::temporary();
+        fs::create_dir(bucket.path().join("root")).unwrap();
+        let node = start_in(Folder::temporary(), &bucket.path().join("root"));
+        let tiered = Self { node, bucket, written: String::new() };
+        let size = segment_bytes.to_string();
+        let settings = [
+            ("remote.storage.enable", "true"),
+            ("local.retention.bytes", "0"),
+            ("segment.bytes", &size),
+        ];
+        tiered.client().ensure_topic("t", 1, &settings).unwrap();
+        tiered
+    }
+
+    fn client(&self) -> Client {
+        Client::connect(self.node.bootstrap().parse().unwrap())
+    }
+
+    /// Writes records of 1 KiB, each with its offset.
+    fn write(&mut self, bytes: usize) {
+        let first = self.end();
+        let lines: String =
+            (first..first + bytes as i64 / 1024).map(|it| format!("{it:01023}\n")).collect();
+        self.node.produce(&["t", "--batch-bytes", "100000"], lines.as_bytes());
+        self.written += &lines;
+    }
+
+    fn end(&self) -> i64 {
+        self.written.len() as i64 / 1024
+    }
+
+    fn offset(&self, name: &str) -> Option<i64> {
+        let described: Value =
+            serde_json::from_slice(&self.node.run(&["topics", "describe", "t", "--json"])).unwrap();
+        described["partitions"][0][name].as_i64()
+    }
+
+    fn wait_for_offset(&self, name: &str, least: i64) -> i64 {
+        eventually(name, || self.offset(name) >= Some(least));
+        self.offset(name).unwrap()
+    }
+
+    /// Closes the active segment, and waits until the local log is empty.
+    fn upload_all(&self) {
+        self.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+        self.wait_for_offset("local_start_offset", self.end());
+        self.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1h"]);
+    }
+
+    /// Leaves a transaction open that has at least `records` records.
+    fn abandon_transaction(&self, id: &str, records: usize) {
+        let options = ["produce", "t", "--transactional-id", id, "--batch-bytes", "100000"];
+        let mut producer = self.node.command(&options).stdin(Stdio::piped()).spawn().unwrap();
+        let never = format!("{:01023}\n", -1).repeat(records + 100);
+        producer.stdin.as_mut().unwrap().write_all(never.as_bytes()).unwrap();
+        self.wait_for_offset("end_offset", records as i64);
+        producer.kill().and_then(|()| producer.wait()).unwrap();
+    }
+
+    fn lose_disk(&mut self) {
+        self.node.stop();
+        let directory = self.node.data().join("t-0");
+        content(&directory).into_iter().for_each(|(path, _)| fs::remove_file(path).unwrap());
+        fs::write(directory.join("set-aside"), "").unwrap();
+        self.node.restart();
+    }
+
+    fn set(&self, settings: &[&str]) {
+        self.node.run(&[&["configs", "set", "--topic", "t"], settings].concat());
+    }
+
+    fn assert_reads_from(&self, start: i64, options: &[&str]) {
+        let read = self.node.run(&[&["consume", "t"], options].concat());
+        let wanted = &self.written.as_bytes()[start as usize * 1024..];
+        assert!(
+            read == wanted,
+            "{} bytes instead of {} with {options:?}",
+            read.len(),
+            wanted.len()
+        );
+    }
+
+    fn objects(&self, suffix: &str) -> Vec<PathBuf> {
+        objects(self.bucket.path(), suffix)
+    }
+
+    fn fetch_error(&self, offset: i64) -> Option<ErrorCode> {
+        with_fetch("t", offset, 0, |fetch| {
+            self.client().ask(11, fetch, |answer| {
+                let topic = answer.responses.iter().next().unwrap();
+                ErrorCode::from_code(topic.partitions.iter().next().unwrap().error_code)
+            })
+        })
+    }
+
+    fn wait_for_log(&self, words: &str) {
+        eventually(words, || self.node.last_words().contains(words));
+    }
+
+    fn wait_for_failed_fetch(&self, offset: i64, cause: &str) {
+        eventually("a retriable error", || match self.fetch_error(offset).unwrap() {
+            ErrorCode::None => false,
+            ErrorCode::KafkaStorageError => true,
+            other => panic!("{other:?}"),
+        });
+        self.wait_for_log(cause);
+    }
+}
+
+/// Files may vanish while they are listed.
+fn objects(folder: &Path, suffix: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let below = |path: PathBuf| if path.is_dir() { objects(&path, suffix) } else { vec![path] };
+    let mut found: Vec<_> =
+        paths.flat_map(below).filter(|it| it.to_str().unwrap().ends_with(suffix)).collect();
+    found.sort();
+    found
+}
+
+#[test]
+fn uploaded_records_are_read_searched_and_deleted_like_local_ones() {
+    // The first segment has three chunks.
+    let mut it = Tiered::start(9 * MEBIBYTE);
+    it.write(10 * MEBIBYTE);
+    thread::sleep(Duration::from_millis(5));
+    let between = it.end();
+    it.write(MEBIBYTE);
+    let local_start = it.wait_for_offset("local_start_offset", 1);
+    assert_eq!(it.offset("start_offset"), Some(0));
+    assert_eq!(it.offset("last_uploaded_offset"), Some(local_start - 1));
+    it.assert_reads_from(0, &[]);
+    it.upload_all();
+    it.node.restart();
+    it.write(4096);
+    it.assert_reads_from(4321, &["--from", "4321"]);
+    let time =
+        it.node.run(&["consume", "t", "--from", &between.to_string(), "-n", "1", "--format", "%t"]);
+    it.assert_reads_from(between, &["--from", &format!("@{}", String::from_utf8(time).unwrap())]);
+    let count = it.end().to_string();
+    it.assert_reads_from(0, &["--share-group", "workers", "--from", "beginning", "-n", &count]);
+    let metrics = it.node.metrics();
+    let uploaded: u64 = it.objects(".log").iter().map(|it| fs::metadata(it).unwrap().len()).sum();
+    assert_eq!(metrics["millstream_topic_tiered_bytes{topic=\"t\"}"], uploaded as f64);
+    assert!(metrics["millstream_tiered_read_bytes_total"] > uploaded as f64, "{metrics:?}");
+    assert_eq!(metrics["millstream_tiered_failures_total"], 0.0);
+
+    it.node.run(&["topics", "trim", "t", "--before", "5000", "--execute"]);
+    it.node.restart();
+    eventually("the log start", || it.fetch_error(4999) == Some(ErrorCode::OffsetOutOfRange));
+    it.assert_reads_from(5000, &[]);
+    it.set(&["retention.bytes=1000000"]);
+    assert_eq!(it.wait_for_offset("start_offset", local_start), local_start);
+    eventually("one segment to go", || {
+        it.objects(".log").len() == 1 && it.objects(".meta").len() == 1
+    });
+    it.assert_reads_from(local_start, &[]);
+    it.set(&["retention.ms=1"]);
+    eventually("the other to go", || it.objects(".log").is_empty());
+    it.assert_reads_from(it.end() - 4, &[]);
+}
+
+#[test]
+fn aborted_records_stay_hidden_when_their_marker_is_in_a_later_segment() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.abandon_transaction("a", 2500);
+    assert_eq!(it.offset("last_uploaded_offset"), None, "an open transaction is not uploaded");
+    it.node.produce(&["t", "--transactional-id", "a"], b"kept\n");
+    it.write(2 * MEBIBYTE);
+    it.wait_for_offset("local_start_offset", 3001);
+    let read = it.node.run(&["consume", "t", "--isolation", "read_committed"]);
+    assert!(read == format!("kept\n{}", it.written).as_bytes(), "{} bytes", read.len());
+}
+
+#[test]
+fn a_bucket_that_is_away_or_damaged_loses_nothing_and_resets_no_consumer() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.write(3 * MEBIBYTE);
+    it.upload_all();
+    let (uploaded, [root, away]) =
+        (it.end(), ["root", "away"].map(|name| it.bucket.path().join(name)));
+    fs::rename(&root, &away).unwrap();
+    it.node.restart();
+    it.write(3 * MEBIBYTE);
+    it.wait_for_failed_fetch(0, "root: No such file or directory");
+    assert_eq!(it.offset("local_start_offset"), Some(uploaded));
+    it.assert_reads_from(uploaded, &["--from", &uploaded.to_string()]);
+    eventually("a lag", || {
+        it.node.metrics()["millstream_topic_upload_lag_seconds{topic=\"t\"}"] > 0.0
+    });
+    fs::rename(&away, &root).unwrap();
+    it.wait_for_offset("local_start_offset", uploaded + 1);
+
+    for suffix in [".log", ".meta", "manifest"] {
+        it.node.stop();
+        let object = it.objects(suffix).remove(0);
+        let intact = fs::read(&object).unwrap();
+        let mut damaged = intact.clone();
+        damaged[intact.len() / 2] ^= 1;
+        fs::write(&object, damaged).unwrap();
+        it.node.restart();
+        it.wait_for_failed_fetch(0, &format!("{suffix} is damaged"));
+        it.node.stop();
+        fs::remove_file(&object).unwrap();
+        it.node.restart();
+        it.wait_for_failed_fetch(0, &format!("{suffix} is missing"));
+        fs::write(&object, intact).unwrap();
+    }
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn turning_it_off_or_deleting_the_topic_empties_the_bucket() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.write(2 * MEBIBYTE);
+    it.upload_all();
+    let off = ["configs", "set", "--topic", "t", "remote.storage.enable=false"];
+    assert!(it.node.refuse(&off).contains("remote.log.delete.on.disable=true"));
+    it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
+    eventually("the segments to go", || it.objects(".log").is_empty());
+    let start = it.end();
+    it.write(2 * MEBIBYTE);
+    it.set(&["remote.storage.enable=true"]);
+    it.upload_all();
+    it.assert_reads_from(start, &[]);
+
+    it.set(&["remote.log.copy.disable=true", "local.retention.bytes=-2"]);
+    let uploaded = it.objects(".log");
+    it.write(2 * MEBIBYTE);
+    it.assert_reads_from(start, &[]);
+    assert_eq!(it.objects(".log"), uploaded);
+    let uploaded_end = it.offset("last_uploaded_offset").unwrap() + 1;
+    it.node.restart();
+    it.set(&["retention.ms=1"]);
+    it.wait_for_offset("start_offset", uploaded_end + 1);
+
+    // The deletion outlasts a restart during which the bucket is away.
+    let [root, away] = ["root", "away"].map(|name| it.bucket.path().join(name));
+    fs::rename(&root, &away).unwrap();
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    (0..2).for_each(|_| it.node.restart());
+    fs::rename(&away, &root).unwrap();
+    eventually("an empty bucket", || {
+        let stay = [".lock", "/cluster/", "/offsets/", "/heartbeat"];
+        let stays = |path: &str| stay.iter().any(|part| path.contains(part));
+        it.objects("").iter().all(|it| stays(it.to_str().unwrap()))
+    });
+}
+
+#[test]
+fn a_partition_that_lost_its_disk_continues_after_its_uploaded_records() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.write(2 * MEBIBYTE);
+    it.upload_all();
+    it.node.produce(&["t"], b"never uploaded\n");
+    let meta = it.objects(".meta").pop().unwrap();
+    let intact = fs::read(&meta).unwrap();
+    fs::write(&meta, "damaged").unwrap();
+    it.lose_disk();
+    assert_eq!(it.wait_for_offset("end_offset", 1), it.end());
+    fs::write(&meta, intact).unwrap();
+    it.write(MEBIBYTE);
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.abandon_transaction("a", 300);
+    let kept = format!("{:01023}\n", 7).repeat(1200);
+    it.node.produce(&["t", "--transactional-id", "b", "--batch-bytes", "100000"], kept.as_bytes());
+    it.node.produce(&["t", "--transactional-id", "a"], b"never uploaded\n");
+    let uploaded_end = it.wait_for_offset("last_uploaded_offset", 1) + 1;
+    it.lose_disk();
+    it.wait_for_offset("end_offset", uploaded_end + 2);
+    it.node.produce(&["t", "--transactional-id", "a"], b"later\n");
+    let read = it.node.run(&["consume", "t", "--isolation", "read_committed"]);
+    let (earlier, later) = read.split_at(read.len() - 6);
+    assert_eq!(later, b"later\n");
+    assert!(earlier.len() > 500 * 1024 && kept.as_bytes().starts_with(earlier), "{}", read.len());
+}
+
+#[test]
+fn a_lost_broker_is_restored_from_its_bucket() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.write(2 * MEBIBYTE);
+    it.upload_all();
+    it.node.produce(&["t"], b"never uploaded\n");
+    it.node.run(&["consume", "t", "--group", "early", "--from", "beginning", "-n", "100"]);
+    it.node.run(&["consume", "t", "--group", "late", "--from", "beginning", "-n", "2049"]);
+    it.node.run(&["topics", "create", "plain", "--partitions", "2", "--set", "retention.ms=777"]);
+    it.node.run(&["quotas", "set", "--client-id", "batch", "producer_byte_rate=4321"]);
+    let (folder, root) = (Folder::temporary(), it.bucket.path().join("root"));
+    let restore = |more: &[&str]| {
+        let mut command = millstream_testing::command::millstream(&["restore", "--data"]);
+        command.arg(folder.path().join("data")).args(options(&root)).args(more);
+        command
+    };
+    let report = |more: &[&str]| -> Value {
+        let output = restore(more).arg("--json").output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    eventually("a backup", || {
+        let plan = report(&[]);
+        plan["lowered_offsets"] == 1 && plan["partitions"][0]["topic"] == "plain"
+    });
+    let refusal = restore(&["--execute"]).output().unwrap();
+    let said = String::from_utf8(refusal.stderr).unwrap();
+    assert!(!refusal.status.success() && said.contains("still writes to the bucket"), "{said}");
+    assert!(failure(restore(&["--backup", "999"])).contains("there is no such backup"));
+    assert!(!folder.path().join("data").exists());
+    it.node.stop();
+
+    let result = report(&["--execute"]);
+    assert_eq!(
+        (&result["groups"], &result["partitions"][2]["end_offset"]),
+        (&2.into(), &2048.into())
+    );
+    assert!(failure(restore(&["--execute"])).contains("is not empty"));
+    it.node = start_in(folder, &root);
+    it.write(MEBIBYTE);
+    it.assert_reads_from(0, &[]);
+    it.assert_reads_from(100, &["--group", "early", "-n", "2972"]);
+    it.assert_reads_from(2048, &["--group", "late", "-n", "1024"]);
+    let shown = |command: &[&str]| String::from_utf8(it.node.run(command)).unwrap();
+    assert!(shown(&["topics", "describe", "plain"]).contains("777"));
+    assert!(shown(&["quotas", "list", "--json"]).contains("4321"));
+    it.upload_all();
+}
+
+#[test]
+fn settings_that_would_lose_records_are_refused() {
+    let mut it = Tiered::start(MEBIBYTE);
+    for (settings, words) in [
+        (&["cleanup.policy=compact"][..], "a compacted topic cannot be tiered"),
+        (&["retention.ms=5", "local.retention.ms=6"], "must not be more than retention.ms"),
+        (
+            &["retention.bytes=5", "local.retention.bytes=-1"],
+            "must not be more than retention.bytes",
+        ),
+        (&["remote.log.copy.disable=true"], "local.retention.bytes must be -2 or equal"),
+    ] {
+        let said = it.node.refuse(&[&["configs", "set", "--topic", "t"], settings].concat());
+        assert!(said.contains(words), "{said}");
+    }
+    it.node.stop();
+    let (folder, data) = (Folder::temporary(), it.node.data());
+    let said = refused(&folder, &["--data", data.to_str().unwrap()]);
+    assert!(said.contains("topic t is tiered, but tiered storage is off"), "{said}");
+    let mut export = millstream_testing::command::millstream(&["migrate", "export", "--data"]);
+    export.arg(&data);
+    let said = failure(export);
+    assert!(said.contains("topic t uses tiered storage"), "{said}");
+
+    let on = ["--set", "remote.log.storage.system.enable=true"];
+    assert!(refused(&folder, &on).contains("set remote.log.storage.url"));
+    let said =
+        refused(&folder, &[&on[..], &["--set", "remote.log.storage.url=s3://a/../b"]].concat());
+    assert!(said.contains("expected file:///DIRECTORY, or s3://BUCKET/PREFIX"), "{said}");
+    let login = ["--set", "remote.log.storage.url=s3://key:hunter2@bucket"];
+    assert!(!refused(&folder, &[on, login].concat()).contains("hunter2"));
+    let plain = started(&folder, &[]);
+    let mut client = Client::connect(plain.address);
+    let said = client.ensure_topic("u", 1, &[("remote.storage.enable", "true")]).unwrap_err();
+    assert!(said.contains("got 40: ") && said.contains("which is off"), "{said}");
+}
+
+/// `tests/released/make-tiered` keeps a data directory and its bucket.
+#[test]
+fn the_bucket_of_format_9_is_read() {
+    let (folder, kept) = (Folder::temporary(), "tests/released/format-9/tiered.tar.zst");
+    let (archive, bucket) = (folder.path().join("tiered.tar"), folder.path().join("bucket"));
+    fs::write(&archive, zstd::decode_all(fs::File::open(kept).unwrap()).unwrap()).unwrap();
+    assert!(
+        Command::new("tar")
+            .args(["-S", "-xf"])
+            .arg(archive)
+            .current_dir(folder.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let node = start_in(folder, &bucket);
+    let numbers: String = (1..=5000).map(|it| format!("{it}\n")).collect();
+    assert!(node.run(&["consume", "old", "--isolation", "read_committed"]) == numbers.as_bytes());
+    assert!(node.metrics()["millstream_tiered_read_bytes_total"] > 0.0);
+}
