@@ -74,6 +74,7 @@ LONG = [
         MILLSTREAM_PREVIOUS=$(tests/released/build 074560c)
         export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS
         for release in 3.7.2 3.8.1 3.9.1 4.0.1 4.1.1; do tests/chaos/earlier-kafka $release; done
+        tests/chaos/object-stores seaweedfs kafka
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"
         tests/chaos/figures "$MILLSTREAM" kill --rounds 200

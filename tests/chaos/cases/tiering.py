@@ -1,0 +1,212 @@
+"""Tiered storage on real S3 servers, and beside Kafka with its own plugin."""
+
+import re
+import shutil
+
+import admin
+import batches
+import clients
+import faults
+import wire
+from cases import case
+from cases.failover import for_clients, records
+from cluster import PATIENT, expect, say
+from data import Data
+from judge import Traffic
+from nodes import KafkaNode
+from stores import SECRET, Minio, Seaweed, installed
+
+EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, MAX_TIMESTAMP = -4, -5, -6, -3
+TIERED = {"remote.storage.enable": "true", "local.retention.bytes": 0, "segment.bytes": 1 << 20}
+BACKUP = re.compile("/(cluster/|offsets/|heartbeat$)")
+EAGER = {
+    "remote.log.manager.task.interval.ms": 200, "log.retention.check.interval.ms": 200,
+    "checkpoint.interval.ms": 500, "remote.log.upload.interval.max.ms": 1000,
+}
+
+
+def listed(node, topic, which):
+    topics = [{"name": topic, "partitions": [{"timestamp": which}]}]
+    return node.call("ListOffsets", 11, replica_id=-1, topics=topics, timeout_ms=30_000).topics[0].partitions[0]
+
+
+def wait_uploaded(cluster, topic):
+    """Waits until the present records of the first partition have left the leader's disk."""
+    end = admin.offset(cluster, topic)
+    cluster.wait(f"{topic} to be uploaded", lambda: listed(cluster.leader(topic), topic, EARLIEST_LOCAL).offset >= end)
+    return end
+
+
+def read_by_clients(cluster, topic, count):
+    """Java and librdkafka read the same records from the beginning."""
+    bootstrap, outputs = for_clients(cluster, cluster.live("broker")[0]), []
+    for name in ("java", "confluent"):
+        clients.consume(name, bootstrap, topic, count, cluster.folder / name)
+        outputs.append(sorted((cluster.folder / name).read_bytes().splitlines()))
+    expect("the records that the clients read", (len(outputs[0]), outputs[0] == outputs[1]), (count, True))
+
+
+def empty_and_refill(cluster, node, topic):
+    """An emptied broker copies none of the uploaded records, and serves them when it leads."""
+    end = wait_uploaded(cluster, topic)
+    node.kill()
+    cluster.wait("another leader", lambda: cluster.leader(topic) is not node)
+    shutil.rmtree(node.data)
+    cluster.start(node)
+    cluster.wait("the skip", lambda: node.says(f"{topic}-0: the log begins at {end}, after the records in tiered"))
+    expect("the copied batches", batches.stored(node.replica(topic, 0) or node.data), [])
+    admin.elect_preferred(cluster)
+
+
+def serve_from(cluster, store):
+    cluster.settings |= store.settings() | EAGER
+    cluster.start(*(cluster.add(number) for number in (1, 2, 3)), cluster.add(4, "broker"))
+    traffic = Traffic(cluster)
+    for topic in traffic.topics:
+        admin.configure(cluster, admin.TOPIC, topic, TIERED)
+    # Its segment is uploaded in parts.
+    admin.create(cluster, "large", [[1, 2]], TIERED | {"segment.bytes": 1 << 30, "remote.storage.enable": "false"})
+    cluster.run("produce", "large", stdin=f"{'x' * 99_999}\n" * 200)
+    admin.configure(cluster, admin.TOPIC, "large", {"remote.storage.enable": "true"})
+    admin.create(cluster, "stored", [[4, 1, 2], [4, 2, 3], [4, 3, 1]], TIERED)
+    data = Data(cluster.folder / "records", records(0))
+    clients.produce("java", for_clients(cluster, cluster[1]), "stored", "lz4", data.path)
+
+    for node in (cluster[1], cluster[2]):
+        wait_uploaded(cluster, traffic.topics[0])
+        with faults.killed(cluster, node):
+            traffic.flows()
+    say("kill the store")
+    store.kill()
+    with faults.killed(cluster, cluster.leader(traffic.topics[0])):
+        traffic.flows()
+    cluster.wait("the cause", lambda: any(node.says("tiered storage.*refused") for node in cluster.live()))
+    store.start()
+    for topic in (*traffic.topics, "large"):
+        wait_uploaded(cluster, topic)
+    empty_and_refill(cluster, cluster[4], "stored")
+    read_by_clients(cluster, "stored", data.count)
+    expect("the large records", admin.read(cluster, "large") == ["x" * 99_999] * 200, True)
+    verified = traffic.verdict()
+
+    uploaded = len(store.keys())
+    for topic in (*traffic.topics, "large", "stored"):
+        admin.delete(cluster, topic)
+    cluster.wait("an empty bucket", lambda: not [key for key in store.keys() if not BACKUP.search(key)], 0.5)
+    expect("secrets in logs", [node for node in cluster.live() if node.says(SECRET)], [])
+    return f"{verified}, {uploaded} objects removed"
+
+
+def check_refusals(cluster):
+    """The log names a wrong key and a missing bucket, and a broker without tiered storage is refused."""
+    node = cluster[4]
+    admin.create(cluster, "refused", [[4]], TIERED)
+    for setting, value, cause in (
+        ("remote.log.storage.secret.access.key", "wrong", "SignatureDoesNotMatch"),
+        ("remote.log.storage.url", "s3://missing", "NoSuchBucket"),
+    ):
+        node.stop()
+        right, node.settings[setting] = node.settings[setting], value
+        cluster.start(node)
+        admin.write(cluster, "refused", cause)
+        cluster.wait(cause, lambda it=cause: node.says(f"tiered storage.*{it}"))
+        node.settings[setting] = right
+    expect("the local records", len(admin.read(cluster, "refused")), 2)
+    node.stop()
+    node.settings["remote.log.storage.system.enable"], node.may_end = "false", True
+    node.start()
+    words = "topic refused is tiered, but broker 4 has no tiered storage"
+    cluster.wait("the refusal", lambda: any(it.says(words) for it in cluster.live("controller")))
+    node.kill()
+
+
+@case("chaos")
+def tiered_storage(cluster):
+    """MinIO over TLS, under load: killed leaders, a killed store, an emptied node, real clients."""
+    summary = serve_from(cluster, Minio(cluster, has_tls=True))
+    check_refusals(cluster)
+    return summary
+
+
+@case("long")
+def tiered_storage_on_seaweed(cluster):
+    """The same on SeaweedFS."""
+    return serve_from(cluster, Seaweed(cluster))
+
+
+def tier_answers(cluster, node, written):
+    """A node's answers about a topic whose closed segments are all uploaded."""
+    def altered(topic, settings):
+        changes = admin.setting_changes(admin.TOPIC, topic, settings)
+        return node.call("IncrementalAlterConfigs", 1, **changes).responses[0].error_code
+
+    def offsets(topic):
+        times = [int.from_bytes(batch[27:35], "big") + 1 for batch in written[::4]]
+        which = [admin.LATEST, admin.EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, 0, *times]
+        return {it: vars(listed(node, topic, it)) for it in which}
+
+    def fetched(offset):
+        found = admin.fetch(node, "t", offset, max_wait_ms=2000, min_bytes=1, max_bytes=1)
+        return found.error_code, found.log_start_offset, [it.base for it in batches.split(found.records or b"")][:1]
+
+    topics = [admin.new_topic("t", [[node.id]], TIERED | {"local.retention.bytes": 500_000})]
+    topics.append(admin.new_topic("plain", [[node.id]]))
+    cluster.wait("the topics", lambda: wire.checked(node.call("CreateTopics", 7, topics=topics)))
+    for name, batch in (("plain", written[0]), *(("t", it) for it in written)):
+        data = [{"name": name, "partition_data": [{"records": batch}]}]
+        cluster.wait("a write", lambda it=data: wire.checked(node.call("Produce", 11, acks=-1, topic_data=it)))
+    cluster.wait("uploads", lambda: listed(node, "t", EARLIEST_LOCAL).offset == 90)
+    cluster.wait("a read", lambda: all(fetched(it)[2] for it in (0, 35, 89)))
+    answers = {"uploaded": offsets("t"), "plain": offsets("plain"), "fetched": [*map(fetched, (0, 35, 89, 90, 121))]}
+    deletion = [{"name": "t", "partitions": [{"offset": 45}]}]
+    deleted = node.call("DeleteRecords", 2, topics=deletion, timeout_ms=30_000)
+    answers["deletion"] = vars(deleted.topics[0].partitions[0])
+    answers |= {"deleted": offsets("t"), "fetched later": [fetched(it) for it in (44, 45)]}
+    for settings in (
+        {"cleanup.policy": "compact"}, {"cleanup.policy": "compact,delete"}, {"remote.storage.enable": "false"},
+        {"remote.storage.enable": None}, {"retention.bytes": 5}, {"retention.ms": 10**9, "local.retention.ms": -1},
+        {"remote.log.copy.disable": "true"}, {"remote.log.copy.disable": "true", "local.retention.bytes": -2},
+        {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"},
+    ):
+        answers[str(settings)] = altered("t", settings)
+    cluster.wait("the local start", lambda: listed(node, "t", admin.EARLIEST).offset == 90)
+    return answers | {"disabled": offsets("t")}
+
+
+@case("long")
+def same_tiers(cluster):
+    """The same requests get the same answers from Kafka 4.3.1 with its plugin for tests."""
+    cluster.settings |= PATIENT | {
+        "remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": 200,
+        "log.retention.check.interval.ms": 200, "default.replication.factor": 1,
+    }
+    ours, kafka = cluster.add(1, controllers=[1]), cluster.add(2, controllers=[2], kind=KafkaNode)
+    (cluster.folder / "bucket").mkdir()
+    ours.settings["remote.log.storage.url"] = f"file://{cluster.folder}/bucket"
+    at = kafka.java.index("-cp") + 1
+    plugin = installed("kafka", "kafka-storage-4.3.1-test.jar")
+    kafka.java = [*kafka.java[:at], f"{kafka.java[at]}:{plugin}", *kafka.java[at + 1:]]
+    kafka.settings |= {
+        "remote.log.storage.manager.class.name": "org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
+        "rsm.config.dir": cluster.folder / "remote", "remote.log.metadata.manager.listener.name": "PLAINTEXT",
+        "rlmm.config.remote.log.metadata.topic.replication.factor": 1, "log.initial.task.delay.ms": 100,
+        "rlmm.config.remote.log.metadata.topic.min.isr": 1, "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
+    }
+    kafka.format("--standalone")
+    for node in (ours, kafka):
+        node.start()
+    # Three batches fill a segment. The largest timestamp is in an uploaded one.
+    written = [batches.build(b"x" * 30_000, age_ms=0 if at == 7 else 60_000 - 1000 * at, count=10) for at in range(12)]
+    found, wanted = (tier_answers(cluster, node, written) for node in (ours, kafka))
+    # Kafka looks for the largest timestamp only in its local segments.
+    for name in ("uploaded", "deleted"):
+        offsets = [answers[name].pop(MAX_TIMESTAMP)["offset"] for answers in (found, wanted)]
+        expect("the largest timestamp here and at Kafka", offsets, [70, 110])
+    ours, theirs = (
+        {(name, key): value for name, group in answers.items() for key, value in (
+            group.items() if isinstance(group, dict) else [(None, group)]
+        )}
+        for answers in (found, wanted)
+    )
+    expect("the differences", {key: (ours[key], it) for key, it in theirs.items() if ours[key] != it}, {})
+    return f"{len(wanted)} groups of answers equal"
