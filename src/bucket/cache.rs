@@ -1,7 +1,9 @@
 //! The cache of downloaded chunks. One thread owns it, and others download.
 //!
-//! A chunk is a file without a name, so a crash leaves nothing behind, and a response that is being
-//! sent keeps its chunk alive. While the disk is short of space, chunks stay in memory instead.
+//! Most chunks are read once, so a chunk begins in memory and costs the disk nothing. It becomes a
+//! file if it is downloaded again, or if memory is full of chunks that their readers have not passed.
+//! The files have no names, so a crash leaves nothing behind, and a response that is being sent keeps
+//! its chunk alive. While the disk is short of space, no files are made.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -26,10 +28,17 @@ use crate::tier::{BucketDone, BucketError, ChunkedObject, RangeRead};
 
 const DOWNLOADS_MAX: usize = 8;
 const CHUNKS_AHEAD: usize = 4;
+/// The chunks of one request that reads ahead. A store spends a third less CPU on them than on single ones.
+const RUN_CHUNKS: usize = 4;
+/// A rate below this is a limit, which single chunks keep more evenly.
+const UNLIMITED_RATE: u64 = 1 << 40;
 /// Bounds the cache's file descriptors when segments are small.
 const CHUNKS_MAX: usize = 1024;
-/// The limit for chunks that no file could be made for.
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
+/// The number of downloads that are remembered, to tell a second one.
+const REMEMBERED_MAX: usize = 4096;
+/// A chunk that no read has used for so long has lost its reader.
+const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The cache leaves a twentieth of its file system free, but at most this.
 const FREE_BYTES_MAX: u64 = 16 << 30;
 const SPACE_CHECK: Duration = Duration::from_secs(1);
@@ -77,7 +86,7 @@ impl ChunkCache {
             pool: TaskPool::start("download", DOWNLOADS_MAX)?,
             messages: messages.clone(),
             chunks: BTreeMap::new(),
-            clock: 0,
+            remembered: VecDeque::new(),
             wanted: VecDeque::new(),
             running: Vec::new(),
             waiting: Vec::new(),
@@ -99,21 +108,22 @@ struct Downloader {
 }
 
 impl Downloader {
-    fn download(
-        &self,
-        object: &ChunkedObject,
-        chunk: usize,
-        rate: u64,
-    ) -> Result<Part, BucketError> {
-        let Range { start, end } = object.range_of(chunk);
-        self.pacer.pass(end - start, rate);
-        let bytes = object.download(&*self.store, chunk)?;
-        let may_store = self.bytes_max >= MEMORY_BYTES_MAX && self.files.has_space();
-        Ok(match may_store.then(|| self.files.store(&bytes)) {
-            Some(Ok(file)) => Part::File { file, position: 0, len: end - start },
-            _ => Part::Memory(MemoryRange::copy_of(&bytes)),
-        })
+    fn part_of(&self, bytes: Vec<u8>, wants_file: bool) -> Part {
+        let may_store = wants_file && self.bytes_max >= MEMORY_BYTES_MAX && self.files.has_space();
+        match may_store.then(|| self.files.store(&bytes)) {
+            Some(Ok(file)) => Part::File { file, position: 0, len: bytes.len() as u64 },
+            _ => Part::Memory(MemoryRange::from_vec(bytes)),
+        }
     }
+}
+
+/// A chunk that is being downloaded.
+struct RunningChunk {
+    id: ChunkId,
+    /// 0 if it becomes a file.
+    memory_bytes: u64,
+    /// Set on the last chunk of its request.
+    is_last: bool,
 }
 
 /// A read, and the chunks that it has gathered. It keeps them even if the cache drops them.
@@ -123,16 +133,29 @@ struct WaitingRead {
     chunks: BTreeMap<usize, Option<Part>>,
 }
 
+struct CachedChunk {
+    part: Part,
+    used: Instant,
+    /// Set once a fetch has reached its end, or its reader is gone.
+    is_passed: bool,
+}
+
+impl CachedChunk {
+    fn is_in_memory(&self) -> bool {
+        matches!(self.part, Part::Memory(_))
+    }
+}
+
 struct CacheState {
     downloader: Arc<Downloader>,
     pool: TaskPool,
     messages: Sender<CacheMessage>,
-    /// Each chunk with the clock at its last use.
-    chunks: BTreeMap<ChunkId, (Part, u64)>,
-    clock: u64,
+    chunks: BTreeMap<ChunkId, CachedChunk>,
+    /// The checksums of the latest downloads. A collision only costs a file.
+    remembered: VecDeque<u32>,
     /// The chunks that reads wait for and that are not being downloaded, with their rate.
     wanted: VecDeque<(Arc<ChunkedObject>, usize, u64)>,
-    running: Vec<ChunkId>,
+    running: Vec<RunningChunk>,
     waiting: Vec<WaitingRead>,
 }
 
@@ -153,21 +176,23 @@ impl CacheState {
             if checked.elapsed() >= SPACE_CHECK {
                 checked = Instant::now();
                 let has_space = self.downloader.files.has_space();
-                self.chunks.retain(|_, (part, _)| has_space || matches!(part, Part::Memory(_)));
+                self.chunks.retain(|_, chunk| {
+                    chunk.is_passed |= chunk.used.elapsed() >= ABANDONED_AFTER;
+                    has_space || chunk.is_in_memory()
+                });
             }
         }
     }
 
     fn cached(&mut self, object: &ChunkedObject, chunk: usize) -> Option<Part> {
         let id = (object.key.clone(), chunk);
-        let (part, used) = self.chunks.get_mut(&id)?;
+        let CachedChunk { part, used, .. } = self.chunks.get_mut(&id)?;
         // A send from the file has failed.
         if matches!(part, Part::File { file, len, .. } if file.failure(0, *len).is_some()) {
             self.chunks.remove(&id);
             return None;
         }
-        self.clock += 1;
-        *used = self.clock;
+        *used = Instant::now();
         Some(part.clone())
     }
 
@@ -186,38 +211,74 @@ impl CacheState {
         let ahead: Vec<_> = own.chain(next).take(count).collect();
         self.finish_or_keep(WaitingRead { read, done, chunks });
         self.download_wanted();
-        // Reading ahead leaves threads to the chunks that clients wait for.
-        for (object, chunk) in ahead {
-            if self.cached(&object, chunk).is_none() && self.running.len() < DOWNLOADS_MAX - 2 {
-                self.download(object, chunk, rate);
+        let run = if rate < UNLIMITED_RATE { 1 } else { RUN_CHUNKS };
+        for (object, first) in ahead {
+            let chunks = (first..object.crcs.len()).take(run);
+            let count = chunks.take_while(|chunk| self.lacks(&object, *chunk)).count();
+            // Reading ahead leaves threads to the chunks that clients wait for.
+            if count > 0 && self.requests() < DOWNLOADS_MAX - 2 {
+                self.download(object, first..first + count, rate);
             }
         }
     }
 
+    fn requests(&self) -> usize {
+        self.running.iter().filter(|it| it.is_last).count()
+    }
+
+    /// Whether a chunk is neither cached nor being downloaded.
+    fn lacks(&mut self, object: &ChunkedObject, chunk: usize) -> bool {
+        self.cached(object, chunk).is_none()
+            && !self.running.iter().any(|it| (&it.id.0, it.id.1) == (&object.key, chunk))
+    }
+
     fn download_wanted(&mut self) {
-        while self.running.len() < DOWNLOADS_MAX
+        while self.requests() < DOWNLOADS_MAX
             && let Some((object, chunk, rate)) = self.wanted.pop_front()
         {
-            self.download(object, chunk, rate);
+            if self.lacks(&object, chunk) {
+                self.download(object, chunk..chunk + 1, rate);
+            }
         }
     }
 
-    fn download(&mut self, object: Arc<ChunkedObject>, chunk: usize, rate: u64) {
-        let id = (object.key.clone(), chunk);
-        if self.running.contains(&id) {
-            return;
-        }
-        self.running.push(id.clone());
+    /// Notes a chunk as running, and returns whether it should become a file.
+    fn admit(&mut self, object: &ChunkedObject, chunk: usize, is_last: bool) -> bool {
+        let (Range { start, end }, crc) = (object.range_of(chunk), object.crcs[chunk]);
+        let awaited = self.chunks.values().filter(|it| it.is_in_memory() && !it.is_passed);
+        let running = self.running.iter().map(|it| it.memory_bytes);
+        let taken: u64 = awaited.map(|it| it.part.len()).chain(running).sum();
+        let wants_file = self.remembered.contains(&crc) || taken + end - start > MEMORY_BYTES_MAX;
+        self.remembered.truncate(REMEMBERED_MAX - 1);
+        self.remembered.push_front(crc);
+        let memory_bytes = if wants_file { 0 } else { end - start };
+        self.running.push(RunningChunk { id: (object.key.clone(), chunk), memory_bytes, is_last });
+        wants_file
+    }
+
+    fn download(&mut self, object: Arc<ChunkedObject>, chunks: Range<usize>, rate: u64) {
+        let Range { start, end } = chunks;
+        let wants_file: Vec<_> = chunks.map(|it| self.admit(&object, it, it + 1 == end)).collect();
         let (downloader, messages) = (Arc::clone(&self.downloader), self.messages.clone());
         self.pool.run(move || {
-            let result = downloader.download(&object, chunk, rate);
-            messages.send(CacheMessage::Downloaded(id, result)).expect("the thread never ends");
+            downloader
+                .pacer
+                .pass(object.range_of(end - 1).end - object.range_of(start).start, rate);
+            object.download(&*downloader.store, start..end, &mut |chunk, result| {
+                let part = result.map(|bytes| downloader.part_of(bytes, wants_file[chunk - start]));
+                let message = CacheMessage::Downloaded((object.key.clone(), chunk), part);
+                messages.send(message).expect("the thread never ends");
+            });
         });
     }
 
     fn downloaded(&mut self, id: ChunkId, result: &Result<Part, BucketError>) {
-        self.running.retain(|running| *running != id);
+        self.running.retain(|running| running.id != id);
         self.wanted.retain(|(object, chunk, _)| (&object.key, *chunk) != (&id.0, id.1));
+        if let Ok(part) = result {
+            let chunk = CachedChunk { part: part.clone(), used: Instant::now(), is_passed: false };
+            self.chunks.insert(id.clone(), chunk);
+        }
         let needs = |it: &mut WaitingRead| {
             it.read.object.key == id.0 && it.chunks.get(&id.1).is_some_and(Option::is_none)
         };
@@ -231,24 +292,21 @@ impl CacheState {
             }
         }
         if let Ok(part) = result {
-            self.clock += 1;
-            self.chunks.insert(id, (part.clone(), self.clock));
             self.evict(matches!(part, Part::Memory(_)));
         }
         self.download_wanted();
     }
 
-    /// Drops the least recently used chunks in memory, or in files.
+    /// Drops the least recently used chunks in memory, or in files. Passed ones go first.
     fn evict(&mut self, is_memory: bool) {
         let bytes_max = if is_memory { MEMORY_BYTES_MAX } else { self.downloader.bytes_max };
         loop {
-            let chunks =
-                self.chunks.iter().filter(|it| matches!(it.1.0, Part::Memory(_)) == is_memory);
-            let bytes: u64 = chunks.clone().map(|(_, (part, _))| part.len()).sum();
+            let chunks = self.chunks.iter().filter(|(_, it)| it.is_in_memory() == is_memory);
+            let bytes: u64 = chunks.clone().map(|(_, it)| it.part.len()).sum();
             let is_over = bytes > bytes_max || chunks.clone().count() > CHUNKS_MAX;
-            let oldest = chunks.min_by_key(|(_, (_, used))| *used).map(|(id, _)| id.clone());
-            let Some(oldest) = oldest.filter(|_| is_over) else { return };
-            self.chunks.remove(&oldest);
+            let oldest = chunks.min_by_key(|(_, it)| (!it.is_passed, it.used));
+            let Some(id) = oldest.filter(|_| is_over).map(|(id, _)| id.clone()) else { return };
+            self.chunks.remove(&id);
         }
     }
 
@@ -271,6 +329,12 @@ impl CacheState {
         let parts = |range| read.object.chunks_of(range).map(|chunk| slice(range, chunk)).collect();
         let ranges: Vec<Parts> = read.ranges.iter().map(parts).collect();
         if !read.is_for_search {
+            let reached = read.ranges.iter().map(|range| range.end).max();
+            for chunk in chunks.keys().filter(|it| Some(read.object.range_of(**it).end) <= reached)
+            {
+                let cached = self.chunks.get_mut(&(read.object.key.clone(), *chunk));
+                cached.into_iter().for_each(|it| it.is_passed = true);
+            }
             return done(Ok(BucketDone::Parts(ranges)));
         }
         done(self.join(&ranges[0]).map(BucketDone::Bytes).map_err(|error| {

@@ -5,10 +5,11 @@ use core::hash::{Hash as _, Hasher as _};
 use core::ops::Range;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::hash::DefaultHasher;
-use std::io::{self, BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufWriter, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use crate::pieces::pieces;
 use crate::record::crc32c;
 use crate::tier::{BucketError, ObjectStore, ObjectVersion, ObjectWriter, Precondition};
 
@@ -90,23 +91,26 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 impl ObjectStore for DirectoryStore {
-    fn get(
+    fn get(&self, key: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
+        self.at(key, |path| {
+            let bytes = fs::read(path)?;
+            let version = version_of(&bytes);
+            Ok((bytes, version))
+        })
+    }
+
+    fn stream(
         &self,
         key: &str,
-        range: Option<Range<u64>>,
-    ) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
-        self.at(key, |path| {
-            let Some(range) = range else {
-                let bytes = fs::read(path)?;
-                let version = version_of(&bytes);
-                return Ok((bytes, version));
-            };
+        range: Range<u64>,
+        take: &mut dyn FnMut(Vec<u8>),
+    ) -> Result<bool, BucketError> {
+        let read = self.at(key, |path| {
             let (mut file, len) = (File::open(path)?, range.end - range.start);
-            let mut bytes = Vec::with_capacity(len as usize);
             file.seek(SeekFrom::Start(range.start))?;
-            file.take(len).read_to_end(&mut bytes)?;
-            Ok((bytes, ObjectVersion(String::new())))
-        })
+            pieces(file, len).try_for_each(|piece| piece.map(&mut *take))
+        });
+        read.map(|found| found.is_some())
     }
 
     fn put(
@@ -117,7 +121,7 @@ impl ObjectStore for DirectoryStore {
     ) -> Result<ObjectVersion, BucketError> {
         let path = self.create_folders(key)?;
         let _lock = self.lock(key).map_err(|error| failure(&path, &error))?;
-        let current = || Ok::<_, BucketError>(self.get(key, None)?.map(|(_, version)| version));
+        let current = || Ok::<_, BucketError>(self.get(key)?.map(|(_, version)| version));
         let holds = match precondition {
             Precondition::None => true,
             Precondition::Absent => current()?.is_none(),

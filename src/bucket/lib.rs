@@ -5,6 +5,7 @@ mod cache;
 mod credentials;
 mod directory;
 mod pacer;
+mod pieces;
 mod pool;
 mod probe;
 mod s3;
@@ -16,3 +17,6 @@ use millstream_storage::{log, tier};
 
 pub use self::cache::CacheFiles;
 pub use self::service::{Bucket, open_store};
+
+#[cfg(test)]
+mod tests;

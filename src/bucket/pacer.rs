@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 /// The longest wait that one call causes, so that raising a tiny rate takes effect.
 const COST_MAX: Duration = Duration::from_secs(60);
+/// The unused time that is made up for. An upload pauses its reads while it sends a part.
+const CREDIT_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct Pacer {
@@ -24,7 +26,8 @@ impl Pacer {
         let (mut free_at, now) =
             (self.free_at.lock().expect("no thread panics with it"), Instant::now());
         let wait = free_at.saturating_duration_since(now);
-        *free_at = now + wait + cost.min(COST_MAX);
+        let earliest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
+        *free_at = earliest.max(*free_at) + cost.min(COST_MAX);
         drop(free_at);
         thread::sleep(wait);
     }

@@ -2,6 +2,8 @@
 
 use core::ops::Range;
 use core::time::Duration;
+use std::collections::VecDeque;
+use std::thread::{self, JoinHandle};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use millstream_security::tls::TlsClient;
@@ -20,6 +22,8 @@ use crate::transport::BlockingHttp;
 
 /// The size of an upload's parts. S3 asks for at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
+/// The parts of one upload that are being sent while the next is read.
+const PARTS_IN_FLIGHT: usize = 2;
 /// The longest text of the store's that goes into the log.
 const SHOWN_BYTES_MAX: usize = 200;
 
@@ -53,6 +57,8 @@ impl S3Store {
             .with_bucket_name(&settings.bucket)
             .with_region(region.as_deref().unwrap_or("us-east-1"))
             .with_http_connector(BlockingHttp::new(tls_client(settings)?))
+            // TLS protects the body, and its hash would be most of an upload's CPU time.
+            .with_unsigned_payload(!is_plain(settings))
             .with_retry(retry);
         if let Some(endpoint) = &settings.endpoint {
             builder = builder.with_endpoint(endpoint).with_allow_http(true);
@@ -68,6 +74,20 @@ impl S3Store {
         path.map_err(|_| {
             BucketError::Failed(format!("the bucket has an object with the unusable name {key:?}"))
         })
+    }
+
+    /// Returns `None` if the object does not exist.
+    fn read<T>(
+        &self,
+        read: impl Future<Output = Result<T, Error>>,
+    ) -> Result<Option<T>, BucketError> {
+        match wait(read) {
+            Ok(object) => Ok(Some(object)),
+            Err(error @ Error::NotFound { .. }) if !error.to_string().contains("NoSuchBucket") => {
+                Ok(None)
+            }
+            Err(error) => Err(self.failure(&error)),
+        }
     }
 
     /// Describes a failure by its cause alone. The full text has the key, the duration and the
@@ -89,6 +109,10 @@ impl S3Store {
     }
 }
 
+fn is_plain(settings: &S3Settings) -> bool {
+    settings.endpoint.as_ref().is_some_and(|it| it.starts_with("http:"))
+}
+
 /// `None` for a plain endpoint on a system without certificate authorities.
 fn tls_client(settings: &S3Settings) -> Result<Option<TlsClient>, String> {
     let mut options = SecurityOptions::default();
@@ -98,30 +122,36 @@ fn tls_client(settings: &S3Settings) -> Result<Option<TlsClient>, String> {
         options.set_as("ssl.truststore.location", path, "remote.log.storage.ca.file");
     }
     match TlsClient::load(&options) {
-        Err(_) if settings.endpoint.as_ref().is_some_and(|it| it.starts_with("http:")) => Ok(None),
+        Err(_) if is_plain(settings) => Ok(None),
         loaded => loaded.map(Some).map_err(|error| error.0),
     }
 }
 
 impl ObjectStore for S3Store {
-    fn get(
+    fn get(&self, key: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
+        let path = self.path(key)?;
+        self.read(async {
+            let object = self.client.get_opts(&path, GetOptions::default()).await?;
+            let version = ObjectVersion(object.meta.e_tag.clone().unwrap_or_default());
+            Ok((object.bytes().await?.into(), version))
+        })
+    }
+
+    fn stream(
         &self,
         key: &str,
-        range: Option<Range<u64>>,
-    ) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
-        let (path, options) = (self.path(key)?, GetOptions::default().with_range(range));
-        let read = async {
-            let object = self.client.get_opts(&path, options).await?;
-            let version = ObjectVersion(object.meta.e_tag.clone().unwrap_or_default());
-            Ok::<_, Error>((object.bytes().await?.into(), version))
-        };
-        match wait(read) {
-            Ok(object) => Ok(Some(object)),
-            Err(error @ Error::NotFound { .. }) if !error.to_string().contains("NoSuchBucket") => {
-                Ok(None)
+        range: Range<u64>,
+        take: &mut dyn FnMut(Vec<u8>),
+    ) -> Result<bool, BucketError> {
+        let (path, options) = (self.path(key)?, GetOptions::default().with_range(Some(range)));
+        let read = self.read(async {
+            let mut pieces = self.client.get_opts(&path, options).await?.into_stream();
+            while let Some(piece) = pieces.try_next().await? {
+                take(piece.into());
             }
-            Err(error) => Err(self.failure(&error)),
-        }
+            Ok(())
+        });
+        read.map(|found| found.is_some())
     }
 
     fn put(
@@ -152,6 +182,7 @@ impl ObjectStore for S3Store {
             key: key.to_owned(),
             part: Vec::new(),
             upload: None,
+            sending: VecDeque::new(),
         }))
     }
 
@@ -177,10 +208,21 @@ struct PartWriter<'a> {
     key: String,
     part: Vec<u8>,
     upload: Option<Box<dyn MultipartUpload>>,
+    sending: VecDeque<JoinHandle<Result<(), Error>>>,
 }
 
 impl PartWriter<'_> {
-    fn send_part(&mut self) -> Result<&mut Box<dyn MultipartUpload>, BucketError> {
+    /// Waits until at most `count` parts are being sent.
+    fn settle(&mut self, count: usize) -> Result<(), BucketError> {
+        while self.sending.len() > count {
+            let sent = self.sending.pop_front().expect("there is one").join();
+            sent.expect("a panic ends the process").map_err(|error| self.store.failure(&error))?;
+        }
+        Ok(())
+    }
+
+    fn send_part(&mut self) -> Result<(), BucketError> {
+        self.settle(PARTS_IN_FLIGHT - 1)?;
         let store = self.store;
         if self.upload.is_none() {
             let begun =
@@ -188,8 +230,11 @@ impl PartWriter<'_> {
             self.upload = Some(begun.map_err(|error| store.failure(&error))?);
         }
         let upload = self.upload.as_mut().expect("it has begun");
-        let sent = wait(upload.put_part(core::mem::take(&mut self.part).into()));
-        sent.map(|()| upload).map_err(|error| store.failure(&error))
+        let request = upload.put_part(core::mem::take(&mut self.part).into());
+        let sender = thread::Builder::new().name("upload-part".to_owned()).spawn(|| wait(request));
+        let failed = |error| BucketError::Failed(format!("cannot start a thread: {error}"));
+        self.sending.push_back(sender.map_err(failed)?);
+        Ok(())
     }
 }
 
@@ -214,7 +259,9 @@ impl ObjectWriter for PartWriter<'_> {
             let bytes = core::mem::take(&mut self.part);
             return store.put(&self.key, bytes, Precondition::None).map(drop);
         }
-        wait(self.send_part()?.complete()).map_err(|error| store.failure(&error))?;
+        self.send_part().and_then(|()| self.settle(0))?;
+        let upload = self.upload.as_mut().expect("it has begun");
+        wait(upload.complete()).map_err(|error| store.failure(&error))?;
         self.upload = None;
         Ok(())
     }
@@ -222,6 +269,7 @@ impl ObjectWriter for PartWriter<'_> {
 
 impl Drop for PartWriter<'_> {
     fn drop(&mut self) {
+        self.sending.drain(..).for_each(|sender| drop(sender.join()));
         // If this fails too, the bucket's lifecycle rule has to remove the parts.
         let _ = self.upload.as_mut().map(|upload| wait(upload.abort()));
     }

@@ -3,20 +3,24 @@
 
 use core::time::Duration;
 use std::io::{self, Read as _};
+use std::sync::Mutex;
 
-use http_body_util::BodyExt as _;
+use futures_util::stream;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
 use millstream_security::tls::TlsClient;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
 };
-use ureq::Agent;
-use ureq::http::{Method, Request, Response};
+use ureq::http::{Method, Request, Response, StatusCode};
+use ureq::{Agent, BodyReader};
+
+use crate::pieces::pieces;
 
 /// The largest response. A manifest of this size has four million segments.
 const BODY_BYTES_MAX: u64 = 256 << 20;
-/// The most memory that an announced length reserves: one chunk.
-const RESERVED_BYTES_MAX: u64 = 4 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const BODY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -43,17 +47,35 @@ impl BlockingHttp {
         Self(millstream_security::http_agent(config, tls))
     }
 
-    fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, ureq::Error> {
+    fn send(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, ureq::Error> {
         let response = match *request.method() {
             Method::PUT | Method::POST => self.0.run(request)?,
             _ => self.0.run(request.map(drop))?,
         };
         let (head, body) = response.into_parts();
-        let reserved = body.content_length().unwrap_or(0).min(RESERVED_BYTES_MAX);
-        let mut bytes = Vec::with_capacity(reserved as usize);
-        body.into_with_config().limit(BODY_BYTES_MAX).reader().read_to_end(&mut bytes)?;
-        Ok(Response::from_parts(head, bytes))
+        let len = body.content_length().unwrap_or(BODY_BYTES_MAX);
+        let mut reader = body.into_with_config().limit(BODY_BYTES_MAX).reader();
+        if head.status == StatusCode::PARTIAL_CONTENT {
+            return Ok(Response::from_parts(head, streamed(reader, len)));
+        }
+        let mut bytes = Vec::new();
+        reader.read_to_end(&mut bytes)?;
+        Ok(Response::from_parts(head, bytes.into()))
     }
+}
+
+/// A body that is read as its pieces are asked for.
+fn streamed(reader: BodyReader<'static>, len: u64) -> HttpResponseBody {
+    // A body has to be `Sync`.
+    let mut pieces = Mutex::new(pieces(reader, len));
+    let frames = core::iter::from_fn(move || pieces.get_mut().ok()?.next()).map(|piece| {
+        piece.map(|it| Frame::data(it.into())).map_err(|error| http_error(error.into()))
+    });
+    HttpResponseBody::new(StreamBody::new(stream::iter(frames)))
+}
+
+fn http_error(error: ureq::Error) -> HttpError {
+    HttpError::new(kind_of(&error), error)
 }
 
 impl HttpConnector for BlockingHttp {
@@ -67,10 +89,7 @@ impl HttpService for BlockingHttp {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        match self.send(Request::from_parts(head, body.into())) {
-            Ok(response) => Ok(response.map(Into::into)),
-            Err(error) => Err(HttpError::new(kind_of(&error), error)),
-        }
+        self.send(Request::from_parts(head, body.into())).map_err(http_error)
     }
 }
 

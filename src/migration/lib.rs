@@ -5,7 +5,7 @@
 //! [`Obstacle`]s, and the changes. The directory `wal` decides whose the node is, so renaming that
 //! directory is the commit point in both directions (`handover.rs`).
 //!
-//! `restore.rs` builds a node from a lost cluster's bucket in the same way.
+//! `restore` builds a node from a lost cluster's bucket in the same way.
 //!
 //! The crate performs no I/O itself: all requests go through [`BlockingFiles`] or the bucket's store.
 
@@ -32,5 +32,5 @@ pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{
     features_beyond_kafka, features_beyond_millstream, first_release_with, oldest_kafka_for,
 };
-pub use self::restore::{RestorePlan, RestoredTopic};
+pub use self::restore::{RESTORE_MARK, RestorePlan, RestoredPartition, RestoredTopic};
 pub use self::stored::{replay_log, with_journal_entries};

@@ -53,8 +53,10 @@ impl SimBucket {
     }
 
     fn read(&self, read: &RangeRead) -> BucketResult {
-        let chunks = (0..read.object.crcs.len()).map(|chunk| read.object.download(self, chunk));
-        let whole = MemoryRange::copy_of(&chunks.collect::<Result<Vec<_>, _>>()?.concat());
+        let mut chunks = Vec::new();
+        read.object.download(self, 0..read.object.crcs.len(), &mut |_, chunk| chunks.push(chunk));
+        let whole =
+            MemoryRange::from_vec(chunks.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
         let mut ranges =
             read.ranges.iter().map(|it| whole.slice(it.start as usize..it.end as usize));
         Ok(match read.is_for_search {
@@ -71,15 +73,21 @@ impl SimBucket {
 }
 
 impl ObjectStore for SimBucket {
-    fn get(
+    fn get(&self, key: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
+        Ok(self.objects.borrow().get(key).cloned())
+    }
+
+    fn stream(
         &self,
         key: &str,
-        range: Option<Range<u64>>,
-    ) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
-        Ok(self.objects.borrow().get(key).map(|(bytes, version)| {
-            let range = range.unwrap_or(0..bytes.len() as u64);
-            (bytes[range.start as usize..range.end as usize].to_vec(), version.clone())
-        }))
+        Range { start, end }: Range<u64>,
+        take: &mut dyn FnMut(Vec<u8>),
+    ) -> Result<bool, BucketError> {
+        let objects = self.objects.borrow();
+        Ok(objects
+            .get(key)
+            .map(|(all, _)| take(all[start as usize..end as usize].into()))
+            .is_some())
     }
 
     fn put(

@@ -5,6 +5,7 @@
 //! completes, even on another core. No byte is ever read and written at the same time; all `unsafe`
 //! code below relies on this.
 
+use core::mem::ManuallyDrop;
 use core::ptr::NonNull;
 use core::{fmt, ops::Deref, ops::Range, slice};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
@@ -23,10 +24,12 @@ pub const fn round_up_to_block(bytes: u64) -> u64 {
     round_down_to_block(bytes + BLOCK_BYTES as u64 - 1)
 }
 
-/// A block-aligned, zero-initialised allocation.
+/// A block-aligned, zero-initialised allocation, or the allocation of a `Vec`.
 struct Memory {
     start: NonNull<u8>,
     capacity: usize,
+    /// No [`Buffer`] may have such memory: it is not aligned, and its end is not initialised.
+    is_from_vec: bool,
 }
 
 // SAFETY: the memory is plain bytes owned by this value. `Buffer` and `MemoryRange` control all
@@ -46,14 +49,18 @@ impl Memory {
         // SAFETY: the layout's size is not zero.
         let start = unsafe { alloc_zeroed(layout) };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
-        Self { start, capacity }
+        Self { start, capacity, is_from_vec: false }
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        // SAFETY: allocated in `new` with the same layout, and freed only here.
-        unsafe { dealloc(self.start.as_ptr(), Self::layout(self.capacity)) }
+        let layout = match self.is_from_vec {
+            true => Layout::array::<u8>(self.capacity).expect("a Vec had it"),
+            false => Self::layout(self.capacity),
+        };
+        // SAFETY: allocated with the same layout, and freed only here.
+        unsafe { dealloc(self.start.as_ptr(), layout) }
     }
 }
 
@@ -73,7 +80,7 @@ impl Buffer {
     /// Turns a range's memory back into an empty buffer, if no other reference to it exists.
     pub fn reuse(range: MemoryRange) -> Option<Self> {
         let mut memory = range.memory;
-        Arc::get_mut(&mut memory)?;
+        Arc::get_mut(&mut memory).filter(|it| !it.is_from_vec)?;
         Some(Self { memory, len: 0 })
     }
 
@@ -210,6 +217,22 @@ impl MemoryRange {
         buffer.range(0..bytes.len())
     }
 
+    /// Takes the allocation of `bytes`. It is not aligned for direct I/O.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there are 4 GiB or more.
+    pub fn from_vec(bytes: Vec<u8>) -> Self {
+        if bytes.is_empty() {
+            return Self::copy_of(&[]);
+        }
+        let end = u32::try_from(bytes.len()).expect("less than 4 GiB");
+        let mut bytes = ManuallyDrop::new(bytes);
+        let start = NonNull::new(bytes.as_mut_ptr()).expect("it is allocated");
+        let memory = Memory { start, capacity: bytes.capacity(), is_from_vec: true };
+        Self { memory: Arc::new(memory), start: 0, end }
+    }
+
     /// Returns a sub-range; `range` is relative to the start of this range.
     ///
     /// # Panics
@@ -263,6 +286,14 @@ impl fmt::Debug for MemoryRange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_memory_of_a_vec_never_becomes_a_buffer() {
+        let range = MemoryRange::from_vec(b"abc".to_vec());
+        assert_eq!(&*range.slice(1..3), b"bc");
+        assert!(Buffer::reuse(range).is_none());
+        assert!(MemoryRange::from_vec(Vec::new()).is_empty());
+    }
 
     #[test]
     fn appending_goes_on_behind_a_shared_range() {

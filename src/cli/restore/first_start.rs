@@ -50,10 +50,10 @@ pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), 
 /// The settings go through a pipe, because they may have a secret.
 fn spawn(settings: &str, data: &str, address: &str) -> io::Result<Child> {
     let mut command = Command::new(env::current_exe()?);
-    command.args(["serve", "--stop-with-parent", "--config", "/dev/stdin"]);
+    command.args(["serve", "--stop-with-parent", "--restoring", "--config", "/dev/stdin"]);
     command.args(["--data", data, "--listen", address]);
     command.args(SETTINGS.into_iter().flat_map(|setting| ["--set", setting]));
-    let mut broker = command.stdin(Stdio::piped()).stdout(io::stderr()).spawn()?;
+    let mut broker = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
     broker.stdin.take().expect("it is piped").write_all(settings.as_bytes())?;
     Ok(broker)
 }
@@ -61,16 +61,17 @@ fn spawn(settings: &str, data: &str, address: &str) -> io::Result<Child> {
 fn fill(plan: &RestorePlan, address: &str) -> Result<(), CliError> {
     let mut cluster = Cluster::new(address)?;
     cluster.set_timeout(TIMEOUT);
-    for restored in plan.topics.iter().filter(|it| it.manifests.iter().any(Option::is_some)) {
+    for restored in plan.topics.iter().filter(|it| it.manifests().next().is_some()) {
         let mut topic = cluster.topic(&restored.name, false)?;
-        let all: Vec<i32> = (0..restored.manifests.len() as i32).collect();
+        let all: Vec<i32> = (0..restored.partitions.len() as i32).collect();
         let patience = cluster.patience();
         let ends = offsets(&mut cluster, &mut topic, &all, OffsetAt::End, patience)?;
-        for ((partition, end), manifest) in ends.iter().zip(&restored.manifests) {
-            if let Some(manifest) = manifest.as_ref().filter(|it| it.end > *end) {
+        for ((index, end), partition) in ends.iter().zip(&restored.partitions) {
+            if partition.end() > *end {
                 return Err(CliError::Message(format!(
-                    "partition {partition} of {} ends at {end} instead of {}",
-                    restored.name, manifest.end
+                    "partition {index} of {} ends at {end} instead of {}",
+                    restored.name,
+                    partition.end()
                 )));
             }
         }

@@ -4,7 +4,10 @@ mod first_start;
 mod report;
 
 use core::time::Duration;
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io, thread};
 
 use clap::Args;
@@ -14,12 +17,12 @@ use super::migrate::import_options;
 use super::serve::surroundings::Process;
 use super::{CliError, serve};
 use crate::config::{
-    BrokerSettings, Machine, Properties, Sources, TIERING_SYSTEM, TieringSettings,
+    BrokerSettings, Machine, Properties, Sources, TIERING_SYSTEM, TieringSettings, broker_setting,
 };
 use crate::io::FileName;
-use crate::migration::{Disk, NodeDirectories, RestorePlan};
+use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan};
 use crate::runtime::create_directory;
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, NodeId, Timestamp};
 
 /// Build a broker from the bucket of a lost cluster
 ///
@@ -75,16 +78,25 @@ impl RestoreArgs {
         let parse = |name: &str, bytes: &[u8]| {
             Properties::parse_bytes(name, bytes).map_err(|it| CliError::Message(it.to_string()))
         };
-        let mut pairs = Vec::new();
+        let mut pairs = BTreeMap::new();
         if let Some(path) = &self.config {
             let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
             let file = parse(&path.to_string_lossy(), &bytes)?;
-            pairs.extend(file.counting().map(|it| format!("{}={}", it.name, it.value)));
+            pairs.extend(file.counting().map(|it| (it.name.to_string(), it.value.to_string())));
         }
-        pairs.retain(|pair| TAKEN.iter().any(|prefix| pair.starts_with(prefix)));
-        pairs.extend(self.set.iter().cloned().chain([format!("{TIERING_SYSTEM}=true")]));
-        let escaped = |pair: &String| pair.replace('\\', "\\\\").replace('\n', "\\n") + "\n";
-        let text: String = pairs.iter().map(escaped).collect();
+        pairs.retain(|name, _| TAKEN.iter().any(|prefix| name.starts_with(prefix)));
+        for pair in &self.set {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            if broker_setting(name).is_none() && !name.starts_with("config.providers") {
+                return Err(CliError::Message(format!("--set {name}: unknown setting")));
+            }
+            pairs.insert(name.to_owned(), value.to_owned());
+        }
+        pairs.insert(TIERING_SYSTEM.to_owned(), "true".to_owned());
+        let line = |(name, value): (&String, &String)| {
+            format!("{name}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n"))
+        };
+        let text: String = pairs.iter().map(line).collect();
         let file = parse("the settings", text.as_bytes())?;
         let machine = Machine { memory_bytes: serve::memory_bytes(), cores: serve::cores() };
         let sources = Sources { file: Some(&file), overrides: &[], machine, strict: false };
@@ -95,6 +107,11 @@ impl RestoreArgs {
     }
 
     fn check_empty(&self) -> Result<(), CliError> {
+        if self.data.to_string_lossy().contains(',') {
+            return Err(CliError::Message(
+                "--data: expected one directory, without a comma".into(),
+            ));
+        }
         match fs::read_dir(&self.data) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(CliError::io(self.data.display(), &error)),
@@ -117,15 +134,20 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     args.check_empty()?;
     let store = millstream_bucket::open_store(&settings.tiering.location);
     let store = store.map_err(CliError::Message)?;
-    let read = || RestorePlan::read(&*store, args.cluster_id, args.backup);
+    let read = || {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        RestorePlan::read(&*store, args.cluster_id, args.backup, Timestamp::new(now as i64))
+    };
     let plan = read().map_err(CliError::Message)?;
     if !args.execute {
         return report::show(&plan, args);
     }
-    let wait = 2 * settings.tiering.interval + Duration::from_secs(1);
+    let wait = 2 * plan.heartbeat.map_or(settings.tiering.interval, |it| it.interval)
+        + Duration::from_secs(1);
     eprintln!("watching the bucket for {} s, to see that the cluster is gone", wait.as_secs());
     thread::sleep(wait);
-    if read().map_err(CliError::Message)?.has_changed_since(&plan) {
+    let (earlier, plan) = (plan, read().map_err(CliError::Message)?);
+    if plan.has_changed_since(&earlier) {
         return Err(CliError::Message(format!(
             "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers",
             plan.cluster_id
@@ -135,6 +157,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     let failed = |error: io::Error| CliError::io(args.data.display(), &error);
     create_directory(&args.data).map_err(failed)?;
     let path = fs::canonicalize(&args.data).map_err(failed)?;
+    plan.fence_lost_cluster(&*store).map_err(CliError::Message)?;
     restore(&plan, &settings, &path.to_string_lossy()).map_err(|error| {
         CliError::Message(format!(
             "{error}\nThe restore is incomplete: empty {}, and run this command again",
@@ -152,5 +175,7 @@ fn restore(plan: &RestorePlan, settings: &RestoreSettings, path: &str) -> Result
     let written = plan.write(Disk(&files), &node, import_options(false, false).seed);
     written.map_err(|obstacle| CliError::Message(obstacle.to_string()))?;
     drop(lock);
-    first_start::run(plan, &settings.text, path)
+    first_start::run(plan, &settings.text, path)?;
+    let unmarked = fs::remove_file(Path::new(path).join(RESTORE_MARK));
+    unmarked.and_then(|()| File::open(path)?.sync_all()).map_err(|error| CliError::io(path, &error))
 }

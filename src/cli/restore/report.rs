@@ -8,8 +8,8 @@ use crate::migration::{RestorePlan, RestoredTopic};
 use crate::tier::Manifest;
 
 fn partitions(topic: &RestoredTopic) -> impl Iterator<Item = Json> {
-    topic.manifests.iter().enumerate().map(|(index, manifest)| {
-        let manifest = manifest.as_ref();
+    topic.partitions.iter().enumerate().map(|(index, partition)| {
+        let manifest = partition.manifest.as_ref();
         let segments = manifest.into_iter().flat_map(|it| &it.segments);
         let newest = segments.map(|it| it.largest_timestamp).max().filter(|it| it.get() >= 0);
         Json::object([
@@ -17,26 +17,56 @@ fn partitions(topic: &RestoredTopic) -> impl Iterator<Item = Json> {
             ("partition", index.into()),
             ("former_replicas", (topic.replication_factor as usize).into()),
             ("start_offset", manifest.map_or(0, |it| it.start.get()).into()),
-            ("end_offset", manifest.map_or(0, |it| it.end.get()).into()),
+            ("end_offset", partition.end().get().into()),
             ("size", Json::size(manifest.map_or(0, Manifest::bytes).cast_signed())),
+            ("missing_segments", partition.missing_segments.into()),
             ("newest_record", newest.map_or(Json::Null, |it| Json::text(timestamp::format(it)))),
         ])
     })
 }
 
+/// The problems that the operator has to act on.
+fn warnings(plan: &RestorePlan) -> Vec<String> {
+    let mut all = Vec::new();
+    for RestoredTopic { name, partitions, replaced_settings, .. } in &plan.topics {
+        all.extend(replaced_settings.iter().map(|former| {
+            let former = if former.is_empty() { "no tiering".to_owned() } else { former.join(" ") };
+            format!(
+                "topic {name} is restored without limits of retention, because its settings would \
+                 delete restored records: {former}"
+            )
+        }));
+        if partitions.iter().any(|it| it.missing_segments > 0) {
+            all.push(format!("topic {name} lacks objects, so reads of their segments will fail"));
+        }
+    }
+    if plan.missing_offsets > 0 {
+        let partitions = units::count(plan.missing_offsets as u64, "partition");
+        all.push(format!("the bucket lacks the groups in {partitions} of __consumer_offsets"));
+    }
+    all
+}
+
 pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliError> {
     let rows = Json::list(plan.topics.iter().flat_map(partitions));
     let (number, time) = (plan.backup.number, timestamp::format(plan.backup.written_at));
+    let warnings = warnings(plan);
     if args.json {
+        let backups = plan.backups.iter().map(|it| {
+            let time = Json::text(timestamp::format(it.written_at));
+            Json::object([("number", (it.number as usize).into()), ("time", time)])
+        });
         return print_json(&Json::object([
             ("restored", Json::Bool(args.execute)),
             ("cluster_id", Json::text(plan.cluster_id)),
             ("backup", (number as usize).into()),
             ("backup_time", Json::text(time)),
+            ("backups", Json::list(backups)),
             ("acls", plan.acl_count().into()),
             ("groups", plan.offsets.len().into()),
             ("lowered_offsets", plan.lowered.into()),
             ("partitions", rows),
+            ("warnings", Json::list(warnings.iter().map(Json::text))),
         ]));
     }
     let counts =
@@ -44,14 +74,16 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
     let [topics, acls, groups] = counts.map(|(count, noun)| units::count(count as u64, noun));
     let lowered = units::count(plan.lowered as u64, "committed offset");
     let next = match args.execute {
-        true => format!("restored: start the broker with --data {}", args.data.display()),
+        true => format!("restored: start the broker with --cluster --data {}", args.data.display()),
         false => "nothing was changed: add --execute to restore".to_owned(),
     };
+    let warnings: String = warnings.iter().map(|it| format!("warning: {it}\n")).collect();
     print(format!(
         "cluster {}, backup {number} of {time}: {topics}, {acls}, {groups}\n\n{}\n\
          Records that were not uploaded are lost, so a transaction may come back in part.\n\
          Lowered to the end of their partitions: {lowered}.\n\
-         Users' passwords and delegation tokens are not in the bucket.\n{next}\n",
+         The brokers' files of settings, users' passwords and delegation tokens are not in the bucket.\n\
+         {warnings}{next}\n",
         plan.cluster_id,
         rows.table().unwrap_or_default()
     ))

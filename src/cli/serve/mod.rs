@@ -33,6 +33,7 @@ use self::signals::Signals;
 use self::start::Start;
 use super::check::{self, Grade};
 use crate::config::{LogFormat, OperationSettings};
+use crate::migration::RESTORE_MARK;
 use crate::runtime::{Admin, Broker, Claim, Observer, Site, StartError};
 use crate::web::Console;
 
@@ -92,6 +93,9 @@ pub struct ServeArgs {
     /// Stop when the parent process ends; for the nodes of `cluster dev`
     #[arg(long, hide = true)]
     stop_with_parent: bool,
+    /// Accept a directory whose restore is incomplete; for `restore`
+    #[arg(long, hide = true)]
+    restoring: bool,
 }
 
 impl ServeArgs {
@@ -114,6 +118,12 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         asked.map_err(|error| ServeError::Signals(error.into()))?;
     }
     let start = Start::resolve(args)?;
+    if !args.restoring && Path::new(&start.root).join(RESTORE_MARK).exists() {
+        return Err(ServeError::Request(format!(
+            "the restore into {} is incomplete: empty it, and run `millstream restore` again",
+            start.root
+        )));
+    }
     logs::begin(&start.settings.operation);
     if start.settings.operation.log_format == LogFormat::Text {
         return serve(start, signals, begun);

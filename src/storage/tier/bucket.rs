@@ -45,23 +45,50 @@ impl ChunkedObject {
         start..self.bytes.min(start + self.chunk_bytes)
     }
 
-    /// Downloads a chunk and checks it.
-    ///
-    /// # Errors
-    ///
-    /// The store fails, or the object is missing or damaged.
-    pub fn download(&self, store: &dyn ObjectStore, chunk: usize) -> Result<Vec<u8>, BucketError> {
-        let range = self.range_of(chunk);
-        let (bytes, _) = store
-            .get(&self.key, Some(range.clone()))?
-            .ok_or_else(|| BucketError::Failed(format!("the object {} is missing", self.key)))?;
-        match bytes.len() as u64 == range.end - range.start && crc32c(&bytes) == self.crcs[chunk] {
-            true => Ok(bytes),
-            false => Err(BucketError::Failed(format!(
-                "the object {} is damaged between the bytes {} and {}",
-                self.key, range.start, range.end
-            ))),
+    /// Downloads consecutive chunks with one request. `take` gets each of them once, in order and as
+    /// it arrives, or an error if the store fails or the object is missing or damaged.
+    pub fn download(
+        &self,
+        store: &dyn ObjectStore,
+        mut chunks: Range<usize>,
+        take: &mut dyn FnMut(usize, Result<Vec<u8>, BucketError>),
+    ) {
+        let range = self.range_of(chunks.start).start..self.range_of(chunks.end - 1).end;
+        let mut pending = Vec::new();
+        let result = store.stream(&self.key, range, &mut |piece| {
+            match pending.is_empty() || chunks.is_empty() {
+                true => pending = piece,
+                false => pending.extend(piece),
+            }
+            while !chunks.is_empty() {
+                let Range { start, end } = self.range_of(chunks.start);
+                if (pending.len() as u64) < end - start {
+                    break;
+                }
+                let rest = pending.split_off((end - start) as usize);
+                let (chunk, bytes) = (chunks.start, core::mem::replace(&mut pending, rest));
+                let is_intact = crc32c(&bytes) == self.crcs[chunk];
+                take(chunk, is_intact.then_some(bytes).ok_or_else(|| self.damage(chunk)));
+                chunks.start += 1;
+            }
+        });
+        for chunk in chunks {
+            take(
+                chunk,
+                Err(match &result {
+                    Ok(true) => self.damage(chunk),
+                    Ok(false) => BucketError::Failed(format!("the object {} is missing", self.key)),
+                    Err(error) => error.clone(),
+                }),
+            );
         }
+    }
+
+    fn damage(&self, chunk: usize) -> BucketError {
+        let (key, Range { start, end }) = (&self.key, self.range_of(chunk));
+        BucketError::Failed(format!(
+            "the object {key} is damaged between the bytes {start} and {end}"
+        ))
     }
 }
 
@@ -142,12 +169,16 @@ pub type BucketResult = Result<BucketDone, BucketError>;
 /// An object store, real or simulated. Its calls block, so no shard makes them.
 #[expect(clippy::missing_errors_doc, reason = "each call fails if the store does")]
 pub trait ObjectStore {
-    /// Reads an object, or a range of it. Returns `None` if it does not exist.
-    fn get(
+    /// Returns `None` if the object does not exist.
+    fn get(&self, key: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError>;
+
+    /// Reads a range in pieces, best of [`CHUNK_BYTES`](super::CHUNK_BYTES). Returns whether the object exists.
+    fn stream(
         &self,
         key: &str,
-        range: Option<Range<u64>>,
-    ) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError>;
+        range: Range<u64>,
+        take: &mut dyn FnMut(Vec<u8>),
+    ) -> Result<bool, BucketError>;
 
     fn put(
         &self,
@@ -185,7 +216,7 @@ pub trait ObjectWriter {
 /// For an upload or a read, which also need the disk.
 pub fn perform(store: &dyn ObjectStore, op: BucketOp) -> BucketResult {
     match op {
-        BucketOp::Get { key } => store.get(&key, None).map(BucketDone::Object),
+        BucketOp::Get { key } => store.get(&key).map(BucketDone::Object),
         BucketOp::Put { key, bytes, precondition } => {
             store.put(&key, bytes, precondition).map(BucketDone::Written)
         }

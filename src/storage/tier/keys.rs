@@ -41,6 +41,11 @@ impl ClusterKeys {
         format!("{}/heartbeat", self.0)
     }
 
+    /// The object that a restore writes.
+    pub fn fence(self) -> String {
+        format!("{}/restored", self.0)
+    }
+
     pub fn partition(self, id: TopicPartition) -> PartitionKeys {
         PartitionKeys(format!("{}{}/", self.topic(id.topic), id.partition))
     }

@@ -86,12 +86,7 @@ impl Manifest {
     }
 
     /// The log start offset after retention. `local_bytes` is the size of the records after `end`.
-    pub(super) fn expired(
-        &self,
-        limits: &RetentionLimits,
-        local_bytes: u64,
-        now: Timestamp,
-    ) -> Offset {
+    pub fn expired(&self, limits: &RetentionLimits, local_bytes: u64, now: Timestamp) -> Offset {
         let age_max = limits.age_max.and_then(|age| i64::try_from(age.as_millis()).ok());
         let horizon = age_max.map(|age| Timestamp::new(now.get().saturating_sub(age)));
         let mut over =

@@ -11,7 +11,7 @@ use crate::types::Offset;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMETA");
 /// The size of the pieces in which a segment is checked, downloaded and cached.
-pub(super) const CHUNK_BYTES: u32 = 4 << 20;
+pub const CHUNK_BYTES: u32 = 4 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SegmentMeta {

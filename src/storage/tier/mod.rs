@@ -13,7 +13,9 @@ mod reader;
 mod upload;
 mod uploaded_end;
 
-pub use self::backup::{BackedUpOffsets, BackupName, BackupRound, BackupWriter, ClusterBackup};
+pub use self::backup::{
+    BackedUpOffsets, BackupName, BackupRound, BackupWriter, ClusterBackup, Heartbeat, RestoreFence,
+};
 pub use self::bucket::{
     BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
     ObjectWriter, Precondition, RangeRead, perform,
@@ -21,7 +23,7 @@ pub use self::bucket::{
 pub use self::keys::{ClusterKeys, MANIFEST, PartitionKeys, SegmentName};
 pub use self::leader::{TierFacts, TierLeader, TierStep};
 pub use self::manifest::{Manifest, RemoteSegment};
-pub use self::meta::SegmentMeta;
+pub use self::meta::{CHUNK_BYTES, SegmentMeta};
 pub use self::purge::TopicPurge;
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
 pub use self::upload::{SegmentSource, SegmentUpload, UploadedSegment, upload};

@@ -7,8 +7,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BucketDone, BucketOp, BucketResult, ClusterKeys, Precondition};
-use crate::types::{Instant, Uuid};
+use super::{BucketDone, BucketOp, BucketResult, ClusterKeys, Precondition, RestoreFence};
+use crate::types::{Instant, ProducerId, Uuid};
 
 /// A note is removed after this many rounds in a row have found nothing. A write of the topic's last
 /// leader may arrive late.
@@ -20,6 +20,8 @@ pub(super) const DELETIONS_MAX: usize = 1000;
 enum PurgeTask {
     /// Finds the folders of topics that were deleted before the start.
     Recall(BTreeSet<Uuid>),
+    /// Precedes the note of this topic.
+    PassFence(Uuid),
     Note(Uuid),
     FindNotes,
     /// Lists a folder of a deleted topic.
@@ -46,7 +48,7 @@ impl TopicPurge {
     }
 
     pub fn topic_deleted(&mut self, topic: Uuid, now: Instant) {
-        self.tasks.push(PurgeTask::Note(topic));
+        self.tasks.push(PurgeTask::PassFence(topic));
         self.due = now;
     }
 
@@ -61,6 +63,7 @@ impl TopicPurge {
         self.due = now.after(interval);
         Some(match self.running.as_ref()? {
             PurgeTask::Recall(_) => BucketOp::List { folder: self.keys.folder() },
+            PurgeTask::PassFence(_) => BucketOp::Get { key: self.keys.fence() },
             PurgeTask::Note(topic) => {
                 let (key, precondition) = (self.note(*topic), Precondition::None);
                 BucketOp::Put { key, bytes: Vec::new(), precondition }
@@ -76,15 +79,27 @@ impl TopicPurge {
     /// # Errors
     ///
     /// A problem for the log. The work goes on after the interval.
-    pub fn completed(&mut self, result: BucketResult, now: Instant) -> Result<(), String> {
+    pub fn completed(
+        &mut self,
+        result: BucketResult,
+        now: Instant,
+        next_producer_id: ProducerId,
+    ) -> Result<(), String> {
         let task = self.running.take().expect("a request was made");
+        let result = match task {
+            PurgeTask::PassFence(_) => RestoreFence::pass(result, self.keys, next_producer_id),
+            _ => result,
+        };
         let names = match result {
             Ok(BucketDone::Names(names)) => names,
             Ok(_) => Vec::new(),
             Err(error) => {
                 // The next round finds the other tasks again, so a folder that cannot be emptied
                 // holds up no other.
-                if matches!(task, PurgeTask::Recall(_) | PurgeTask::Note(_)) {
+                if matches!(
+                    task,
+                    PurgeTask::Recall(_) | PurgeTask::PassFence(_) | PurgeTask::Note(_)
+                ) {
                     self.tasks.insert(0, task);
                 }
                 return Err(format!("cannot remove the objects of deleted topics: {error}"));
@@ -93,8 +108,10 @@ impl TopicPurge {
         let topics = names.iter().filter_map(|name| name.trim_end_matches('/').parse().ok());
         match task {
             PurgeTask::Recall(deleted) => {
-                self.tasks.extend(topics.filter(|it| deleted.contains(it)).map(PurgeTask::Note));
+                self.tasks
+                    .extend(topics.filter(|it| deleted.contains(it)).map(PurgeTask::PassFence));
             }
+            PurgeTask::PassFence(topic) => self.tasks.push(PurgeTask::Note(topic)),
             PurgeTask::FindNotes => {
                 let folder = |topic| PurgeTask::Empty(topic, self.keys.topic(topic));
                 self.tasks.extend(topics.map(folder));

@@ -1,10 +1,11 @@
 //! The decisions and formats that need no cluster. The simulator has the rest.
 
 use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::log::{LeaderEpochs, RetentionLimits};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use crate::types::{Instant, LeaderEpoch, Now, Offset, ProducerId, Timestamp, Uuid};
 
 fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
     entries.iter().map(|(epoch, at)| (LeaderEpoch::new(*epoch), Offset::new(*at))).collect()
@@ -100,4 +101,63 @@ fn only_names_that_an_upload_makes_can_be_swept() {
     {
         assert_eq!(SegmentName::of_object(other), None, "{other}");
     }
+}
+
+/// Runs one round against a folder of backups. Returns the number of new ones.
+fn back_up(writer: &mut BackupWriter, objects: &mut BTreeMap<String, Vec<u8>>, bytes: u8) -> usize {
+    let round = BackupRound { metadata: Some(vec![bytes]), ..BackupRound::default() };
+    let now = Now::new(Instant::new(0), Timestamp::new(5));
+    let (mut op, mut writes) = (writer.begin(round, now, Duration::ZERO), 0);
+    while let Some(request) = op {
+        let version = ObjectVersion(String::new());
+        let done = match request {
+            BucketOp::Get { key } => {
+                BucketDone::Object(objects.get(&key).map(|it| (it.clone(), version)))
+            }
+            BucketOp::Put { key, bytes, .. } => {
+                writes += usize::from(objects.insert(key, bytes).is_none());
+                BucketDone::Written(version)
+            }
+            BucketOp::List { folder } => {
+                BucketDone::Names(objects.keys().map(|it| it.replace(&folder, "")).collect())
+            }
+            BucketOp::Delete { keys } => {
+                objects.retain(|key, _| !keys.contains(key));
+                BucketDone::Done
+            }
+            other => panic!("{other:?}"),
+        };
+        op = writer.completed(Ok(done), now.timestamp, ProducerId::new(0)).unwrap();
+    }
+    writes
+}
+
+#[test]
+fn only_changed_metadata_is_backed_up_and_the_newest_32_backups_stay() {
+    let new_writer = || BackupWriter::new(ClusterKeys(Uuid::ZERO), Instant::new(0));
+    let (mut writer, mut objects) = (new_writer(), BTreeMap::new());
+    for bytes in 0..40 {
+        assert_eq!([bytes; 2].map(|it| back_up(&mut writer, &mut objects, it)), [1, 0]);
+    }
+    assert_eq!(back_up(&mut new_writer(), &mut objects, 39), 0, "another broker takes over");
+    assert_eq!(objects.into_values().flatten().collect::<Vec<_>>(), Vec::from_iter(8..40));
+}
+
+#[test]
+fn a_folder_that_cannot_be_emptied_holds_up_no_other() {
+    let (keys, now) = (ClusterKeys(Uuid::ZERO), Instant::new(0));
+    let topics = [1, 2].map(|number| Uuid::from_random(|| number << 20));
+    let (mut purge, mut listed) = (TopicPurge::new(keys, BTreeSet::new(), now), Vec::new());
+    for _ in 0..3 {
+        let Some(BucketOp::List { folder }) = purge.next(now, Duration::ZERO, true) else {
+            panic!("only listings are due")
+        };
+        let result = match folder == keys.deleted() {
+            true => Ok(BucketDone::Names(topics.map(|it| it.to_string()).into())),
+            false => Err(BucketError::Failed("forbidden".to_owned())),
+        };
+        assert_eq!(result.is_ok(), purge.completed(result, now, ProducerId::new(0)).is_ok());
+        listed.push(folder);
+    }
+    assert_eq!(listed, [keys.deleted(), keys.topic(topics[1]), keys.topic(topics[0])]);
 }

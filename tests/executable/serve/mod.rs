@@ -16,6 +16,7 @@ mod manual;
 mod moves;
 mod offsets;
 mod pipelined;
+mod restore;
 mod settings;
 mod share_delivery;
 mod share_groups;
@@ -25,6 +26,7 @@ mod starting;
 mod streams_groups;
 mod tiering;
 mod transactions;
+mod unfit_store;
 mod versions;
 mod watched;
 

@@ -18,17 +18,17 @@ use serde_json::Value;
 
 use super::starting::{refused, started};
 
-const MEBIBYTE: usize = 1 << 20;
+pub(super) const MEBIBYTE: usize = 1 << 20;
 
 /// A broker whose topic `t` is tiered and keeps nothing locally that is uploaded.
-struct Tiered {
-    node: Node,
-    bucket: Folder,
+pub(super) struct Tiered {
+    pub(super) node: Node,
+    pub(super) bucket: Folder,
     /// All values so far, one in each line.
     written: String,
 }
 
-fn options(bucket: &Path) -> Vec<String> {
+pub(super) fn options(bucket: &Path) -> Vec<String> {
     let url = format!("remote.log.storage.url=file://{}", bucket.display());
     let settings = [
         "remote.log.storage.system.enable=true",
@@ -43,11 +43,11 @@ fn options(bucket: &Path) -> Vec<String> {
     settings.into_iter().flat_map(|it| ["--set", it]).map(str::to_owned).collect()
 }
 
-fn start_in(folder: Folder, bucket: &Path) -> Node {
+pub(super) fn start_in(folder: Folder, bucket: &Path) -> Node {
     Node::start_in(folder, &options(bucket).iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
         assert!(start.elapsed() < PATIENCE, "waited in vain for {what}");
@@ -56,7 +56,7 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 impl Tiered {
-    fn start(segment_bytes: usize) -> Self {
+    pub(super) fn start(segment_bytes: usize) -> Self {
         let bucket = Folder::temporary();
         fs::create_dir(bucket.path().join("root")).unwrap();
         let node = start_in(Folder::temporary(), &bucket.path().join("root"));
@@ -76,7 +76,7 @@ impl Tiered {
     }
 
     /// Writes records of 1 KiB, each with its offset.
-    fn write(&mut self, bytes: usize) {
+    pub(super) fn write(&mut self, bytes: usize) {
         let first = self.end();
         let lines: String =
             (first..first + bytes as i64 / 1024).map(|it| format!("{it:01023}\n")).collect();
@@ -84,11 +84,11 @@ impl Tiered {
         self.written += &lines;
     }
 
-    fn end(&self) -> i64 {
+    pub(super) fn end(&self) -> i64 {
         self.written.len() as i64 / 1024
     }
 
-    fn offset(&self, name: &str) -> Option<i64> {
+    pub(super) fn offset(&self, name: &str) -> Option<i64> {
         let described: Value =
             serde_json::from_slice(&self.node.run(&["topics", "describe", "t", "--json"])).unwrap();
         described["partitions"][0][name].as_i64()
@@ -100,7 +100,7 @@ impl Tiered {
     }
 
     /// Closes the active segment, and waits until the local log is empty.
-    fn upload_all(&self) {
+    pub(super) fn upload_all(&self) {
         self.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
         self.wait_for_offset("local_start_offset", self.end());
         self.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1h"]);
@@ -124,11 +124,11 @@ impl Tiered {
         self.node.restart();
     }
 
-    fn set(&self, settings: &[&str]) {
+    pub(super) fn set(&self, settings: &[&str]) {
         self.node.run(&[&["configs", "set", "--topic", "t"], settings].concat());
     }
 
-    fn assert_reads_from(&self, start: i64, options: &[&str]) {
+    pub(super) fn assert_reads_from(&self, start: i64, options: &[&str]) {
         let read = self.node.run(&[&["consume", "t"], options].concat());
         let wanted = &self.written.as_bytes()[start as usize * 1024..];
         assert!(
@@ -139,7 +139,7 @@ impl Tiered {
         );
     }
 
-    fn objects(&self, suffix: &str) -> Vec<PathBuf> {
+    pub(super) fn objects(&self, suffix: &str) -> Vec<PathBuf> {
         objects(self.bucket.path(), suffix)
     }
 
@@ -152,7 +152,7 @@ impl Tiered {
         })
     }
 
-    fn wait_for_log(&self, words: &str) {
+    pub(super) fn wait_for_log(&self, words: &str) {
         eventually(words, || self.node.last_words().contains(words));
     }
 
@@ -216,6 +216,29 @@ fn uploaded_records_are_read_searched_and_deleted_like_local_ones() {
     it.set(&["retention.ms=1"]);
     eventually("the other to go", || it.objects(".log").is_empty());
     it.assert_reads_from(it.end() - 4, &[]);
+}
+
+#[test]
+fn size_retention_counts_each_record_once() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.set(&["local.retention.bytes=-2", "retention.bytes=5000000"]);
+    it.write(4 * MEBIBYTE);
+    it.wait_for_offset("last_uploaded_offset", 3000);
+    it.node.stop();
+    // The leftovers of failed uploads.
+    let uploaded = it.objects(".log");
+    let orphans = uploaded.iter().map(|object| {
+        let (start, _random) = object.to_str().unwrap().rsplit_once('-').unwrap();
+        let orphan = PathBuf::from(format!("{start}-{:016x}.log", 1));
+        fs::copy(object, &orphan).map(|_| orphan).unwrap()
+    });
+    let orphans: Vec<_> = orphans.collect();
+    it.node.restart();
+    eventually("the sweep", || !orphans.iter().any(|it| it.exists()));
+    assert!(uploaded.iter().all(|it| it.exists()));
+    it.assert_reads_from(0, &[]);
+    it.write(3 * MEBIBYTE);
+    assert!(it.wait_for_offset("start_offset", 1) < 2500);
 }
 
 #[test]
@@ -339,52 +362,28 @@ fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
 }
 
 #[test]
-fn a_lost_broker_is_restored_from_its_bucket() {
+fn a_copy_of_the_broker_on_the_same_prefix_fences_the_original() {
     let mut it = Tiered::start(MEBIBYTE);
-    it.write(2 * MEBIBYTE);
-    it.upload_all();
-    it.node.produce(&["t"], b"never uploaded\n");
-    it.node.run(&["consume", "t", "--group", "early", "--from", "beginning", "-n", "100"]);
-    it.node.run(&["consume", "t", "--group", "late", "--from", "beginning", "-n", "2049"]);
-    it.node.run(&["topics", "create", "plain", "--partitions", "2", "--set", "retention.ms=777"]);
-    it.node.run(&["quotas", "set", "--client-id", "batch", "producer_byte_rate=4321"]);
-    let (folder, root) = (Folder::temporary(), it.bucket.path().join("root"));
-    let restore = |more: &[&str]| {
-        let mut command = millstream_testing::command::millstream(&["restore", "--data"]);
-        command.arg(folder.path().join("data")).args(options(&root)).args(more);
-        command
-    };
-    let report = |more: &[&str]| -> Value {
-        let output = restore(more).arg("--json").output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).unwrap()
-    };
-    eventually("a backup", || {
-        let plan = report(&[]);
-        plan["lowered_offsets"] == 1 && plan["partitions"][0]["topic"] == "plain"
-    });
-    let refusal = restore(&["--execute"]).output().unwrap();
-    let said = String::from_utf8(refusal.stderr).unwrap();
-    assert!(!refusal.status.success() && said.contains("still writes to the bucket"), "{said}");
-    assert!(failure(restore(&["--backup", "999"])).contains("there is no such backup"));
-    assert!(!folder.path().join("data").exists());
-    it.node.stop();
-
-    let result = report(&["--execute"]);
-    assert_eq!(
-        (&result["groups"], &result["partitions"][2]["end_offset"]),
-        (&2.into(), &2048.into())
-    );
-    assert!(failure(restore(&["--execute"])).contains("is not empty"));
-    it.node = start_in(folder, &root);
     it.write(MEBIBYTE);
-    it.assert_reads_from(0, &[]);
-    it.assert_reads_from(100, &["--group", "early", "-n", "2972"]);
-    it.assert_reads_from(2048, &["--group", "late", "-n", "1024"]);
-    let shown = |command: &[&str]| String::from_utf8(it.node.run(command)).unwrap();
-    assert!(shown(&["topics", "describe", "plain"]).contains("777"));
-    assert!(shown(&["quotas", "list", "--json"]).contains("4321"));
     it.upload_all();
+    it.node.stop();
+    let folder = Folder::temporary();
+    let copied = Command::new("cp").arg("-a").arg(it.node.data()).arg(folder.path()).status();
+    assert!(copied.unwrap().success());
+    it.node.restart();
+    it.write(MEBIBYTE);
+    it.upload_all();
+    let (uploaded, manifest) = (it.objects(".log"), it.objects("manifest").remove(0));
+    let claimed = fs::read(&manifest).unwrap();
+    let _copy = start_in(folder, &it.bucket.path().join("root"));
+    eventually("the copy's claim", || fs::read(&manifest).unwrap() != claimed);
+
+    let local_start = it.end();
+    it.write(2 * MEBIBYTE);
+    it.wait_for_log("a copy of this cluster uses the same remote.log.storage.url");
+    assert_eq!(it.offset("local_start_offset"), Some(local_start));
+    it.assert_reads_from(local_start, &["--from", &local_start.to_string()]);
+    assert!(uploaded.iter().all(|object| object.exists()));
 }
 
 #[test]

@@ -6,13 +6,9 @@ use crate::coordinator::group::Groups;
 use crate::metadata::{
     FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, Topic, resource_type,
 };
-use crate::tier::{BackedUpOffsets, BackupRound, BucketResult, ClusterBackup};
+use crate::partitions::Topics;
+use crate::tier::{BackedUpOffsets, BackupRound, BucketResult, ClusterBackup, RestoreFence};
 use crate::trace::Event;
-use crate::types::ProducerId;
-
-/// The next producer id is rounded up by one to two such steps. It then exceeds the ids that are
-/// handed out after the backup, and rarely causes a new one.
-const PRODUCER_ID_STEP: i64 = 1 << 30;
 
 impl TieringHost<'_> {
     pub(super) fn run_backup(&mut self) {
@@ -29,7 +25,7 @@ impl TieringHost<'_> {
 
     pub(super) fn backup_answered(&mut self, result: BucketResult) {
         let writer = self.tiering.backup.as_mut().expect("it has asked");
-        match writer.completed(result, self.now.timestamp) {
+        match writer.completed(result, self.now.timestamp, self.parts.image.next_producer_id) {
             Ok(next) => next.into_iter().for_each(|op| self.ask_bucket(Recipient::Backup, op)),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
         }
@@ -37,18 +33,23 @@ impl TieringHost<'_> {
 
     fn backup_round(&mut self) -> BackupRound {
         let (image, store) = (&self.parts.image, &self.parts.store);
-        // An empty cluster that was formatted with a lost one's id must not bury its backups.
-        let has_tiered = image.topics().any(|topic| asks_for_tiering(&topic.settings));
-        if !has_tiered || !self.parts.is_running() || !store.has_session(self.now.instant) {
+        if !self.parts.is_running() || !store.has_session(self.now.instant) {
             return BackupRound::default();
         }
-        let metadata = self.acts_for_cluster().then(|| {
+        let has_heartbeat = self.acts_for_cluster();
+        self.tiering.has_backups |= image.topics().any(|topic| asks_for_tiering(&topic.settings));
+        // An empty cluster that was formatted with a lost one's id must not bury its backups.
+        if !self.tiering.has_backups {
+            return BackupRound { has_heartbeat, ..BackupRound::default() };
+        }
+        let metadata = has_heartbeat.then(|| {
             let cached = &mut self.tiering.encoded_metadata;
+            let encode = || (image.at, backup_of(image, &self.parts.topics).encode());
             cached.take_if(|(at, _)| *at != image.at);
-            cached.get_or_insert_with(|| (image.at, backup_of(image).encode())).1.clone()
+            cached.get_or_insert_with(encode).1.clone()
         });
         let offsets = self.coordinators.loaded().map(|(id, groups)| (id, offsets_of(groups)));
-        BackupRound { metadata, offsets: offsets.collect() }
+        BackupRound { has_heartbeat, metadata, offsets: offsets.collect() }
     }
 }
 
@@ -62,11 +63,28 @@ fn offsets_of(groups: &Groups) -> Vec<u8> {
     }))
 }
 
-fn backup_of(image: &Image) -> ClusterBackup {
+/// A tiered topic's retention as settings of its own. It may come from the brokers' files, which are
+/// lost with them.
+fn retention_of(topic: &Topic, topics: &Topics) -> Option<[MetadataRecord; 2]> {
+    let entry = topics.by_id(topic.id).filter(|_| asks_for_tiering(&topic.settings))?;
+    let cleanup = entry.settings.cleanup;
+    let limits = [
+        ("retention.ms", cleanup.retention.map(|age| age.as_millis().min(i64::MAX as u128))),
+        ("retention.bytes", cleanup.retention_bytes.map(u128::from)),
+    ];
+    Some(limits.map(|(name, limit)| MetadataRecord::Setting {
+        resource_type: resource_type::TOPIC,
+        resource: topic.name.to_string(),
+        name: name.to_owned(),
+        value: Some(limit.filter(|_| cleanup.delete).map_or("-1".to_owned(), |it| it.to_string())),
+    }))
+}
+
+fn backup_of(image: &Image, topics: &Topics) -> ClusterBackup {
     let mut records = image.records();
     records.retain(is_backed_up);
-    let steps = image.next_producer_id.get() / PRODUCER_ID_STEP + 2;
-    let next = ProducerId::new(steps.saturating_mul(PRODUCER_ID_STEP));
+    records.extend(image.topics().filter_map(|topic| retention_of(topic, topics)).flatten());
+    let RestoreFence(next) = RestoreFence::beyond(image.next_producer_id);
     records.push(MetadataRecord::ProducerIds { next });
     let shape = |topic: &Topic| {
         let replicas = topic.partitions.first().map_or(0, |state| state.replicas.len());

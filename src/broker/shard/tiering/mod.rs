@@ -69,6 +69,8 @@ pub(super) struct Tiering {
     backup: Option<BackupWriter>,
     /// The backup of the image at this position.
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
+    /// Set once a round of backups has seen a tiered topic.
+    has_backups: bool,
     recipients: BTreeMap<u64, Recipient>,
     last_number: u64,
     deadline: Option<Instant>,
@@ -237,8 +239,8 @@ impl TieringHost<'_> {
             }
             Recipient::Backup => self.backup_answered(result),
             Recipient::Purge => {
-                let now = self.now.instant;
-                if let Err(problem) = self.purge().completed(result, now) {
+                let (now, next) = (self.now.instant, self.parts.image.next_producer_id);
+                if let Err(problem) = self.purge().completed(result, now, next) {
                     self.effects.log(Event::BucketProblem(problem));
                 }
             }

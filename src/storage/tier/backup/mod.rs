@@ -1,5 +1,6 @@
 //! The objects from which `millstream restore` rebuilds a cluster's metadata and committed offsets.
 
+mod signs;
 mod writer;
 
 use core::fmt;
@@ -10,6 +11,7 @@ use super::envelope::{self, DAMAGED};
 use crate::formats::tier as format;
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
+pub use self::signs::{Heartbeat, RestoreFence};
 pub use self::writer::{BackupRound, BackupWriter};
 
 const CLUSTER_MAGIC: u64 = u64::from_le_bytes(*b"MILLCLUS");

@@ -4,10 +4,10 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::BackupName;
+use super::{BackupName, Heartbeat, RestoreFence};
 use crate::record::crc32c;
 use crate::tier::{BucketDone, BucketOp, BucketResult, ClusterKeys, Precondition};
-use crate::types::{Instant, Now, Timestamp, TopicPartition};
+use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition};
 
 /// The number of backups of the metadata that stay.
 const KEPT: usize = 32;
@@ -17,7 +17,9 @@ const ROUNDS_PER_REFRESH: u32 = 120;
 /// The encoded objects that one shard is responsible for.
 #[derive(Debug, Default)]
 pub struct BackupRound {
-    /// Set on one shard of the cluster, which also writes the heartbeat.
+    /// Set on one shard of the cluster.
+    pub has_heartbeat: bool,
+    /// Only that shard has it.
     pub metadata: Option<Vec<u8>>,
     /// By the partition of `__consumer_offsets`.
     pub offsets: Vec<(TopicPartition, Vec<u8>)>,
@@ -25,6 +27,7 @@ pub struct BackupRound {
 
 #[derive(Debug)]
 enum BackupTask {
+    PassFence,
     Put(String, Vec<u8>),
     /// Lists the backups, in order to add this one.
     Find(Vec<u8>),
@@ -70,11 +73,13 @@ impl BackupWriter {
         self.tasks.extend(changed.map(|(id, bytes)| {
             BackupTask::Put(format!("{}{}", self.keys.offsets(id.topic), id.partition), bytes)
         }));
-        if let Some(bytes) = round.metadata {
-            self.tasks.extend(has_changed(None, &bytes).then_some(BackupTask::Find(bytes)));
-            let time = now.timestamp.get().to_string().into_bytes();
-            self.tasks.push(BackupTask::Put(self.keys.heartbeat(), time));
+        let metadata = round.metadata.filter(|bytes| has_changed(None, bytes));
+        self.tasks.extend(metadata.map(BackupTask::Find));
+        if round.has_heartbeat {
+            let heartbeat = Heartbeat { written_at: now.timestamp, interval };
+            self.tasks.push(BackupTask::Put(self.keys.heartbeat(), heartbeat.encode()));
         }
+        self.tasks.extend((!self.tasks.is_empty()).then_some(BackupTask::PassFence));
         self.next()
     }
 
@@ -87,6 +92,7 @@ impl BackupWriter {
                 bytes: core::mem::take(bytes),
                 precondition: Precondition::None,
             },
+            BackupTask::PassFence => BucketOp::Get { key: self.keys.fence() },
             BackupTask::Find(_) => BucketOp::List { folder },
             BackupTask::Compare(_, names) => {
                 BucketOp::Get { key: format!("{folder}{}", names.last().expect("one was found")) }
@@ -104,7 +110,12 @@ impl BackupWriter {
         &mut self,
         result: BucketResult,
         now: Timestamp,
+        next_producer_id: ProducerId,
     ) -> Result<Option<BucketOp>, String> {
+        let result = match self.running {
+            Some(BackupTask::PassFence) => RestoreFence::pass(result, self.keys, next_producer_id),
+            _ => result,
+        };
         match (self.running.take().expect("a request was made"), result) {
             (_, Err(error)) => {
                 (self.tasks, self.sent) = Default::default();

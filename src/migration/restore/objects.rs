@@ -1,0 +1,68 @@
+//! Reads the bucket of a lost cluster.
+
+use std::collections::BTreeSet;
+
+use super::RestoredPartition;
+use crate::tier::{BackupName, ClusterKeys, Manifest, ObjectStore, PartitionKeys, SegmentName};
+use crate::types::ClusterId;
+
+/// A store whose errors are sentences for the operator.
+#[derive(Clone, Copy)]
+pub(super) struct Objects<'a>(pub(super) &'a dyn ObjectStore);
+
+impl Objects<'_> {
+    pub(super) fn list(self, folder: &str) -> Result<Vec<String>, String> {
+        self.0.list(folder).map_err(|error| format!("cannot list the bucket: {error}"))
+    }
+
+    /// `remedy` says what the operator can do if the object is damaged.
+    pub(super) fn read<T>(
+        self,
+        key: &str,
+        remedy: &str,
+        decode: impl FnOnce(&[u8]) -> Result<T, String>,
+    ) -> Result<Option<T>, String> {
+        let object = self.0.get(key).map_err(|error| format!("cannot read {key}: {error}"))?;
+        let decoded = object.map(|(bytes, _)| decode(&bytes));
+        decoded.transpose().map_err(|what| format!("the object {key} {what}: {remedy}"))
+    }
+
+    /// Reads a partition's manifest, and checks it against the folder.
+    pub(super) fn partition(self, keys: &PartitionKeys) -> Result<RestoredPartition, String> {
+        const REMEDY: &str = "put it back, or move its folder away to give up the records";
+        let (key, folder) = (keys.manifest(), keys.folder());
+        let manifest = self.read(&key, REMEDY, Manifest::decode)?;
+        let names = self.list(&folder)?;
+        if manifest.is_none() && names.iter().any(|name| SegmentName::of_object(name).is_some()) {
+            return Err(format!("the object {key} is missing: {REMEDY}"));
+        }
+        let found: BTreeSet<_> = names.iter().map(|name| format!("{folder}{name}")).collect();
+        let manifest = manifest.filter(|it| !it.is_closed);
+        let segments = manifest.iter().flat_map(|it| &it.segments).map(|it| keys.segment(it.name));
+        let missing_segments =
+            segments.filter(|it| !it.iter().all(|key| found.contains(key))).count();
+        Ok(RestoredPartition { manifest, missing_segments })
+    }
+
+    /// Finds the cluster with this id, or the only one.
+    pub(super) fn cluster(
+        self,
+        id: Option<ClusterId>,
+    ) -> Result<(ClusterKeys, Vec<BackupName>), String> {
+        let folders = self.list("")?;
+        let ids = folders.iter().filter_map(|name| name.strip_suffix('/')?.parse().ok());
+        let mut found = Vec::new();
+        for keys in ids.filter(|it| id.is_none_or(|id| id.digest() == *it)).map(ClusterKeys) {
+            let backups = BackupName::all_of(&self.list(&keys.backups())?);
+            found.extend((!backups.is_empty()).then_some((keys, backups)));
+        }
+        if found.len() > 1 {
+            let ids: Vec<_> = found.iter().map(|(keys, _)| keys.0.to_string()).collect();
+            return Err(format!("choose a cluster with --cluster-id: {}", ids.join(", ")));
+        }
+        let what = id.map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
+        found
+            .pop()
+            .ok_or(format!("the bucket has no backup of {what}: check remote.log.storage.url"))
+    }
+}
