@@ -3,6 +3,8 @@
 //! fuzz`.
 #![allow(unreachable_pub)]
 
+#[path = "../fuzz/src/bucket.rs"]
+mod bucket;
 #[path = "../fuzz/src/cluster.rs"]
 mod cluster;
 #[path = "../fuzz/src/security.rs"]
@@ -21,7 +23,8 @@ use millstream::formats::checkpoint as format;
 use millstream::metadata::RecordEncoder;
 use millstream::prng::Prng;
 use millstream::record::{BatchBuilder, BatchOptions, Codec, Compression, NewRecord, compress};
-use millstream::types::Timestamp;
+use millstream::tier::{BackedUpOffsets, ClusterBackup, Manifest, RestoreFence, SegmentMeta};
+use millstream::types::{Offset, PartitionIndex, ProducerId, Timestamp};
 
 const ROUNDS: u64 = 20_000;
 const INPUT_BYTES_MAX: usize = 60_000;
@@ -253,6 +256,31 @@ fn run_parser(name: &str, share: u64, seeds: &[&[u8]], parser: fn(&[u8]) -> bool
     }
     let seeds = seeds.iter().map(|seed| seed.to_vec()).collect();
     run_share(name, share, seeds, |data| _ = parser(data));
+}
+
+#[test]
+fn objects_in_the_bucket() {
+    let (end, bytes) = (bucket::SEGMENT.end_offset, bucket::SEGMENT.bytes);
+    let meta = SegmentMeta {
+        base_offset: Offset::ZERO,
+        end_offset: end,
+        bytes,
+        chunk_bytes: 60_000,
+        chunk_crcs: vec![1, 2],
+        indexes: [vec![0, 0, 1, 0, 0, 0, 0x80, 0], vec![0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0]],
+        aborted: Vec::new(),
+        producer_snapshot: vec![1],
+    };
+    let offsets = vec![(PartitionIndex::new(1), end)];
+    let offsets = BackedUpOffsets { group: "g".into(), topic: "t".into(), offsets };
+    let seeds = [
+        meta.encode(),
+        Manifest { end, segments: vec![bucket::SEGMENT], ..Manifest::default() }.encode(),
+        ClusterBackup { cluster_id: "c".into(), entry: vec![1], shapes: vec![(3, 1)] }.encode(),
+        RestoreFence::beyond(ProducerId::new(0)).encode(),
+        BackedUpOffsets::encode_all([offsets].into_iter()),
+    ];
+    run_parser("bucket_objects", 1, &seeds.each_ref().map(Vec::as_slice), bucket::objects);
 }
 
 #[test]
