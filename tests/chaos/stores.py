@@ -21,8 +21,8 @@ def installed(name, path):
 class ObjectStore:
     """A server with one empty bucket."""
 
-    def __init__(self, cluster, has_tls=False):
-        self.cluster, self.folder, self.has_tls = cluster, cluster.folder / "store", has_tls
+    def __init__(self, cluster, has_tls=False, parent=None):
+        self.cluster, self.folder, self.has_tls = cluster, (parent or cluster.folder) / "store", has_tls
         self.endpoint = f"{'https' if has_tls else 'http'}://{host(254)}:{PORT}"
         self.folder.mkdir()
         self.start()

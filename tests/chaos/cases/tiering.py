@@ -1,5 +1,6 @@
 """Tiered storage on real S3 servers, and beside Kafka with its own plugin."""
 
+import json
 import re
 import shutil
 
@@ -7,13 +8,18 @@ import admin
 import batches
 import clients
 import faults
+import users
 import wire
+from broker import BINARY
 from cases import case
 from cases.failover import for_clients, records
+from cases.growth import factors
 from cluster import PATIENT, expect, say
 from data import Data
 from judge import Traffic
 from nodes import KafkaNode
+from protection import MUTUAL_TLS
+from sandbox import shell
 from stores import SECRET, Minio, Seaweed, installed
 
 EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, MAX_TIMESTAMP = -4, -5, -6, -3
@@ -25,15 +31,18 @@ EAGER = {
 }
 
 
-def listed(node, topic, which):
-    topics = [{"name": topic, "partitions": [{"timestamp": which}]}]
+def listed(node, topic, which, index=0):
+    topics = [{"name": topic, "partitions": [{"partition_index": index, "timestamp": which}]}]
     return node.call("ListOffsets", 11, replica_id=-1, topics=topics, timeout_ms=30_000).topics[0].partitions[0]
 
 
-def wait_uploaded(cluster, topic):
-    """Waits until the present records of the first partition have left the leader's disk."""
-    end = admin.offset(cluster, topic)
-    cluster.wait(f"{topic} to be uploaded", lambda: listed(cluster.leader(topic), topic, EARLIEST_LOCAL).offset >= end)
+def wait_uploaded(cluster, topic, index=0):
+    """Waits until the present records of a partition have left the leader's disk."""
+    def has_left():
+        return listed(cluster.leader(topic, index), topic, EARLIEST_LOCAL, index).offset >= end
+
+    end = admin.offset(cluster, topic, index)
+    cluster.wait(f"{topic} to be uploaded", has_left)
     return end
 
 
@@ -44,6 +53,20 @@ def read_by_clients(cluster, topic, count):
         clients.consume(name, bootstrap, topic, count, cluster.folder / name)
         outputs.append(sorted((cluster.folder / name).read_bytes().splitlines()))
     expect("the records that the clients read", (len(outputs[0]), outputs[0] == outputs[1]), (count, True))
+
+
+def fetch_at_once(cluster, topic):
+    """One fetch serves the uploaded records of all partitions, but only one batch if its limit is low."""
+    def counts(bytes_max):
+        partitions = [{"partition": index, "partition_max_bytes": 1 << 20} for index in range(3)]
+        fields = {"topics": [{"topic": topic, "partitions": partitions}], "max_bytes": bytes_max, "max_wait_ms": 500}
+        found = cluster.leader(topic).call("Fetch", 12, **fields).responses[0].partitions
+        return [len([*batches.split(it.records or b"")]) for it in found]
+
+    for index in range(3):
+        wait_uploaded(cluster, topic, index)
+    cluster.wait("records of all partitions in one fetch", lambda: all(counts(10 << 20)))
+    expect("the batches of a small fetch", cluster.wait("a batch", lambda: sum(counts(1))), 1)
 
 
 def empty_and_refill(cluster, node, topic):
@@ -72,7 +95,8 @@ def serve_from(cluster, store):
     data = Data(cluster.folder / "records", records(0))
     clients.produce("java", for_clients(cluster, cluster[1]), "stored", "lz4", data.path)
 
-    for node in (cluster[1], cluster[2]):
+    pair = cluster[1], cluster[2]
+    for node in pair:
         wait_uploaded(cluster, traffic.topics[0])
         with faults.killed(cluster, node):
             traffic.flows()
@@ -84,7 +108,9 @@ def serve_from(cluster, store):
     store.start()
     for topic in (*traffic.topics, "large"):
         wait_uploaded(cluster, topic)
+    cluster.wait("the follower to delete its segments", lambda: not any(admin.sizes(it)["large", 0] for it in pair))
     empty_and_refill(cluster, cluster[4], "stored")
+    fetch_at_once(cluster, "stored")
     read_by_clients(cluster, "stored", data.count)
     expect("the large records", admin.read(cluster, "large") == ["x" * 99_999] * 200, True)
     verified = traffic.verdict()
@@ -126,6 +152,64 @@ def tiered_storage(cluster):
     summary = serve_from(cluster, Minio(cluster, has_tls=True))
     check_refusals(cluster)
     return summary
+
+
+def lose_and_restore(cluster):
+    """Replaces the directories of all nodes by one that is restored for the first."""
+    first = cluster[1]
+    restore = (BINARY, "restore", "--json", "--config", first.properties(), "--data", cluster.folder / "restored")
+    cluster.wait("the backup of the offsets", lambda: json.loads(shell(*restore))["groups"] == 1, 0.3)
+    for node in cluster.live():
+        node.kill()
+        shutil.rmtree(node.data)
+    result = json.loads(shell(*restore, "--execute"))
+    (cluster.folder / "restored").rename(first.data)
+    return result
+
+
+@case("chaos", MUTUAL_TLS)
+def restored_cluster(cluster):
+    """A cluster that has lost all disks comes back from MinIO, grows again, and survives without its first node."""
+    first, *others = cluster.found(Minio(cluster).settings() | EAGER)
+    cluster.run("configs", "set", "--all-brokers", "min.insync.replicas=2")
+    traffic = Traffic(cluster)
+    for topic in traffic.topics:
+        admin.configure(cluster, admin.TOPIC, topic, TIERED)
+    with faults.killed(cluster, cluster.leader(traffic.topics[1])):
+        traffic.flows()
+    traffic.verdict()
+
+    def state():
+        options = ("--isolation", "read_committed", "--format", "json")
+        read = [sorted(admin.read(cluster, topic, *options)) for topic in traffic.topics]
+        acls = users.acls_of(cluster.live("broker")[0], "app")
+        return read, len(acls), admin.committed(cluster, "reader"), cluster.metadata().cluster_id
+
+    cluster.wait("a commit", lambda: admin.commit(cluster, "reader", traffic.topics[0], 7) == 0)
+    for topic in traffic.topics:
+        for index in traffic.indexes:
+            wait_uploaded(cluster, topic, index)
+    before = state()
+    result = lose_and_restore(cluster)
+
+    first.settings["controller.quorum.bootstrap.servers"] = first.controller_address
+    first.options = ["--cluster"]
+    cluster.start(first)
+    first.options = []
+    expect("the state of the restored node", state() == before, True)
+    for node in others:
+        node.settings["controller.quorum.bootstrap.servers"] = None
+        node.options = ["--join", first.controller_address]
+        cluster.start(node)
+    cluster.run("topics", "reassign", "--all", "--replication-factor", 3, "--execute")
+    topics = {topic for topic, _ in cluster.partitions()}
+    cluster.wait("three replicas of all topics", lambda: factors(cluster, *topics) == {3} and not admin.moving(cluster))
+    cluster.settle()
+    with faults.killed(cluster, first):
+        expect("the state without the restored node", state() == before, True)
+        admin.write(cluster, traffic.topics[0], "later")
+        wait_uploaded(cluster, traffic.topics[0])
+    return f"{sum(map(len, before[0]))} records and {result['acls']} ACLs restored"
 
 
 @case("long")
