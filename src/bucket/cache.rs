@@ -21,7 +21,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::io::{FileHandle, MemoryRange};
 use crate::log::{Part, Parts};
-use crate::pacer::Pacer;
+use crate::pacer::{Pacer, UNLIMITED_RATE};
 use crate::pool::TaskPool;
 use crate::service::{Completion, SharedStore};
 use crate::tier::{BucketDone, BucketError, ChunkedObject, RangeRead};
@@ -30,8 +30,6 @@ const DOWNLOADS_MAX: usize = 8;
 const CHUNKS_AHEAD: usize = 4;
 /// The chunks of one request that reads ahead. A store spends a third less CPU on them than on single ones.
 const RUN_CHUNKS: usize = 4;
-/// A rate below this is a limit, which single chunks keep more evenly.
-const UNLIMITED_RATE: u64 = 1 << 40;
 /// Bounds the cache's file descriptors when segments are small.
 const CHUNKS_MAX: usize = 1024;
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
@@ -211,6 +209,7 @@ impl CacheState {
         let ahead: Vec<_> = own.chain(next).take(count).collect();
         self.finish_or_keep(WaitingRead { read, done, chunks });
         self.download_wanted();
+        // Single chunks keep a limit more evenly.
         let run = if rate < UNLIMITED_RATE { 1 } else { RUN_CHUNKS };
         for (object, first) in ahead {
             let chunks = (first..object.crcs.len()).take(run);

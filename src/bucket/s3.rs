@@ -17,6 +17,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{S3Settings, SecurityOptions};
 use crate::credentials::{self, variable};
+use crate::pacer::SendRate;
 use crate::tier::{BucketError, ObjectStore, ObjectVersion, ObjectWriter, Precondition};
 use crate::transport::BlockingHttp;
 
@@ -45,7 +46,7 @@ fn wait<T>(request: impl Future<Output = T>) -> T {
 
 impl S3Store {
     /// Checks the settings. It sends no request.
-    pub(crate) fn new(settings: &S3Settings) -> Result<Self, String> {
+    pub(crate) fn new(settings: &S3Settings, rate: SendRate) -> Result<Self, String> {
         let region = settings.region.clone().or_else(|| variable("AWS_REGION"));
         // The machines retry too, and they know whether a client waits.
         let retry = RetryConfig {
@@ -56,7 +57,7 @@ impl S3Store {
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(&settings.bucket)
             .with_region(region.as_deref().unwrap_or("us-east-1"))
-            .with_http_connector(BlockingHttp::new(tls_client(settings)?))
+            .with_http_connector(BlockingHttp::new(tls_client(settings)?, rate))
             // TLS protects the body, and its hash would be most of an upload's CPU time.
             .with_unsigned_payload(!is_plain(settings))
             .with_retry(retry);

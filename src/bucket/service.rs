@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use crate::cache::{CacheFiles, ChunkCache};
 use crate::config::{BucketLocation, TieringSettings};
 use crate::directory::DirectoryStore;
-use crate::pacer::Pacer;
+use crate::pacer::{Pacer, SendRate};
 use crate::pool::TaskPool;
 use crate::probe::check_conditions;
 use crate::s3::S3Store;
@@ -29,15 +29,20 @@ const THREADS: usize = 8;
 ///
 /// The credentials or the certificate authorities cannot be used.
 pub fn open_store(location: &BucketLocation) -> Result<SharedStore, String> {
+    open_paced_store(location, SendRate::unlimited())
+}
+
+fn open_paced_store(location: &BucketLocation, rate: SendRate) -> Result<SharedStore, String> {
     Ok(match location {
         BucketLocation::Directory(path) => Arc::new(DirectoryStore::new(path)),
-        BucketLocation::S3(settings) => Arc::new(S3Store::new(settings)?),
+        BucketLocation::S3(settings) => Arc::new(S3Store::new(settings, rate)?),
     })
 }
 
 struct SharedState {
     store: SharedStore,
     upload_pacer: Pacer,
+    send_rate: SendRate,
     /// Set once the store has shown that it enforces conditional writes.
     is_probed: Mutex<bool>,
     node: i32,
@@ -60,7 +65,8 @@ impl Bucket {
     ///
     /// The settings cannot be used, or a thread cannot be started.
     pub fn start(settings: &TieringSettings, node: i32, files: CacheFiles) -> Result<Self, String> {
-        let store = open_store(&settings.location)?;
+        let send_rate = SendRate::unlimited();
+        let store = open_paced_store(&settings.location, send_rate.clone())?;
         let start = || {
             Ok::<_, io::Error>(Self {
                 lookups: TaskPool::start("bucket-get", THREADS)?,
@@ -70,6 +76,7 @@ impl Bucket {
                 shared: Arc::new(SharedState {
                     store,
                     upload_pacer: Pacer::new(),
+                    send_rate,
                     is_probed: Mutex::new(false),
                     node,
                 }),
@@ -106,6 +113,7 @@ impl SharedState {
     }
 
     fn upload(&self, order: &SegmentUpload) -> BucketResult {
+        self.send_rate.set(order.bytes_per_second);
         let path = &order.log_file;
         let file = File::open(&**path)
             .map_err(|error| BucketError::Failed(format!("{path} cannot be read: {error}")))?;

@@ -14,9 +14,11 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
+use ureq::http::header::CONTENT_LENGTH;
 use ureq::http::{Method, Request, Response, StatusCode};
-use ureq::{Agent, BodyReader};
+use ureq::{Agent, BodyReader, SendBody};
 
+use crate::pacer::SendRate;
 use crate::pieces::pieces;
 
 /// The largest response. A manifest of this size has four million segments.
@@ -26,10 +28,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Debug)]
-pub(crate) struct BlockingHttp(Agent);
+pub(crate) struct BlockingHttp(Agent, SendRate);
 
 impl BlockingHttp {
-    pub(crate) fn new(tls: Option<TlsClient>) -> Self {
+    pub(crate) fn new(tls: Option<TlsClient>, rate: SendRate) -> Self {
         let config = Agent::config_builder()
             .timeout_resolve(Some(CONNECT_TIMEOUT))
             .timeout_connect(Some(CONNECT_TIMEOUT))
@@ -44,11 +46,16 @@ impl BlockingHttp {
             .proxy(None)
             .user_agent("millstream")
             .build();
-        Self(millstream_security::http_agent(config, tls))
+        Self(millstream_security::http_agent(config, tls), rate)
     }
 
     fn send(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, ureq::Error> {
         let response = match *request.method() {
+            Method::PUT if request.headers().contains_key(CONTENT_LENGTH) => {
+                let (head, body) = request.into_parts();
+                let mut body = self.1.spread(&body);
+                self.0.run(Request::from_parts(head, SendBody::from_reader(&mut body)))?
+            }
             Method::PUT | Method::POST => self.0.run(request)?,
             _ => self.0.run(request.map(drop))?,
         };

@@ -82,7 +82,7 @@ def empty_and_refill(cluster, node, topic):
 
 
 def serve_from(cluster, store):
-    cluster.settings |= store.settings() | EAGER
+    cluster.settings |= store.settings() | EAGER | {"remote.log.manager.copy.max.bytes.per.second": 50_000_000}
     cluster.start(*(cluster.add(number) for number in (1, 2, 3)), cluster.add(4, "broker"))
     traffic = Traffic(cluster)
     for topic in traffic.topics:
