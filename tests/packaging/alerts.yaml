@@ -129,6 +129,12 @@ MillstreamObjectiveBurns:
   minute: 10
   labels: {job: millstream, instance: a, topic: orders, objective: ack.p99<5ms}
   summary: a misses ack.p99<5ms more than twice as often as allowed
+MillstreamUploadsBehind:
+  fires: {'millstream_topic_upload_lag_seconds{topic="orders"}': 7200 7201}
+  quiet: {'millstream_topic_upload_lag_seconds{topic="orders"}': 7200 7200}
+  minute: 1
+  labels: {job: millstream, instance: a, topic: orders}
+  summary: a has records of orders that have waited 2 hours for their upload
 MillstreamGroupBehind:
   fires: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 301x10}
   quiet: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 299x10}

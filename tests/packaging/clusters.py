@@ -2,6 +2,7 @@
 
 import copy
 import json
+import re
 import ssl
 
 from chart import Release, require
@@ -211,6 +212,9 @@ def single(folder):
     pod.execute("millstream", "topics", "create", "damaged", "--config", "segment.bytes=1048576")
     lines = "".join(f"{number % 10}:{'x' * 1000}\n" for number in range(3000))
     pod.execute("millstream", "produce", "damaged", "--key-separator", ":", "--compression", "none", stdin=lines)
+    tiered = ["--config", "segment.bytes=1048576", "--config", "remote.storage.enable=true"]
+    pod.execute("millstream", "topics", "create", "tiered", *tiered)
+    pod.execute("millstream", "produce", "tiered", "--compression", "none", stdin=lines)
     pod.stop()
     with open(pod.volume("data") / "data/damaged-0" / f"{0:020}.log", "r+b") as segment:
         segment.seek(500)
@@ -223,8 +227,10 @@ def single(folder):
 
     context = ssl.create_default_context(cafile=cluster.authority.certificate)
 
-    def page_with_skipped_compaction():
+    def page_with_rare_metrics():
         page = get(pod.machine.host, pod.port("admin"), "/metrics", context, hosts[1])[1]
-        return "\nmillstream_compaction_skipped{" in page and page
+        has_upload = re.search(r"\nmillstream_topic_tiered_bytes\{.*\} [1-9]", page)
+        return "\nmillstream_compaction_skipped{" in page and has_upload and page
 
-    (folder / f"{pod.name}.metrics").write_text(cluster.wait("a skipped compaction", page_with_skipped_compaction))
+    page = cluster.wait("a skipped compaction and an upload", page_with_rare_metrics)
+    (folder / f"{pod.name}.metrics").write_text(page)

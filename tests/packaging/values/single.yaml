@@ -31,4 +31,7 @@ config:
   offsets.topic.num.partitions: ${env:PARTITIONS}
   audit.log.file: /var/audit/audit.log
   log.cleaner.backoff.ms: 200
+  remote.log.storage.system.enable: "true"
+  remote.log.storage.url: file:///var/lib/millstream
+  remote.log.manager.task.interval.ms: 200
   ssl.principal.mapping.rules: RULE:^CN=([\w-]+)$/$1/
