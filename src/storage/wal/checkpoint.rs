@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn a_later_version_is_told_from_damage() {
         let mut bytes = SlotWriter::default().finish(5, 6, 7);
-        bytes[CRC_BYTES] = 9;
+        bytes[CRC_BYTES] = 99;
         assert!(parse_slot(&bytes).unwrap().is_none(), "a byte has changed");
         let crc = crc32c(&bytes[CRC_BYTES..]);
         bytes[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(parse_slot(&bytes).unwrap_err(), UnknownVersion(9));
+        assert_eq!(parse_slot(&bytes).unwrap_err(), UnknownVersion(99));
     }
 
     #[test]

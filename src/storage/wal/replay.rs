@@ -645,11 +645,11 @@ mod tests {
     #[test]
     fn a_file_of_a_later_version_ends_the_replay() {
         let mut bytes = written(&[1]);
-        bytes[4] = 9;
+        bytes[4] = 99;
         let error = replay(LIMITS.first_file_bytes, &bytes).unwrap_err();
         let says = format!(
-            "/wal/00.wal has format version 9, and this release reads 1 to {VERSION}: start the \
-             release that wrote it, or a later one"
+            "/wal/00.wal has format version 99, and this release reads 1 to {VERSION}: start \
+             the release that wrote it, or a later one"
         );
         assert_eq!(error.to_string(), says);
     }
