@@ -17,7 +17,7 @@ pub use self::writer::{BackupRound, BackupWriter};
 const CLUSTER_MAGIC: u64 = u64::from_le_bytes(*b"MILLCLUS");
 const OFFSETS_MAGIC: u64 = u64::from_le_bytes(*b"MILLOFFS");
 
-/// The name of a backup of the metadata. A higher number is a later backup, whatever the clocks say.
+/// The name of a backup of the metadata. Backups are ordered by number, because clocks may be wrong.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BackupName {
     pub number: u32,
