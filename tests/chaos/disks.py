@@ -7,6 +7,7 @@ import subprocess
 
 from broker import TARGET
 from clients import Failed
+from freezing import freeze
 from sandbox import shell
 
 
@@ -80,7 +81,7 @@ class VolatileDisk(Disk):
 
     @contextlib.contextmanager
     def stalled(self):
-        self.server.send_signal(signal.SIGSTOP)
+        freeze(self.server)
         try:
             yield
         finally:

@@ -10,6 +10,7 @@ import subprocess
 import sessions
 from broker import BINARY
 from clients import JAVA, Failed
+from freezing import freeze
 from logins import Endpoint, Login
 from protection import AUTHORIZER, protocol_of
 from sandbox import HERE, Machine, shell
@@ -140,7 +141,7 @@ class Node(Machine):
 
     def freeze(self):
         self.is_apart = True
-        self.process.send_signal(signal.SIGSTOP)
+        freeze(self.process)
 
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)

@@ -11,6 +11,7 @@ import urllib.request
 
 from broker import free_port
 from clients import CACHE, JAVA, Failed
+from freezing import freeze
 from pipelines import TIMEOUT_SECONDS, Program, kcat, worker_login
 
 # So that a killed application is missed soon.
@@ -71,7 +72,7 @@ def freeze_in_transaction(broker, program, topic, meanwhile):
         meanwhile()
         if end_of(broker, topic, "read_committed") == before:
             return False
-        program.process.send_signal(signal.SIGSTOP)
+        freeze(program.process)
         if end_of(broker, topic, "read_uncommitted") > end_of(broker, topic, "read_committed"):
             return True
         program.process.send_signal(signal.SIGCONT)
