@@ -11,6 +11,7 @@ import time
 
 from clients import JAVA, NOT_FROZEN, Failed, command_of, environment_of, produce
 from data import PARTITIONS
+from freezing import freeze
 
 TIMEOUT_SECONDS = 90
 # The data comes so often before the orderly end.
@@ -43,7 +44,7 @@ class Member:
 
     def freeze(self):
         """Longer than its session lasts: the group goes on without it, and it does not know."""
-        self.process.send_signal(signal.SIGSTOP)
+        freeze(self.process)
 
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)
