@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import time
 
 from broker import TARGET
 from clients import Failed
@@ -40,7 +41,18 @@ class Disk:
 
         self.cluster.wait(f"{self.folder} to be unused", is_unmounted)
 
+    def is_zeroing(self):
+        """Whether the node is preparing a file for a write-ahead log."""
+        def lengths():
+            return {path: path.stat().st_size for path in self.folder.glob("data/**/*.wal")}
+
+        before = lengths()
+        time.sleep(0.5)
+        return lengths() != before
+
     def fill(self):
+        # On a full disk the node removes a file that it is zeroing, which would make room again.
+        self.cluster.wait("the files of the write-ahead logs", lambda: not self.is_zeroing())
         with open(self.folder / "filler", "ab") as file:
             for step in (16 << 20, 256 << 10, 4096):
                 with contextlib.suppress(OSError):
