@@ -11,13 +11,13 @@ use std::thread::{self, JoinHandle};
 
 use millstream_bucket::{Bucket, CacheFiles};
 use rustix::process::{Resource, getrlimit};
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
 use super::file::{Closer, RuntimeFile, run_closer};
 use super::mesh::Mesh;
 use super::observer::Observer;
+use super::processors::{numa_node, pin, processors};
 use super::pump::{self, Core, SendLimits};
 use super::read_pacer::PublishedLoad;
 use super::refusal::Refusal;
@@ -125,6 +125,8 @@ impl Broker {
         // Pin threads only if there is one shard per processor. A CPU quota leads to fewer shards,
         // and all such brokers on a machine would then crowd onto its first processors.
         let is_pinned = rings == processors.len();
+        let pinned = processors.iter().filter(|_| is_pinned);
+        let numa_nodes: Arc<[u16]> = pinned.map(|it| numa_node(*it)).collect();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
@@ -142,6 +144,7 @@ impl Broker {
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
             let (processor, bucket) = (is_pinned.then(|| processors[index]), bucket.clone());
+            let config = ShardConfig { numa_nodes: Arc::clone(&numa_nodes), ..config };
             let run = move || {
                 processor.into_iter().for_each(pin);
                 let limits = SendLimits::of(&config);
@@ -266,22 +269,9 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
         .map_err(StartError::Security)
 }
 
-/// The processors that this process may use.
-fn processors() -> Vec<usize> {
-    let all = sched_getaffinity(None).unwrap_or_else(|_| CpuSet::new());
-    (0..CpuSet::MAX_CPU).filter(|cpu| all.is_set(*cpu)).collect()
-}
-
 /// The connection limit: 3/4 of the file descriptor limit. The rest is reserved for files, which
 /// the broker needs to keep running.
 fn connections_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX)
-}
-
-fn pin(cpu: usize) {
-    let mut set = CpuSet::new();
-    set.set(cpu);
-    // Ignore errors: a thread that cannot be pinned still works.
-    let _ = sched_setaffinity(None, &set);
 }

@@ -17,6 +17,7 @@ mod log;
 mod log_level;
 mod mesh;
 mod observer;
+mod processors;
 mod pump;
 mod read_pacer;
 mod refusal;

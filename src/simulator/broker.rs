@@ -143,6 +143,8 @@ pub(super) fn shard_configs(
             secrets: Default::default(),
             request_memory_bytes,
             balance: None,
+            // A third shard is on a NUMA node of its own.
+            numa_nodes: (0..shards).map(|shard| shard / 2).collect(),
             store: StoreConfig {
                 wal_parent: root.join("wal"),
                 wal_id: 0,

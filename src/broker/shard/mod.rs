@@ -119,6 +119,8 @@ pub struct ShardConfig {
     pub request_memory_bytes: usize,
     /// `None` disables balancing: partitions and connections stay on their initial shards.
     pub balance: Option<BalanceConfig>,
+    /// The NUMA node of each shard. Empty if the shards are not pinned to processors.
+    pub numa_nodes: Arc<[u16]>,
     /// The store's configuration. The shard overwrites its `wal_id` and `shard` fields.
     pub store: StoreConfig,
 }
@@ -188,7 +190,8 @@ impl Shard {
         let wal_id = prng.next_u64();
         let director = (config.shard == ShardId::FIRST).then(|| director_of(&config, prng.fork()));
         let ShardConfig { shard, shards, settings, identity, store, secrets, .. } = config;
-        let store = StoreConfig { wal_id, shard, ..store };
+        let mut store = Store::new(StoreConfig { wal_id, shard, ..store });
+        store.set_numa_node(config.numa_nodes.get(shard.index()).copied().unwrap_or(0));
         let sessions = settings.network.fetch_sessions_max.div_ceil(usize::from(shards));
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);
@@ -205,7 +208,7 @@ impl Shard {
                 settings,
                 image: Arc::new(Image::new(Uuid::ZERO)),
                 topics: Topics::default(),
-                store: Store::new(store),
+                store,
                 outbound: Outbound::new(lent_bytes_max),
                 append_order: AppendOrder::default(),
                 sessions: FetchSessions::new(sessions),
@@ -236,7 +239,7 @@ impl Shard {
             images: PendingImages::default(),
             coordinators: Coordinators::default(),
             delivery: Delivery::default(),
-            balancing: Balancing::new(config.balance, shard, shards),
+            balancing: Balancing::new(config.balance, shard, shards, &config.numa_nodes),
             tiering: Tiering::default(),
             peers,
             errands: Errands::default(),

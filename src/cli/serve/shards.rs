@@ -55,6 +55,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             secrets: SecretSource::new(system_seed()),
             request_memory_bytes: requests / cores,
             balance: settings.balances_cores.then(BalanceConfig::default),
+            numa_nodes: Arc::default(),
             store: StoreConfig {
                 wal_parent: root.join("wal"),
                 wal_id: 0,

@@ -54,7 +54,10 @@ pub struct Chunks {
     bytes_used: usize,
     free: [Vec<Buffer>; SIZES.len()],
     free_bytes: usize,
-    retired: VecDeque<Buffer>,
+    /// Each chunk comes with the NUMA node of its memory.
+    retired: VecDeque<(Buffer, u16)>,
+    /// The NUMA node of this shard, on which its new chunks are.
+    pub numa_node: u16,
     /// Bytes that the in-memory tails may use at present. Grows over time; last raised at
     /// `raised_at`.
     allowed_bytes: usize,
@@ -70,6 +73,7 @@ impl Chunks {
             free: Default::default(),
             free_bytes: 0,
             retired: VecDeque::new(),
+            numa_node: 0,
             allowed_bytes: FIRST_BYTES,
             raised_at: Instant::new(0),
         }
@@ -141,9 +145,10 @@ impl Chunks {
         self.bytes_used -= bytes;
     }
 
-    /// Returns a chunk to the pool.
-    pub fn give(&mut self, buffer: Buffer) {
-        self.retired.push_back(buffer);
+    /// Returns a chunk to the pool. A chunk from another NUMA node, which came with a transferred
+    /// partition, is not reused.
+    pub fn give(&mut self, buffer: Buffer, numa_node: u16) {
+        self.retired.push_back((buffer, numa_node));
         if self.retired.len() > 64 {
             self.collect();
         }
@@ -152,15 +157,16 @@ impl Chunks {
     /// Frees every retired chunk that is no longer referenced.
     fn collect(&mut self) {
         for _ in 0..self.retired.len() {
-            let Some(mut buffer) = self.retired.pop_front() else { break };
+            let Some((mut buffer, numa_node)) = self.retired.pop_front() else { break };
             if !buffer.is_unshared() {
-                self.retired.push_back(buffer);
+                self.retired.push_back((buffer, numa_node));
                 continue;
             }
             self.bytes_used -= buffer.capacity();
             let size = SIZES.iter().position(|size| *size == buffer.capacity());
             // Up to 1/8 of the limit is kept for reuse; the rest goes back to the system.
             if let Some(size) = size
+                && numa_node == self.numa_node
                 && self.free_bytes + buffer.capacity() <= self.bytes_max / 8
             {
                 self.free_bytes += buffer.capacity();
@@ -181,12 +187,23 @@ mod tests {
         let mut chunk = chunks.take(ChunkSize::SMALLEST);
         chunk.extend(b"abc");
         let reader = chunk.range(0..3);
-        chunks.give(chunk);
+        chunks.give(chunk, 0);
         assert!(!chunks.has_room(8 * BLOCK_BYTES));
         assert_eq!(chunks.bytes_used(), BLOCK_BYTES);
         drop(reader);
         assert!(chunks.has_room(8 * BLOCK_BYTES));
         assert!(chunks.take(ChunkSize::SMALLEST).is_empty(), "a used chunk comes back empty");
+    }
+
+    #[test]
+    fn a_chunk_from_another_numa_node_is_not_reused() {
+        for (numa_node, kept_bytes) in [(0, BLOCK_BYTES), (1, 0)] {
+            let mut chunks = Chunks::new(8 * BLOCK_BYTES);
+            let chunk = chunks.take(ChunkSize::SMALLEST);
+            chunks.give(chunk, numa_node);
+            assert!(chunks.has_room(8 * BLOCK_BYTES));
+            assert_eq!(chunks.free_bytes, kept_bytes);
+        }
     }
 
     #[test]

@@ -26,9 +26,15 @@ struct Chunk {
     /// Position of the first byte in the segment. Block-aligned.
     position: Position,
     buffer: Buffer,
+    numa_node: u16,
 }
 
 impl Chunk {
+    fn new(segment: Offset, position: Position, size: ChunkSize, chunks: &mut Chunks) -> Self {
+        let (buffer, numa_node) = (chunks.take(size), chunks.numa_node);
+        Self { segment_base_offset: segment, position, buffer, numa_node }
+    }
+
     fn end(&self) -> Position {
         self.position.plus(self.buffer.len() as u64)
     }
@@ -117,8 +123,7 @@ impl Tail {
     }
 
     fn open_chunk(&mut self, segment_base_offset: Offset, position: Position, chunks: &mut Chunks) {
-        let buffer = chunks.take(self.size);
-        self.chunks.push_back(Chunk { segment_base_offset, position, buffer });
+        self.chunks.push_back(Chunk::new(segment_base_offset, position, self.size, chunks));
     }
 
     /// Appends a batch with the base offset `offset`, given as `head` followed by `body`. Returns
@@ -162,8 +167,7 @@ impl Tail {
                 // Size the next chunk for the remaining bytes: one large chunk takes no more memory
                 // than many small ones, and needs only one write.
                 let size = self.size.max(ChunkSize::filled_by(bytes.len()));
-                let buffer = chunks.take(size);
-                self.chunks.push_back(Chunk { segment_base_offset: base, position, buffer });
+                self.chunks.push_back(Chunk::new(base, position, size, chunks));
             }
         }
         filled
@@ -204,7 +208,7 @@ impl Tail {
         }
         let first = self.chunks.pop_front().expect("at least two");
         let (base, end) = (first.segment_base_offset, first.end());
-        chunks.give(first.buffer);
+        chunks.give(first.buffer, first.numa_node);
         while let Some(mark) = self.marks.front() {
             let gone = mark.segment_base_offset < base
                 || (mark.segment_base_offset == base && mark.position < end);
@@ -245,14 +249,14 @@ impl Tail {
         self.marks.retain(|mark| mark.segment_base_offset == base && mark.position >= block);
         self.open_chunk(base, block, chunks);
         self.copy(base, &rest, chunks);
-        chunks.give(only.buffer);
+        chunks.give(only.buffer, only.numa_node);
     }
 
     /// Returns all chunks to the pool.
     pub(super) fn clear(&mut self, chunks: &mut Chunks) {
         self.marks.clear();
         for chunk in self.chunks.drain(..) {
-            chunks.give(chunk.buffer);
+            chunks.give(chunk.buffer, chunk.numa_node);
         }
     }
 

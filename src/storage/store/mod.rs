@@ -264,6 +264,11 @@ impl Store {
         }
     }
 
+    /// Sets the NUMA node on which this shard runs. Call it before adding partitions.
+    pub fn set_numa_node(&mut self, node: u16) {
+        self.chunks.numa_node = node;
+    }
+
     /// Sets how long idle producers are remembered.
     pub fn set_producer_expiry(&mut self, expiry: Duration) {
         self.config.producer_expiry = expiry;

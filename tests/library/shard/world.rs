@@ -463,6 +463,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         secrets: Default::default(),
         request_memory_bytes: 64 << 20,
         balance: None,
+        numa_nodes: Arc::default(),
         store: StoreConfig {
             wal_parent: root.join("wal"),
             wal_id: 0,

@@ -4,6 +4,8 @@
 //! Shards whose threads wait for processors gain nothing from running separately, so even their
 //! heavier loads are packed. Such packing is a trial: it is undone if throughput drops, and retried
 //! periodically.
+//!
+//! Packing stays within a NUMA node, and spreading prefers to.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -103,6 +105,7 @@ struct KnownShard {
     /// of room.
     refusal: Pause,
     trial: Option<Trial>,
+    numa_node: u16,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -148,6 +151,17 @@ impl Planner {
             orders_until: Instant::new(0),
             packing: Pause::default(),
         }
+    }
+
+    /// Sets the NUMA node of each shard.
+    #[must_use]
+    pub fn on_numa_nodes(mut self, nodes: &[u16]) -> Self {
+        self.shards.iter_mut().zip(nodes).for_each(|(shard, node)| shard.numa_node = *node);
+        self
+    }
+
+    fn are_apart(&self, one: usize, other: usize) -> bool {
+        self.shards[one].numa_node != self.shards[other].numa_node
     }
 
     pub fn report(&mut self, now: Instant, shard: ShardId, load: ShardLoad) {
@@ -234,7 +248,6 @@ impl Planner {
         };
         let mut targets: Vec<usize> = (0..loads.len()).filter(is_target).collect();
         targets.sort_by_key(|it| loads[*it].pressure());
-        let mut targets = &targets[..];
         for (rank, source) in sources.iter().enumerate() {
             let load = &loads[*source];
             let wanted = match load.cpu >= SATURATED_CPU {
@@ -244,9 +257,11 @@ impl Planner {
                 false => 1,
             };
             let is_below = |it: &&usize| loads[**it].pressure() + PRESSURE_GAP <= load.pressure();
-            let count = targets.iter().take(wanted).take_while(is_below).count();
-            let chosen = targets.split_off(..count).expect("counted");
-            self.level(*source, chosen, loads);
+            let mut chosen: Vec<usize> = targets.iter().take_while(is_below).copied().collect();
+            chosen.sort_by_key(|it| self.are_apart(*source, *it));
+            chosen.truncate(wanted);
+            targets.retain(|it| !chosen.contains(it));
+            self.level(*source, &chosen, loads);
         }
     }
 
@@ -311,6 +326,7 @@ impl Planner {
                     && sum.busy_partitions <= PACKED_PARTITIONS_MAX
                     && !sum.has_enough_partitions
                     && self.may_take(now, shards[0])
+                    && !self.are_apart(shard, shards[0])
             };
             match groups.iter_mut().find(has_room).filter(|_| self.may_give(now, shard)) {
                 Some((shards, sum)) => {

@@ -57,6 +57,18 @@ fn a_hot_shard_shares_with_one_other_and_a_saturated_one_with_all() {
 }
 
 #[test]
+fn loads_leave_their_numa_node_only_if_it_has_no_room() {
+    let plan_of = |loads: &[ShardLoad]| {
+        let mut planner = Planner::new(BalanceConfig::default(), 4).on_numa_nodes(&[0, 1, 0, 1]);
+        plan(&mut planner, SECOND, loads, true)
+    };
+    assert_eq!(plan_of(&[steady(100, 100); 4]), [(2, 0, WHOLE), (3, 1, WHOLE)]);
+    assert_eq!(plan_of(&[hot(800)]), [(0, 2, 500)]);
+    assert_eq!(plan_of(&[hot(800), steady(0, 0), steady(700, 0)]), [(0, 1, 500)]);
+    assert_eq!(plan_of(&[hot(1000)]), [(0, 2, 250), (0, 1, 333), (0, 3, 500)]);
+}
+
+#[test]
 fn nothing_is_spread_where_it_would_not_help() {
     assert_eq!(first_plan(2, &[ShardLoad { busy_partitions: 1, ..hot(1000) }]), []);
     assert_eq!(first_plan(2, &[hot(800), steady(600, 0)]), []);

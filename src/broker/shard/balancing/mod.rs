@@ -82,10 +82,16 @@ pub(super) struct Balancing {
 }
 
 impl Balancing {
-    pub(super) fn new(config: Option<BalanceConfig>, shard: ShardId, shards: u16) -> Self {
+    pub(super) fn new(
+        config: Option<BalanceConfig>,
+        shard: ShardId,
+        shards: u16,
+        numa_nodes: &[u16],
+    ) -> Self {
         let config = config.filter(|_| shards > 1);
-        let planning =
-            config.filter(|_| shard == ShardId::FIRST).map(|it| Planning::new(it, shards));
+        let planning = config
+            .filter(|_| shard == ShardId::FIRST)
+            .map(|it| Planning::new(it, shards, numa_nodes));
         Self { config, planning, ..Self::default() }
     }
 

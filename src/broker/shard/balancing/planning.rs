@@ -24,8 +24,9 @@ pub(super) struct Planning {
 }
 
 impl Planning {
-    pub(super) fn new(config: BalanceConfig, shards: u16) -> Self {
-        Self { planner: Planner::new(config, shards), shards, transfer: None, is_stopping: false }
+    pub(super) fn new(config: BalanceConfig, shards: u16, numa_nodes: &[u16]) -> Self {
+        let planner = Planner::new(config, shards).on_numa_nodes(numa_nodes);
+        Self { planner, shards, transfer: None, is_stopping: false }
     }
 
     pub(super) fn is_transferring(&self) -> bool {
