@@ -265,6 +265,8 @@ fn store_config() -> StoreConfig {
         background_piece_bytes: 0,
         tail_bytes_max: 1 << 24,
         checkpoint_bytes: 1 << 20,
+        first_checkpoint_bytes: 1 << 20,
+        lane_spare_bytes: Some(512 << 10),
         checkpoint_interval: Duration::from_secs(1),
         reserve_bytes: 0,
         producer_expiry: Duration::from_secs(1),

@@ -58,6 +58,10 @@ bugs! {
     /// Tells the source shard of a partition transfer to discard its recovery data before the
     /// target shard has checkpointed the partition.
     ReleaseTransferEarly,
+    /// Startup drops the claims on the lanes of an offline log directory.
+    ForgetOfflineLane,
+    /// A checkpoint is written before the lanes are durable as far as it relies on them.
+    CheckpointBeforeLane,
     /// After a partition moves to another shard, sends new requests ahead of those that were queued
     /// during the move.
     OvertakeHeldQuestions,

@@ -11,14 +11,18 @@
 
 use crate::consensus::METADATA_DIRECTORY;
 use crate::disk::{Change, has};
-use crate::io::FileName;
+use crate::io::{DirectoryEntry, FileName};
 use crate::metadata::Image;
-use crate::store::{JOURNAL_DIRECTORY, WAL_DIRECTORY, journal_snapshot_name};
+use crate::store::{
+    JOURNAL_DIRECTORY, META_PROPERTIES, MetaProperties, WAL_DIRECTORY, journal_snapshot_name,
+};
 use crate::types::NodeId;
+use crate::wal::LANES_DIRECTORY;
 use crate::{Disk, Obstacle, ObstacleKind, kafka_files};
 
-/// The name of `wal` before an import's commit and after an export's. Kafka ignores directories of
-/// the metadata topic, and Millstream's startup removes those that end in `-delete`.
+/// The name of `wal` before an import's commit and after an export's, and that of `lanes` from the
+/// start of an export. Kafka ignores directories of the metadata topic, and Millstream's startup
+/// removes those that end in `-delete`.
 pub(crate) const STAGING_DIRECTORY: &str = "__cluster_metadata-0.0-delete";
 const HANDOVER_FILE: &str = "handover";
 
@@ -99,10 +103,22 @@ pub fn finish_handover(disk: Disk<'_>, directories: &NodeDirectories) -> Result<
     })?;
     // A killed import may not have synced its commit, and Kafka's files must outlive an undone one.
     let mut changes = vec![Change::SyncDirectory(root.clone())];
+    // The export also finds log directories where the node last had them.
+    let known = image.brokers.get(&directories.node).map_or(&[][..], |own| &own.log_directories);
+    let is_named = |path: &FileName| directories.log_directories().any(|named| named == path);
+    for directory in known {
+        let path = FileName::new(&directory.path);
+        let bytes = disk.read_file(&path.join(META_PROPERTIES)).ok().flatten().unwrap_or_default();
+        let is_own = MetaProperties::parse(&bytes).is_ok_and(|it| it.directory_id == directory.id);
+        if is_own && !is_named(&path) {
+            changes.extend(restore_lanes(&path, &disk.list(&path)?));
+        }
+    }
     for directory in directories.log_directories() {
         let entries = disk.list(directory).unwrap_or_default();
         let stale = kafka_files::ALL.into_iter().filter(|name| has(&entries, name));
         changes.extend(stale.map(|name| Change::Remove(directory.join(name))));
+        changes.extend(restore_lanes(directory, &entries));
         changes.extend(entries.first().map(|_| Change::SyncDirectory(directory.clone())));
     }
     if !image.is_member {
@@ -118,4 +134,14 @@ pub fn finish_handover(disk: Disk<'_>, directories: &NodeDirectories) -> Result<
         Change::SyncDirectory(wal),
     ]);
     disk.apply(&changes)
+}
+
+/// Plans to take back the lanes that an export has hidden from Kafka.
+fn restore_lanes(directory: &FileName, entries: &[DirectoryEntry]) -> Vec<Change> {
+    let is_hidden = has(entries, STAGING_DIRECTORY) && !has(entries, LANES_DIRECTORY);
+    if !is_hidden || has(entries, WAL_DIRECTORY) {
+        return Vec::new();
+    }
+    let (from, to) = (directory.join(STAGING_DIRECTORY), directory.join(LANES_DIRECTORY));
+    vec![Change::Rename(from, to), Change::SyncDirectory(directory.clone())]
 }

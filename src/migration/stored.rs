@@ -1,10 +1,10 @@
 //! Reads the state that a stopped Millstream node has stored, as its next start would.
 
-use crate::io::{DiskQueue, FileName};
+use crate::io::{DiskError, DiskOp, DiskQueue, FileName};
 use crate::metadata::{Image, JournalEntry};
 use crate::store::{Sources, journal_snapshot_index, wal_id_named};
-use crate::types::Now;
-use crate::wal::{Replay, Replayed, ReplayedEntry};
+use crate::types::{Now, Uuid};
+use crate::wal::{LaneClaim, Replay, Replayed, ReplayedEntry};
 use crate::{Disk, NodeDirectories, Obstacle, ObstacleKind};
 
 /// Replays one write-ahead log without changing it.
@@ -13,8 +13,24 @@ use crate::{Disk, NodeDirectories, Obstacle, ObstacleKind};
 ///
 /// The log is unreadable, damaged, or of a later release.
 pub fn replay_log(disk: Disk<'_>, directory: &FileName) -> Result<Replayed, String> {
+    replay(disk, Replay::read_only(directory.clone()))
+}
+
+/// Replays a claimed lane of the log directory `home` without changing it.
+///
+/// # Errors
+///
+/// The lane is missing, unreadable, damaged, or of a later release.
+pub fn replay_lane(disk: Disk<'_>, claim: &LaneClaim, home: &FileName) -> Result<Replayed, String> {
+    let path = claim.path(home);
+    if let Err(DiskError::NotFound) = disk.0.perform(DiskOp::List { path: path.clone() }) {
+        return Err(claim.missing_from(home));
+    }
+    replay(disk, Replay::read_only(path).starting_at(claim.first_generation))
+}
+
+fn replay(disk: Disk<'_>, mut machine: Replay) -> Result<Replayed, String> {
     let mut requests = Vec::new();
-    let mut machine = Replay::read_only(directory.clone());
     machine.start(&mut DiskQueue::new(0, &mut requests));
     loop {
         let request = requests.pop().expect("a replay asks until it is done");
@@ -52,9 +68,6 @@ pub(crate) fn read_node(
     directories: &NodeDirectories,
     now: Now,
 ) -> Result<(Image, Sources), Obstacle> {
-    let damaged = |problem: String| {
-        Obstacle::new(ObstacleKind::Damage, problem, "start Millstream, which names the remedy")
-    };
     let (wal, journal) = (directories.wal(), directories.journal());
     let mut logs = Vec::new();
     for entry in disk.list(&wal)? {
@@ -70,4 +83,24 @@ pub(crate) fn read_node(
     let image = Image::decode_snapshot(&disk.read_file(&path)?.unwrap_or_default());
     let image = image.map_err(|fault| damaged(format!("{path} {fault}")))?;
     Ok((with_journal_entries(image, &sources.metadata).map_err(damaged)?, sources))
+}
+
+/// Adds the lanes of the log directories `homes` to the state of the partitions.
+pub(crate) fn read_lanes(
+    disk: Disk<'_>,
+    sources: &mut Sources,
+    homes: &[(Uuid, FileName)],
+    now: Now,
+) -> Result<(), Obstacle> {
+    let mut lanes = Vec::new();
+    for claim in &sources.lanes {
+        if let Some((_, home)) = homes.iter().find(|(id, _)| *id == claim.directory) {
+            lanes.push((claim.wal_id, replay_lane(disk, claim, home).map_err(damaged)?));
+        }
+    }
+    sources.add_lanes(lanes, now).map_err(|fault| damaged(fault.to_string()))
+}
+
+fn damaged(problem: String) -> Obstacle {
+    Obstacle::new(ObstacleKind::Damage, problem, "start Millstream, which names the remedy")
 }

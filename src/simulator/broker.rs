@@ -96,6 +96,20 @@ const RECOMPRESSION_MEMORY_BYTES: usize = 256 << 20;
 /// Batches in flight to other cores may take 1/`LENT_SHARE` of a shard's request memory.
 const LENT_SHARE: usize = 4;
 
+/// The limits of a write-ahead log, and the memory for tails.
+fn log_limits(prng: &mut Prng) -> (WalLimits, usize) {
+    let mut wal = WalLimits {
+        bytes_max: 256 << 10 << prng.below(3),
+        first_file_bytes: 64 << 10,
+        file_bytes_max: 128 << 10,
+        commit_bytes_max: 8 << 10 << prng.below(3),
+    };
+    let tail_bytes_max: usize = 128 << 10 << prng.below(4);
+    // As in a real broker, the write-ahead log must be small enough to be replayed into memory.
+    wal.bytes_max = wal.bytes_max.min((tail_bytes_max as u64 / 2).max(4 * wal.first_file_bytes));
+    (wal, tail_bytes_max)
+}
+
 /// Shard configurations with limits so small that runs reach them often.
 pub(super) fn shard_configs(
     shards: u16,
@@ -105,19 +119,13 @@ pub(super) fn shard_configs(
     let mut log_directories = settings.log_directories.iter().map(|path| FileName::new(path));
     let root = log_directories.next().expect("the first");
     let log_directories: Vec<FileName> = log_directories.collect();
-    let mut wal = WalLimits {
-        bytes_max: 256 << 10 << prng.below(3),
-        first_file_bytes: 64 << 10,
-        file_bytes_max: 128 << 10,
-        commit_bytes_max: 8 << 10 << prng.below(3),
-    };
-    let tail_bytes_max: usize = 128 << 10 << prng.below(4);
+    let (wal, tail_bytes_max) = log_limits(prng);
     let map_bytes_max = tail_bytes_max / 64;
-    // As in a real broker, the write-ahead log must be small enough to be replayed into memory.
-    wal.bytes_max = wal.bytes_max.min((tail_bytes_max as u64 / 2).max(4 * wal.first_file_bytes));
     let checkpoint_bytes = 16 << 10 << prng.below(4);
     // Appends of this size or more bypass the write-ahead log: all in some runs, none in others.
     let group_bytes_min = 256 << (2 * prng.below(6));
+    // Some starts have no lanes, and recover those of the start before.
+    let has_lanes = log_directories.is_empty() || prng.percent(85);
     let recompresses = settings.topic_defaults.compression != Compression::Producer;
     let request_memory_bytes =
         if recompresses { RECOMPRESSION_MEMORY_BYTES } else { REQUEST_MEMORY_BYTES };
@@ -150,10 +158,12 @@ pub(super) fn shard_configs(
                 wal_id: 0,
                 shard: ShardId::new(shard),
                 wal,
+                lane_spare_bytes: has_lanes.then_some(512 << 10),
                 group_bytes_min,
                 background_piece_bytes: wal.commit_bytes_max / 2,
                 tail_bytes_max,
                 checkpoint_bytes,
+                first_checkpoint_bytes: checkpoint_bytes.min(wal.first_file_bytes),
                 checkpoint_interval: core::time::Duration::from_millis(20),
                 reserve_bytes: 256 << 10,
                 producer_expiry: settings.storage.producer_id_expiry,
@@ -268,7 +278,8 @@ impl SimBroker {
                 wishes.push(Wish::Resume { connection: connection.get() });
             }
             Effect::Disk(DiskRequest { owner, token, op }) => {
-                let commit = Owner::decode(owner) == Owner::Wal && SimDisk::is_commit(&op);
+                let is_wal = matches!(Owner::decode(owner), Owner::Wal | Owner::Lane(_));
+                let commit = is_wal && SimDisk::is_commit(&op);
                 let (number, nanos) = disks.submit(op);
                 wishes.push(Wish::Disk { shard, owner, token, number, nanos, commit });
             }

@@ -29,6 +29,8 @@ pub(super) struct Disks {
     trespass: Option<String>,
     /// Each disk's count of failed syncs and writes when the broker last started.
     failed_before: Vec<u64>,
+    /// Set if each disk is a device of its own. Otherwise the third shares the first one's.
+    are_apart: bool,
 }
 
 impl Disks {
@@ -44,6 +46,7 @@ impl Disks {
             next_elsewhere: 0,
             trespass: None,
             failed_before: vec![0; roots.len()],
+            are_apart: roots.len() > 2 && prng.percent(50),
         }
     }
 
@@ -160,10 +163,14 @@ impl Disks {
     /// Returns the error of the simulated disk.
     pub(super) fn complete(&mut self, number: u64) -> DiskResult {
         let count = self.disks.len() as u64 + 1;
-        match self.disks.get_mut((number % count) as usize) {
+        let mut result = match self.disks.get_mut((number % count) as usize) {
             Some((_, disk)) => disk.complete(number / count),
             None => self.elsewhere.remove(&(number / count)).expect("submitted"),
+        };
+        if let (Ok(DiskDone::Free(free)), true) = (&mut result, self.are_apart) {
+            free.directory.0 = number % count;
         }
+        result
     }
 
     fn perform(&mut self, op: DiskOp) -> DiskDone {

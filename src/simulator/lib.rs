@@ -35,7 +35,7 @@ pub use cluster::{
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
 pub use security::{SecurityCounts, is_secured};
-pub use settings::has_transactions;
+pub use settings::{has_several_disks, has_transactions};
 pub use shares::{ShareCounts, has_share_groups};
 pub use transactions::TransactionCounts;
 pub use world::{FIRST_REPLICATED_SEED, RunConfig};

@@ -111,6 +111,11 @@ pub(super) fn directories(seed: u64) -> Vec<String> {
     ["/data", "/b", "/c"].iter().take(count).map(|path| (*path).to_owned()).collect()
 }
 
+/// Whether a run of a single broker has several log directories.
+pub fn has_several_disks(seed: u64) -> bool {
+    directories(seed).len() > 1
+}
+
 /// Whether the disks of a run are copy-on-write.
 pub(super) fn copies_on_write(seed: u64) -> bool {
     Prng::new(seed ^ 0xc095).percent(20)

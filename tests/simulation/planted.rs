@@ -185,7 +185,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::RemoveBeforeLogStart => &["recovery", "acknowledged", "contents", "starts", "answers"],
         Bug::ForgetLogStart => &["starts", "recovery", "answers"],
         // Partitions that were served before may also fail to come back.
-        Bug::ForgetOffline => {
+        Bug::ForgetOffline | Bug::ForgetOfflineLane | Bug::CheckpointBeforeLane => {
             &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
         }
         Bug::MakeMissingDirectory => &["mounts"],

@@ -5,6 +5,7 @@
 //! tests/simulate --seed 7 [--faults 3,9]        one seed, with only these of its faults
 //! tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
 //! tests/simulate --seeds 1000 --share           only those of them with share groups
+//! tests/simulate --seeds 1000 --disks           only those of them with several disks
 //! tests/simulate --from 2000001 --tiered        only clusters with tiered storage
 //! tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
 //! tests/simulate --planted NAME|cluster|all     runs until a property catches the bug
@@ -23,7 +24,7 @@ mod shrink;
 
 use std::process::ExitCode;
 
-use millstream_sim::{Narrator, has_share_groups, is_tiered};
+use millstream_sim::{Narrator, has_several_disks, has_share_groups, is_tiered};
 use run::{Arguments, Case};
 
 fn main() -> ExitCode {
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
         let count = arguments.number("--seeds").unwrap_or(200);
         let is_wanted = |seed: &u64| {
             (!arguments.has("--share") || has_share_groups(*seed))
+                && (!arguments.has("--disks") || has_several_disks(*seed))
                 && (!arguments.has("--tiered") || is_tiered(*seed))
         };
         let all: Vec<u64> = (from..from + count).filter(is_wanted).collect();

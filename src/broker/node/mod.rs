@@ -16,7 +16,7 @@ use crate::store::Store;
 use crate::types::{NodeId, TopicPartition};
 
 pub(crate) use self::boot::with_replacement_step;
-pub use self::boot::{BOOT_DISK, Boot, BootOutput, DIRECTORIES_DISK, FoundDirectory};
+pub use self::boot::{BOOT_DISK, Boot, BootOutput, DIRECTORIES_DISK, EarlierLog, FoundDirectory};
 pub use self::cluster::{ClusterNode, Deferred, NodeOutput, NodeRequest, QUORUM_DISK};
 pub use self::director::{Director, Proposal};
 pub use self::journal::{JOURNAL_DISK, Journal, JournalOutput, JournalStart};

@@ -350,7 +350,7 @@ impl Shard {
             Message::Commanded { reply, answer } => self.deliver_command(now, reply, answer),
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
             Message::ImageApplied { index } => self.image_applied(now, index),
-            Message::Replay { directories } => self.startup.replay(directories, &mut self.effects),
+            Message::Replay { logs } => self.startup.replay(logs, &mut self.effects),
             Message::Replayed { logs } => self.with_boot(now, |boot, _| boot.replayed(now, logs)),
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);

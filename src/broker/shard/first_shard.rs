@@ -138,8 +138,8 @@ impl Shard {
                 BootOutput::Disk(request) => self.effects.disk_requests.push(request),
                 BootOutput::Log(event) => self.effects.log(event),
                 BootOutput::NeedsClusterId => self.start_quorum(now, None),
-                BootOutput::Replay { shard, directories } => {
-                    self.effects.send(shard, Message::Replay { directories })
+                BootOutput::Replay { shard, logs } => {
+                    self.effects.send(shard, Message::Replay { logs })
                 }
                 BootOutput::Surveyed { image, sources } => {
                     self.start_quorum(now, Some(&image));

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::balancing::BalanceMessage;
 use crate::controller;
-use crate::io::FileName;
+use crate::io::DiskError;
 use crate::metadata::Image;
-use crate::node::FoundDirectory;
+use crate::node::{EarlierLog, FoundDirectory};
 use crate::partitions::delivery::DeliveryQuestion;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::quota::{Usage, Verdict};
@@ -64,13 +64,12 @@ pub enum Message {
     },
     /// Replay these write-ahead logs of previous runs.
     Replay {
-        /// The id and directory of each log.
-        directories: Vec<(u64, FileName)>,
+        logs: Vec<EarlierLog>,
     },
     /// The contents of the replayed logs.
     Replayed {
-        /// Each log with its id.
-        logs: Vec<(u64, Replayed)>,
+        /// Each log with its id. Only a lane may be unreadable.
+        logs: Vec<(u64, Result<Replayed, DiskError>)>,
     },
     /// Recover the partitions that the receiver owns.
     Recover {

@@ -5,30 +5,31 @@ use std::collections::BTreeMap;
 
 use super::images::partitions_of;
 use super::{Effects, Message, Parts};
-use crate::io::{DiskQueue, DiskResult, FileName};
-use crate::node::{FoundDirectory, directory_name};
+use crate::io::{DiskError, DiskQueue, DiskResult};
+use crate::node::{EarlierLog, FoundDirectory, directory_name};
 use crate::store::{Owner, Recovery, Returning, Sources};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, ShardId, Uuid};
-use crate::wal::{Replay, Replayed};
+use crate::wal::{Replay, ReplayError, Replayed};
 
 /// Startup progress of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Startup {
-    replays: BTreeMap<u32, (u64, Replay)>,
-    replayed: Vec<(u64, Replayed)>,
+    replays: BTreeMap<u32, (EarlierLog, Replay)>,
+    replayed: Vec<(u64, Result<Replayed, DiskError>)>,
     recovery: Option<Recovery>,
     fences: Vec<(u64, Lsn)>,
 }
 
 impl Startup {
     /// Replays write-ahead logs of previous runs.
-    pub(super) fn replay(&mut self, directories: Vec<(u64, FileName)>, effects: &mut Effects) {
-        for (key, (wal_id, directory)) in (0..).zip(directories) {
-            let mut replay = Replay::new(directory);
+    pub(super) fn replay(&mut self, logs: Vec<EarlierLog>, effects: &mut Effects) {
+        for (key, log) in (0..).zip(logs) {
+            let generation = log.lane_generation.unwrap_or(1);
+            let mut replay = Replay::new(log.directory.clone()).starting_at(generation);
             let owner = Owner::Replay(key).encode();
             replay.start(&mut DiskQueue::new(owner, &mut effects.disk_requests));
-            self.replays.insert(key, (wal_id, replay));
+            self.replays.insert(key, (log, replay));
         }
         self.replays_progressed(effects);
     }
@@ -40,18 +41,22 @@ impl Startup {
         result: DiskResult,
         effects: &mut Effects,
     ) {
-        let (wal_id, replay) = self.replays.get_mut(&key).expect("it asked");
-        let wal_id = *wal_id;
+        let (log, replay) = self.replays.get_mut(&key).expect("it asked");
         let mut queue = DiskQueue::new(Owner::Replay(key).encode(), &mut effects.disk_requests);
-        match replay.completed(token, result, &mut queue) {
-            Ok(None) => {}
-            Ok(Some(replayed)) => {
-                self.replays.remove(&key);
-                self.replayed.push((wal_id, replayed));
-                self.replays_progressed(effects);
+        let replayed = match replay.completed(token, result, &mut queue) {
+            Ok(None) => return,
+            Ok(Some(replayed)) => Ok(replayed),
+            // A failing disk takes only its own directory offline.
+            Err(ReplayError::Disk { error, .. })
+                if log.lane_generation.is_some() && error != DiskError::TooManyOpenFiles =>
+            {
+                Err(error)
             }
-            Err(error) => effects.fail(error),
-        }
+            Err(error) => return effects.fail(error),
+        };
+        self.replayed.push((log.wal_id, replayed));
+        self.replays.remove(&key);
+        self.replays_progressed(effects);
     }
 
     fn replays_progressed(&mut self, effects: &mut Effects) {
@@ -135,6 +140,7 @@ impl Startup {
             parts.store.join_cluster();
         }
         parts.store.open(now, directories.collect());
+        parts.store.inherit_claims(sources.lanes);
         parts.store.keep(offline.into_iter());
         let mut recovery = Recovery::new(returning, sources.logs_bytes);
         if let Err(fault) = parts.store.recover(&mut recovery) {

@@ -20,6 +20,7 @@ use crate::store::Skip;
 use crate::types::{
     Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
 };
+use crate::wal::Wal;
 
 /// Limit on committed offsets per report. Groups beyond the limit are reported without offsets.
 const OFFSETS_MAX: usize = 50_000;
@@ -291,7 +292,7 @@ impl Reporter<'_> {
             }
         };
         let store = &self.parts.store;
-        let (wal_commits, wal_written_bytes) = store.wal().written();
+        let total = |of: fn(&Wal) -> u64| store.wals().map(of).sum();
         let (waiting_appends, queued) = store.waiting_appends();
         Report {
             shard: self.parts.shard,
@@ -308,11 +309,11 @@ impl Reporter<'_> {
                 tails: store.tail_bytes(),
                 tails_max: store.tail_bytes_max(),
             },
-            wal_commits,
-            wal_written_bytes,
-            wal_live_bytes: store.wal().live_bytes(),
-            wal_free_bytes: store.wal().free_bytes(),
-            wal_file_bytes: store.wal().total_bytes(),
+            wal_commits: total(|wal| wal.written().0),
+            wal_written_bytes: total(|wal| wal.written().1),
+            wal_live_bytes: total(Wal::live_bytes),
+            wal_free_bytes: total(Wal::free_bytes),
+            wal_file_bytes: total(Wal::total_bytes),
             wal_commit_time: store.figures().commit_time.clone(),
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),

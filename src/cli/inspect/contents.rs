@@ -12,7 +12,7 @@ use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
 use crate::log::{Finding, LogSurvey};
 use crate::metadata::{Image, SnapshotFault};
-use crate::migration::{BlockingFiles as _, Disk, replay_log, with_journal_entries};
+use crate::migration::{BlockingFiles as _, Disk, replay_lane, replay_log, with_journal_entries};
 use crate::store::{
     CLEAN_MARKER, LOCK_FILE, LastUse, PartitionSource, Sources, clean_marker,
     refuse_partitions_of_kafka,
@@ -92,6 +92,8 @@ impl Contents {
         let own = contents.property("directory.id").and_then(|id| id.parse().ok());
         let image = contents.image.as_ref();
         contents.directories = Directories::of(root, own.unwrap_or(Uuid::ZERO), image);
+        contents.read_lanes();
+        contents.check_topics();
         let missing = contents.directories.missing();
         let missing = missing.map(|path| format!("the log directory {path} is missing"));
         contents.warnings.extend(missing.collect::<Vec<_>>());
@@ -152,24 +154,47 @@ impl Contents {
         for entry in files::list(parent).unwrap_or_default() {
             let Ok(wal_id) = u64::from_str_radix(&entry.name, 16) else { continue };
             let directory = parent.join(&entry.name);
-            let entries = files::list(&directory).unwrap_or_default();
-            let files = entries.iter().filter(|file| file.name.ends_with(".wal"));
-            let summary = replay_log(Disk(&Files::ReadOnly), &directory).map(|log| {
-                let summary = summary(&log);
-                replayed.push((wal_id, log));
-                summary
-            });
-            if let Err(error) = &summary {
-                self.warnings.push(format!("a start would fail: {error}"));
-            }
-            let (count, file_bytes) =
-                files.fold((0, 0), |(count, bytes), file| (count + 1, bytes + file.len));
-            self.logs.push(WriteAheadLog { name: entry.name, files: count, file_bytes, summary });
+            let log = replay_log(Disk(&Files::ReadOnly), &directory);
+            replayed.extend(self.list_log(entry.name, &directory, log).map(|log| (wal_id, log)));
         }
         match Sources::of(replayed, Now::new(Instant::new(0), Timestamp::NONE)) {
             Ok(sources) => self.sources = sources,
             Err(damaged) => self.warnings.push(format!("a start would fail: {damaged}")),
         }
+    }
+
+    /// Reads the claimed lanes of the log directories that are present.
+    fn read_lanes(&mut self) {
+        let mut replayed = Vec::new();
+        for claim in self.sources.lanes.clone() {
+            let Some(home) = self.directories.get(claim.directory) else { continue };
+            let (directory, disk) = (claim.path(&home.path), Disk(&Files::ReadOnly));
+            let log = replay_lane(disk, &claim, &home.path);
+            let log = self.list_log(directory.to_string(), &directory, log);
+            replayed.extend(log.map(|log| (claim.wal_id, log)));
+        }
+        let now = Now::new(Instant::new(0), Timestamp::NONE);
+        if let Err(damaged) = self.sources.add_lanes(replayed, now) {
+            self.warnings.push(format!("a start would fail: {damaged}"));
+        }
+    }
+
+    /// Adds a write-ahead log to the report, and returns it if it could be read.
+    fn list_log(
+        &mut self,
+        name: String,
+        directory: &FileName,
+        log: Result<Replayed, String>,
+    ) -> Option<Replayed> {
+        if let Err(error) = &log {
+            self.warnings.push(format!("a start would fail: {error}"));
+        }
+        let mut files = files::list(directory).unwrap_or_default();
+        files.retain(|file| file.name.ends_with(".wal"));
+        let file_bytes = files.iter().map(|file| file.len).sum();
+        let summary = log.as_ref().map(summary).map_err(String::clone);
+        self.logs.push(WriteAheadLog { name, files: files.len(), file_bytes, summary });
+        log.ok()
     }
 
     /// Loads the newest intact snapshot of the journal and applies the entries after it.
@@ -193,6 +218,9 @@ impl Contents {
             Ok(image) => self.image = Some(image),
             Err(error) => self.warnings.push(format!("a start would fail: {error}")),
         }
+    }
+
+    fn check_topics(&mut self) {
         if let Some(image) = &self.image {
             // Startup ignores the entries of replicas that this node no longer hosts.
             for (id, source) in &mut self.sources.partitions {

@@ -19,6 +19,8 @@ use crate::wal::WalLimits;
 /// Default size of the first file of a write-ahead log. It is small, so that filling it with zeros
 /// does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
+/// A log directory gets lanes only if it can spare this many first files for each core.
+const LANE_SPARE_FILES: u64 = 8;
 /// Divisor for the size from which a partition's pending appends bypass the write-ahead log: 1/16
 /// of the log's maximum commit size. At that size, syncing the segment directly costs as much as
 /// logging the appends. With 128 KiB batches, a threshold of 64 KiB reached 274 MB/s and one of 256
@@ -42,6 +44,8 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let requests = storage.memory_bytes / REQUESTS_SHARE;
     let tail_bytes_max = (storage.memory_bytes - requests) / cores;
     let wal = wal_limits(storage, cores, tail_bytes_max);
+    let checkpoint_bytes = checkpoint_bytes(storage, wal.bytes_max);
+    let lane_spare_bytes = LANE_SPARE_FILES * wal.first_file_bytes * cores as u64;
     (0..start.cores)
         .map(|shard| ShardConfig {
             shard: ShardId::new(shard),
@@ -61,10 +65,12 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 wal_id: 0,
                 shard: ShardId::new(shard),
                 wal,
+                lane_spare_bytes: storage.has_wal_lanes.then_some(lane_spare_bytes),
                 group_bytes_min: wal.commit_bytes_max / COMMITS_PER_GROUP,
                 background_piece_bytes: BACKGROUND_PIECE_BYTES,
                 tail_bytes_max,
-                checkpoint_bytes: checkpoint_bytes(storage, wal.bytes_max),
+                checkpoint_bytes,
+                first_checkpoint_bytes: checkpoint_bytes.min(FIRST_FILE_BYTES),
                 checkpoint_interval: storage.checkpoint_interval,
                 reserve_bytes: storage.disk_reserve_bytes / u64::from(start.cores),
                 producer_expiry: storage.producer_id_expiry,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::replica::StoredReplica;
 use crate::consensus::METADATA_TOPIC;
 use crate::disk::{Change, has};
+use crate::handover::STAGING_DIRECTORY;
 use crate::io::{EntryKind, FileName};
 use crate::kafka_files::{self, OffsetCheckpoint};
 use crate::store::{
@@ -12,6 +13,7 @@ use crate::store::{
     is_name_aside, partition_named,
 };
 use crate::types::{BrokerEpoch, Offset};
+use crate::wal::LANES_DIRECTORY;
 use crate::{Disk, NodeDirectories, Obstacle};
 
 /// Holds strays and replaced metadata logs while Kafka runs. Kafka would apply a partition's log
@@ -44,7 +46,11 @@ pub(super) fn clear_subdirectories(
         if is_own || is_ignored || has_metadata_log || owned.contains(&from) {
             continue;
         }
-        if [DELETED_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| is_name_aside(name, suffix)) {
+        if name == LANES_DIRECTORY && *path != node.root {
+            let staging = path.join(STAGING_DIRECTORY);
+            changes
+                .extend([Change::RemoveDirectory(staging.clone()), Change::Rename(from, staging)]);
+        } else if [DELETED_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| is_name_aside(name, suffix)) {
             changes.push(Change::RemoveDirectory(from));
         } else if name.ends_with(STRAY_SUFFIX)
             || name.starts_with("before-re")

@@ -67,8 +67,9 @@ impl ExportPlan {
         now: Now,
     ) -> Result<Self, Vec<Obstacle>> {
         let (disk, root) = (Disk(files), &node.root);
-        let (image, sources) = stored::read_node(disk, node, now)?;
+        let (image, mut sources) = stored::read_node(disk, node, now)?;
         let homes = find_log_directories(disk, node, &image)?;
+        stored::read_lanes(disk, &mut sources, &homes, now)?;
         let replicas = stored_replicas(&image, sources, &homes)?;
         let mut obstacles = Vec::from_iter(features_beyond_kafka(&image.features));
         let tiered = image.topics().filter(|topic| asks_for_tiering(&topic.settings));
@@ -163,6 +164,9 @@ impl ExportPlan {
         for path in node.log_directories() {
             let reserves = disk.list(path)?.into_iter().filter(is_reserve);
             changes.extend(reserves.map(|entry| Change::Remove(path.join(&entry.name))));
+            if *path != node.root {
+                changes.push(Change::RemoveDirectory(path.join(STAGING_DIRECTORY)));
+            }
             changes.push(Change::SyncDirectory(path.clone()));
         }
         changes.extend([Change::RemoveDirectory(node.staging()), sync_root]);

@@ -47,13 +47,13 @@ const COLD_SENDS: u8 = 64;
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The settings of one core's sends.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct SendLimits {
     /// Limit on the memory pinned by zero-copy sends.
     pinned_max: Pinned,
-    /// The device that holds the write-ahead logs. Consumers' reads from it are paced in favor of
-    /// commits. `None` disables pacing.
-    paced_device: Option<u64>,
+    /// The devices that hold write-ahead logs. Consumers' reads from them are paced in favor of
+    /// commits. Empty if pacing is off.
+    paced_devices: Vec<u64>,
 }
 
 impl SendLimits {
@@ -70,21 +70,24 @@ impl SendLimits {
             buffer_bytes: share(config.store.tail_bytes_max).min(config.request_memory_bytes / 8),
             locked_bytes: share(lockable),
         };
-        let device = rustix::fs::stat(&*config.root).ok().map(|stat| stat.st_dev);
+        let with_lanes =
+            config.log_directories.iter().filter(|_| config.settings.storage.has_wal_lanes);
+        let paths = std::iter::once(&config.root).chain(with_lanes);
+        let devices = paths.filter_map(|path| Some(rustix::fs::stat(&**path).ok()?.st_dev));
         Self {
             pinned_max: if config.settings.sends_zero_copy {
                 pinned_max
             } else {
                 Pinned::default()
             },
-            paced_device: device.filter(|_| config.settings.paces_cold_reads),
+            paced_devices: devices.filter(|_| config.settings.paces_cold_reads).collect(),
         }
     }
 
     fn paces(&self, file: &FileHandle) -> bool {
-        let is_on =
-            |device| rustix::fs::fstat(RuntimeFile::of(file)).is_ok_and(|it| it.st_dev == device);
-        self.paced_device.is_some_and(is_on)
+        let is_paced = |stat: rustix::fs::Stat| self.paced_devices.contains(&stat.st_dev);
+        !self.paced_devices.is_empty()
+            && rustix::fs::fstat(RuntimeFile::of(file)).is_ok_and(is_paced)
     }
 }
 
@@ -137,7 +140,7 @@ impl Sending {
     fn is_turn_full(&mut self, loads: &[PublishedLoad], now: Instant) -> bool {
         let has_its_bytes = self.turn_file_bytes >= QUIET_TURN_FILE_BYTES
             || (self.turn_file_bytes >= BUSY_TURN_FILE_BYTES
-                && self.limits.paced_device.is_some()
+                && !self.limits.paced_devices.is_empty()
                 && self.pacer.has_seen_commits(PublishedLoad::sum(loads), now));
         has_its_bytes && clock::instant() >= self.files_until
     }

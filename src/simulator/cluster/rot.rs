@@ -11,7 +11,8 @@ use crate::model::Cleanup;
 use crate::prng::Prng;
 
 /// Path fragments of the files that are read at startup.
-const READ_AT_START: [&str; 4] = ["/wal/", "/metadata/", "/__cluster_metadata-0/", ".index"];
+const READ_AT_START: [&str; 5] =
+    ["/wal/", "/lanes/", "/metadata/", "/__cluster_metadata-0/", ".index"];
 
 impl ClusterWorld<'_> {
     /// Damages a segment of a running node. Does nothing in runs with retention, deletion,

@@ -4,19 +4,15 @@
 use std::collections::VecDeque;
 
 use super::bypass::Unlogged;
+use super::lanes::LaneIndex;
+use super::stored::StoredPartition;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{BLOCK_BYTES, DiskQueue, MemoryRange};
-use crate::log::Place;
-use crate::partition::{
-    LogEnd, Marker, MarkerFenced, Prepared, ProducerBatch, SequenceCheck, Waiter,
-};
+use crate::partition::{Marker, MarkerFenced, Prepared, ProducerBatch, SequenceCheck};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
-use crate::types::{
-    Instant, LeaderEpoch, Lsn, Now, Offset, PartitionSequence, Position, ProducerEpoch, Timestamp,
-    TopicPartition,
-};
-use crate::wal::{EntryKind, EntryMeta, Logged, Urgency};
+use crate::types::{Instant, LeaderEpoch, Now, Offset, ProducerEpoch, Timestamp, TopicPartition};
+use crate::wal::Urgency;
 
 /// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -131,18 +127,6 @@ const ROOM_SLACK_BYTES: usize = 64 << 10;
 /// Free bytes required in the write-ahead log and in memory before waiting appends are retried.
 const ROOM_BYTES: usize = 1 << 20;
 
-/// Work to do once the write-ahead log is durable up to `lsn`.
-#[derive(Clone, Copy, Debug)]
-struct Commit {
-    lsn: Lsn,
-    slot: u32,
-    end: LogEnd,
-    answer: Option<(Reply, Appended)>,
-    /// Set if the entry is a copy of the segment's partial last block, and the partition's segment
-    /// writes wait until that copy is durable.
-    releases: bool,
-}
-
 /// An append that waits for room, with a copy of its body.
 #[derive(Debug)]
 struct Queued {
@@ -154,43 +138,22 @@ struct Queued {
     reply: Option<Reply>,
 }
 
-/// Commits that are not yet durable, in LSN order, and the appends that wait for room.
+/// The appends that wait for room.
 #[derive(Debug, Default)]
-pub(super) struct Commits {
-    queue: VecDeque<Commit>,
-    /// Scratch buffer for woken fetches. Empty between calls.
-    pub(super) woken: Vec<Waiter>,
+pub(super) struct Backlog {
     /// Appends that wait for room, in arrival order. New appends queue after them.
     queued: VecDeque<Queued>,
     /// Appends that wait for a reason specific to their partition: it is finishing a move to
-    /// another log directory, or too many of its bytes await a segment sync. These appends do not
-    /// block appends to other partitions.
+    /// another log directory, too many of its bytes await a segment sync, or its lane is full. These
+    /// appends do not block appends to other partitions.
     held_back: VecDeque<Queued>,
     /// Set if [`Store::has_room`] has deferred a request since the last [`StoreEvent::Room`].
     pub(super) requests_wait: bool,
 }
 
-impl Commits {
-    /// Notes that the partition is durable up to `end` once the write-ahead log is durable up to
-    /// `lsn`.
-    pub(super) fn push(
-        &mut self,
-        lsn: Lsn,
-        slot: u32,
-        end: LogEnd,
-        answer: Option<(Reply, Appended)>,
-    ) {
-        self.queue.push_back(Commit { lsn, slot, end, answer, releases: false });
-    }
-
-    /// Returns the number of appends that are not yet durable, and the number that wait for room.
-    pub(super) fn waiting(&self) -> (usize, usize) {
-        (self.queue.len(), self.queued.len() + self.held_back.len())
-    }
-
-    /// Whether a commit of the partition is pending.
-    pub(super) fn has(&self, slot: u32) -> bool {
-        self.queue.iter().any(|commit| commit.slot == slot)
+impl Backlog {
+    pub(super) fn len(&self) -> usize {
+        self.queued.len() + self.held_back.len()
     }
 
     pub(super) fn has_queued_for(&self, id: TopicPartition) -> bool {
@@ -253,7 +216,7 @@ impl Store {
         {
             return Outcome::Answered(Err(error));
         }
-        if self.commits.has_queued() {
+        if self.backlog.has_queued() {
             // Wait behind the queued appends. They may include this producer's earlier batches, so
             // checking the sequence number now could report a false gap.
             self.wait_for(Lack::Commit, 0);
@@ -284,6 +247,14 @@ impl Store {
             AppendClass::Follower { is_bulk: true, .. } if self.may_begin_bypass(slot) => true,
             _ => self.bypasses(slot, bytes),
         };
+        let lane = self.partitions[slot as usize].lane;
+        if lane != LaneIndex::FIRST
+            && !bypasses
+            && let Some(lack) = self.lanes[lane].lacks(with_carried(bytes))
+        {
+            self.wait_for_lane(lane, lack, bytes);
+            return Outcome::NoRoom;
+        }
         if let Some(lack) = self.make_room(slot, bytes, bypasses) {
             self.wait_for(lack, with_carried(bytes));
             return Outcome::NoRoom;
@@ -340,28 +311,23 @@ impl Store {
     /// Whether an append of `bytes` must be refused because it would wait for disk space, which the
     /// store cannot free itself.
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
-        let directory = self.partitions[slot as usize].log.log_directory();
-        self.log_lacks_space
-            || self.directories.space_of(directory).is_full()
-            || self.waits_in_vain(bytes)
+        let partition = &self.partitions[slot as usize];
+        let (directory, lane) = (partition.log.log_directory().index, partition.lane);
+        self.directories.is_full(directory) || self.refuses_bytes(lane, bytes)
     }
 
     /// Whether `bytes` would wait for room in a write-ahead log that itself waits for disk space.
-    fn waits_in_vain(&mut self, bytes: usize) -> bool {
-        self.checkpointer.is_in_vain()
-            && self.lacks_log(with_carried(bytes)) == Some(Lack::Checkpoint)
-    }
-
-    /// Why the write-ahead log cannot take `bytes` now, if it cannot.
-    pub(super) fn lacks_log(&mut self, bytes: usize) -> Option<Lack> {
-        let has_room = self.wal.has_room(bytes, Urgency::Ordinary);
-        let lack = if self.wal.awaits_commit() { Lack::Commit } else { Lack::Checkpoint };
-        (!has_room).then_some(lack)
+    /// Without the first log's commits, no checkpoint frees room in any log.
+    pub(super) fn refuses_bytes(&mut self, lane: LaneIndex, bytes: usize) -> bool {
+        self.lanes.first.lacks_space
+            || self.lanes[lane].lacks_space
+            || (self.checkpoints_are_in_vain(lane)
+                && self.lanes[lane].lacks(with_carried(bytes)) == Some(Lack::Checkpoint))
     }
 
     /// Notes that appends of `bytes` are waiting for the reason `lack`. [`StoreEvent::Room`] is
     /// emitted when they can be retried.
-    fn wait_for(&mut self, lack: Lack, bytes: usize) {
+    pub(super) fn wait_for(&mut self, lack: Lack, bytes: usize) {
         self.room_wanted = self.room_wanted.max(Some(lack));
         self.room_wanted_bytes = self.room_wanted_bytes.max(bytes);
         if lack > Lack::Commit {
@@ -422,24 +388,25 @@ impl Store {
 
     fn enqueue(&mut self, queued: Queued) {
         let id = queued.id;
-        if self.commits.queued.is_empty() && self.slot(id).is_some_and(|it| self.holds_back(it)) {
-            return self.commits.held_back.push_back(queued);
+        if self.backlog.queued.is_empty() && self.slot(id).is_some_and(|it| self.holds_back(it)) {
+            return self.backlog.held_back.push_back(queued);
         }
         self.wait_for(Lack::Commit, 0);
-        self.commits.queued.push_back(queued);
+        self.backlog.queued.push_back(queued);
     }
 
     /// Whether appends to this partition must wait for a reason that does not affect other
     /// partitions.
     fn holds_back(&self, slot: u32) -> bool {
-        (self.moves.hold_back(slot) || self.bypass_is_full(slot)) && !self.stopping
+        let lacks_log = self.lane_of(slot).shortage.is_some();
+        (lacks_log || self.moves.hold_back(slot) || self.bypass_is_full(slot)) && !self.stopping
     }
 
     /// Refuses a partition's queued appends, which belong to a leadership that has ended.
     pub(super) fn refuse_queued(&mut self, slot: u32, now: Now) {
         self.partitions[slot as usize].unsettled.queued = 0;
         let partition = &mut self.partitions[slot as usize].partition;
-        for queue in [&mut self.commits.held_back, &mut self.commits.queued] {
+        for queue in [&mut self.backlog.held_back, &mut self.backlog.queued] {
             for queued in queue.iter().filter(|queued| queued.id == partition.id) {
                 let Some(reply) = queued.reply else { continue };
                 partition.producers.refused(&queued.header, now);
@@ -452,15 +419,15 @@ impl Store {
     /// Moves the held-back appends to the front of the queue for room. They arrived before every
     /// append in that queue, so this keeps the arrival order.
     pub(super) fn release_appends(&mut self) {
-        while let Some(last) = self.commits.held_back.pop_back() {
-            self.commits.queued.push_front(last);
+        while let Some(last) = self.backlog.held_back.pop_back() {
+            self.backlog.queued.push_front(last);
             self.wait_for(Lack::Commit, 0);
         }
     }
 
     /// Runs queued appends until room runs out.
     pub(super) fn append_queued(&mut self, now: Now) {
-        let mut queued = std::mem::take(&mut self.commits.queued);
+        let mut queued = std::mem::take(&mut self.backlog.queued);
         while let Some(next) = queued.pop_front() {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
@@ -477,7 +444,7 @@ impl Store {
                 }
                 Outcome::Pending => {}
                 Outcome::NoRoom if self.slot(next.id).is_some_and(|it| self.holds_back(it)) => {
-                    self.commits.held_back.push_back(next);
+                    self.backlog.held_back.push_back(next);
                 }
                 Outcome::NoRoom => {
                     queued.push_front(next);
@@ -485,7 +452,7 @@ impl Store {
                 }
             }
         }
-        self.commits.queued = queued;
+        self.backlog.queued = queued;
     }
 
     /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
@@ -496,15 +463,15 @@ impl Store {
     /// other cores could keep the queue filled forever. If the queue is empty and earlier requests
     /// were deferred, this request is deferred too, so that it cannot take their room.
     pub fn has_room(&mut self, bytes: usize) -> bool {
-        if self.commits.has_queued() {
+        if self.backlog.has_queued() {
             return true;
         }
         // Ask for at most half the memory, or a huge request might never proceed. Its batches then
         // wait for room one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.chunks.bytes_max() / 2);
-        let lack = self.lacks(bytes).or(self.commits.requests_wait.then_some(Lack::Commit));
+        let lack = self.lacks(bytes).or(self.backlog.requests_wait.then_some(Lack::Commit));
         if let Some(lack) = lack {
-            self.commits.requests_wait = true;
+            self.backlog.requests_wait = true;
             self.wait_for(lack, bytes);
         }
         lack.is_none()
@@ -512,11 +479,11 @@ impl Store {
 
     /// Why appends totalling `bytes` must wait, if they must.
     fn lacks(&mut self, bytes: usize) -> Option<Lack> {
-        if self.log_lacks_space || self.directories.are_full() || self.waits_in_vain(bytes) {
+        if self.directories.are_full() || self.refuses_bytes(LaneIndex::FIRST, bytes) {
             return None;
         }
         let memory = |store: &mut Self| !store.chunks.has_room(bytes) && !store.evict(bytes);
-        self.lacks_log(bytes).or_else(|| memory(self).then_some(Lack::Memory))
+        self.lanes.first.lacks(bytes).or_else(|| memory(self).then_some(Lack::Memory))
     }
 
     pub(super) fn append_in_room(
@@ -530,7 +497,8 @@ impl Store {
     ) -> Outcome {
         let must_carry = !bypasses && self.partitions[slot as usize].must_carry();
         if must_carry && !planted(Bug::ForgetCarriedBlock) {
-            self.wal.keep_together(with_carried(batch.header.total_bytes()), Urgency::Ordinary);
+            let bytes = with_carried(batch.header.total_bytes());
+            self.lane_of_mut(slot).wal.keep_together(bytes, Urgency::Ordinary);
             self.carry(slot, true);
         }
         let partition = &self.partitions[slot as usize];
@@ -539,7 +507,9 @@ impl Store {
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let head = prepared.header.encode();
-        let lsn = (!bypasses).then(|| self.log_batch(slot, prepared.place, &head, batch.body));
+        if !bypasses {
+            self.log_batch(slot, prepared.place, &head, batch.body);
+        }
         self.append_to_tail(slot, &prepared, (&head, batch.body), now);
         let partition = &self.partitions[slot as usize];
         let appended = Appended {
@@ -555,16 +525,17 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        self.scheduler.appended(bytes, is_maintained);
+        let lane = &mut self.lanes[partition.lane];
+        lane.scheduler.appended(bytes, is_maintained);
         self.figures.appended_bytes += bytes as u64;
         self.usage.count(slot, bytes as u64);
-        match lsn {
-            Some(lsn) => self.commits.push(lsn, slot, end, answer),
-            None => self.bypass.add(slot, Unlogged { place, bytes, end, answer }),
+        match bypasses {
+            false => lane.await_last(slot, end, answer),
+            true => self.bypass.add(slot, Unlogged { place, bytes, end, answer }),
         }
         if early {
-            if lsn.is_some() {
-                self.pace.unawaited(now.instant);
+            if !bypasses {
+                lane.pace.unawaited(now.instant);
             }
             self.show(slot);
             return self.acknowledge(slot, reply, appended);
@@ -574,7 +545,7 @@ impl Store {
 
     #[inline]
     fn append_to_tail(&mut self, slot: u32, prepared: &Prepared, bytes: (&[u8], &[u8]), now: Now) {
-        let partition = &mut self.partitions[slot as usize].partition;
+        let StoredPartition { partition, lane, .. } = &mut self.partitions[slot as usize];
         let before = partition.log.unreserved_bytes();
         let full_chunks = partition.log.full_chunks();
         let (producers, header) = (&partition.producers, &prepared.header);
@@ -595,7 +566,7 @@ impl Store {
         {
             // This batch opens a transaction: reserve write-ahead log room for its end marker. The
             // next checkpoint recomputes the reservation from the transactions still open.
-            self.wal.add_carried();
+            self.lanes[*lane].wal.add_carried();
         }
         partition.appended(prepared, bytes.1, now);
         let space = self.directories.space_of(partition.log.log_directory());
@@ -604,27 +575,6 @@ impl Store {
         if filled {
             self.chunk_filled(slot, now.instant);
         }
-    }
-
-    /// Adds a batch to the write-ahead log.
-    pub(super) fn log_batch(&mut self, slot: u32, place: Place, head: &[u8], body: &[u8]) -> Lsn {
-        let partition = &mut self.partitions[slot as usize];
-        let meta = EntryMeta {
-            kind: EntryKind::Append,
-            partition: partition.id,
-            sequence: partition.sequence.next(),
-            segment_base_offset: place.segment_base_offset,
-            position: place.position,
-        };
-        let logged = self.wal.append(&meta, head, body, Urgency::Ordinary);
-        if partition.is_recorded() {
-            self.checkpointer.changed(slot);
-        }
-        if partition.needed_generation().is_none() {
-            self.wal.add_carried();
-        }
-        partition.logged(logged.generation, place);
-        logged.lsn
     }
 
     /// Handles a retry of a batch that is already in the log. The retry is acknowledged only when
@@ -658,7 +608,7 @@ impl Store {
             let place = end.place;
             self.bypass.add(slot, Unlogged { place, bytes: 0, end, answer });
         } else {
-            self.commits.push(self.wal.last_lsn(), slot, end, answer);
+            self.lane_of_mut(slot).await_last(slot, end, answer);
         }
         Outcome::Pending
     }
@@ -677,98 +627,8 @@ impl Store {
             // A partition without a segment cannot reserve; it waits until others have done so.
             return Some(Lack::Checkpoint);
         }
-        let lack = if bypasses { None } else { self.lacks_log(with_carried(bytes)) };
+        let lack = if bypasses { None } else { self.lane_of_mut(slot).lacks(with_carried(bytes)) };
         lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory))
-    }
-
-    /// Copies the segment's partial last block into the newest file of the write-ahead log. Set
-    /// `holds` if the block's only durable copy is in the segment. Segment writes then wait until
-    /// the new copy is durable, so that a torn rewrite of the block loses nothing.
-    pub(super) fn carry(&mut self, slot: u32, holds: bool) -> Option<Logged> {
-        // If the write-ahead log has no room for the copy, the next checkpoint tries again.
-        if !self.wal.has_room(BLOCK_BYTES, Urgency::MakesRoom) {
-            return None;
-        }
-        let partition = &mut self.partitions[slot as usize];
-        let (place, bytes) = partition.log.partial_block()?;
-        let Place { segment_base_offset, position } = place;
-        let meta = EntryMeta {
-            kind: EntryKind::Carry,
-            partition: partition.id,
-            sequence: partition.sequence,
-            segment_base_offset,
-            position,
-        };
-        let logged = self.wal.append(&meta, &[], &bytes, Urgency::MakesRoom);
-        if partition.needed_generation().is_none() {
-            self.wal.add_carried();
-        }
-        partition.carried(logged.generation, place);
-        let end = partition.end();
-        if holds {
-            partition.log.hold();
-        }
-        let commit = Commit { lsn: logged.lsn, slot, end, answer: None, releases: holds };
-        self.commits.queue.push_back(commit);
-        Some(logged)
-    }
-
-    /// Acknowledges the appends that the latest commit made durable, and makes them visible.
-    pub(super) fn wal_committed(&mut self, now: Now) {
-        let durable = self.wal.durable_lsn();
-        while let Some(commit) = self.commits.queue.pop_front_if(|commit| commit.lsn <= durable) {
-            let Commit { slot, end, answer, releases, .. } = commit;
-            let partition = &mut self.partitions[slot as usize];
-            let is_online = self.directories.is_online(partition.log.log_directory());
-            let releases = releases && !planted(Bug::ForgetRelease);
-            if (releases || partition.log.awaits_first_commit()) && is_online {
-                let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-                partition.log.release(&mut queue);
-            }
-            partition.set_durable_end(end);
-            self.show(slot);
-            if let Some((reply, mut appended)) = answer {
-                appended.at.1 = now.instant;
-                appended.checkpoint_until = self.checkpointer.ran_until(now.instant);
-                if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
-                    self.events.push(StoreEvent::Appended(reply, answer));
-                }
-            }
-        }
-    }
-
-    /// Whether the write-ahead log has room for a metadata entry or log start offset entry of
-    /// `bytes`. If not, retry in a later event loop turn.
-    pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        // On a full device the entry may use the write-ahead log's reserved room, because the entry
-        // may record a deletion that frees disk space.
-        let is_full =
-            self.wal.is_starved() || self.checkpointer.is_in_vain() || self.directories.are_full();
-        let has_room = self.wal.has_room(bytes, Urgency::MakesRoom)
-            && (is_full || self.wal.can_carry_after(bytes));
-        // Only a checkpoint frees write-ahead log room, and on an idle shard no append would
-        // request one.
-        if !has_room && !self.waits_for_checkpoint() {
-            self.wait_for(Lack::Checkpoint, bytes);
-        }
-        has_room
-    }
-
-    /// Logs a metadata entry, which belongs to no partition. It is durable when
-    /// [`Wal::durable_lsn`](crate::wal::Wal::durable_lsn) reaches its LSN.
-    ///
-    /// # Panics
-    ///
-    /// If there is no room.
-    pub fn log_metadata(&mut self, entry: &[u8]) -> Logged {
-        let meta = EntryMeta {
-            kind: EntryKind::Metadata,
-            partition: TopicPartition::default(),
-            sequence: PartitionSequence::new(0),
-            segment_base_offset: Offset::ZERO,
-            position: Position::ZERO,
-        };
-        self.wal.append(&meta, entry, &[], Urgency::MakesRoom)
     }
 
     /// Raises a partition's leader epoch.
@@ -781,7 +641,7 @@ impl Store {
     /// Whether waiting appends are worth retrying now.
     pub(super) fn has_room_again(&mut self) -> bool {
         let mut bytes = ROOM_BYTES.min(self.config.wal.commit_bytes_max);
-        if self.wal.is_starved() {
+        if self.wal().is_starved() {
             // The write-ahead log cannot grow, so a retry helps only once the largest waiting
             // append fits in the existing files.
             bytes = bytes.max(self.room_wanted_bytes);

@@ -14,6 +14,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::append::Lack;
+use super::directories::FIRST;
+use super::lanes::LaneIndex;
 use super::saturation::LogSaturation;
 use super::{AppendError, Appended, Owner, Reply, Store, StoreEvent, record};
 use crate::io::{BLOCK_BYTES, DiskQueue};
@@ -177,15 +179,16 @@ impl Store {
         if bytes >= self.group_bytes_min(slot) && self.is_worth_a_sync(slot, bytes) {
             return true;
         }
-        if !self.wal.is_committing() {
+        let partition = &mut self.partitions[slot as usize];
+        let wal = &self.lanes[partition.lane].wal;
+        if !wal.is_committing() {
             return false;
         }
-        let commits = self.wal.written().0;
-        let partition = &mut self.partitions[slot as usize];
+        let commits = wal.written().0;
         let state_costs = state_costs(partition);
         let enough = self.config.group_bytes_min.max(state_costs) as u64;
         partition.bytes_since_commit(commits) >= enough
-            && self.wal.staged().1 >= self.config.group_bytes_min * GROUPS_LOGGED
+            && wal.staged().1 >= self.config.group_bytes_min * GROUPS_LOGGED
             && !partition.must_carry()
     }
 
@@ -194,7 +197,8 @@ impl Store {
     /// busy. On another disk the size alone decides, so that the write-ahead log's disk does not
     /// limit the throughput of all disks.
     fn is_worth_a_sync(&self, slot: u32, bytes: usize) -> bool {
-        let logged_bytes = self.wal.staged().1 + self.wal.committing_bytes();
+        let wal = &self.lane_of(slot).wal;
+        let logged_bytes = wal.staged().1 + wal.committing_bytes();
         let load_bytes = match self.is_beside_wal(slot) {
             true => bytes + logged_bytes + self.bypass.pending_bytes(),
             false => usize::MAX,
@@ -210,9 +214,9 @@ impl Store {
             && bytes >= self.group_bytes_min(slot).max(state_costs(&self.partitions[slot as usize]))
     }
 
-    /// Notes that a commit of `bytes` is durable.
+    /// Notes that the first log's commit of `bytes` is durable.
     pub(super) fn watch_saturation(&mut self, bytes: usize, now: Instant) {
-        let load_bytes = bytes + self.wal.staged().1 + self.bypass.pending_bytes();
+        let load_bytes = bytes + self.wal().staged().1 + self.bypass.pending_bytes();
         // Once partitions bypass a saturated write-ahead log, few bytes may be pending although the
         // load is still high. So a large number of waiting appends also counts as load.
         let is_loaded = load_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
@@ -244,18 +248,18 @@ impl Store {
     /// Whether too many of the partition's bytes wait for its next segment sync, so that further
     /// appends are held back.
     ///
-    /// The limit applies only on the write-ahead log's disk. Held-back batches occupy memory that
+    /// The limit applies only on the first disk. Held-back batches occupy memory that
     /// all requests share, and one slow disk could exhaust it. On other disks, batches therefore
     /// wait in the partition's in-memory tail instead.
     fn is_full(&self, slot: u32, it: &Bypassing) -> bool {
         it.waiting_bytes >= self.config.wal.commit_bytes_max * WAITING_COMMITS_MAX
-            && self.is_beside_wal(slot)
+            && self.directories.share_device(self.partition(slot).log.log_directory().index, FIRST)
     }
 
-    /// Advances all partitions with appends that bypass the write-ahead log. `has_begun` means that
-    /// a commit has just begun, so the next commit is empty and has room for appends that did not
-    /// fit before.
-    pub(super) fn continue_bypass(&mut self, has_begun: bool) {
+    /// Advances all partitions with appends that bypass the write-ahead log. `begun` is a log whose
+    /// commit has just begun, so its next commit is empty and has room for appends that did not fit
+    /// before.
+    pub(super) fn continue_bypass(&mut self, begun: Option<LaneIndex>) {
         if self.bypass.is_empty() {
             return;
         }
@@ -263,6 +267,7 @@ impl Store {
         let mut has_room = false;
         for (slot, it) in &mut busy {
             let was_full = self.is_full(*slot, it);
+            let has_begun = begun == Some(self.partitions[*slot as usize].lane);
             self.end_group(*slot, it);
             // An earlier sync may already cover the new group. No disk result would then arrive to
             // end the group, so try to end it at once.
@@ -298,14 +303,16 @@ impl Store {
             return;
         }
         let bytes = group.state.len() + 2 * BLOCK_BYTES;
-        if !self.has_state_room(bytes, it.wants_state) {
+        if !self.has_state_room(slot, bytes, it.wants_state) {
             it.group = Some(group);
             return;
         }
         let partition = &mut self.partitions[slot as usize];
+        let lane = partition.lane;
+        let wal = &mut self.lanes[lane].wal;
         // Log the state and the partial last block in one commit. Otherwise a crash could keep the
         // state but lose the records in that block.
-        self.wal.keep_together(bytes, Urgency::MakesRoom);
+        wal.keep_together(bytes, Urgency::MakesRoom);
         let sequence = partition.sequence.next();
         let meta = |kind, place: Place| EntryMeta {
             kind,
@@ -315,11 +322,11 @@ impl Store {
             position: place.position,
         };
         let state = meta(EntryKind::State, group.synced);
-        let mut logged = self.wal.append(&state, &group.state, &[], Urgency::MakesRoom);
+        let mut logged = wal.append(&state, &group.state, &[], Urgency::MakesRoom);
         let block = group.block.filter(|_| !planted(Bug::ForgetRestOfGroup));
         if let Some((place, bytes)) = &block {
             let carry = meta(EntryKind::Carry, *place);
-            logged = self.wal.append(&carry, bytes, &[], Urgency::MakesRoom);
+            logged = wal.append(&carry, bytes, &[], Urgency::MakesRoom);
         }
         if partition.is_recorded() {
             self.checkpointer.changed(slot);
@@ -335,7 +342,7 @@ impl Store {
             self.bypass.saturation.small_group_synced(group.slow_commits);
         }
         for Unlogged { end, answer, .. } in group.appends {
-            self.commits.push(logged.lsn, slot, end, answer);
+            self.lanes[lane].await_last(slot, end, answer);
         }
     }
 
@@ -343,12 +350,12 @@ impl Store {
     /// the state waits for room like an append. If a checkpoint needs the state (`is_wanted`), it
     /// may use the room reserved for copying each segment's partial last block. The partition needs
     /// no separate copy of its block then.
-    pub(super) fn has_state_room(&mut self, bytes: usize, is_wanted: bool) -> bool {
-        let Some(lack) = self.lacks_log(bytes) else { return true };
+    pub(super) fn has_state_room(&mut self, slot: u32, bytes: usize, is_wanted: bool) -> bool {
+        let Some(lack) = self.lane_of_mut(slot).lacks(bytes) else { return true };
         if lack > Lack::Commit {
             self.checkpointer.hurry();
         }
-        is_wanted && self.wal.has_room(bytes, Urgency::MakesRoom)
+        is_wanted && self.lane_of_mut(slot).wal.has_room(bytes, Urgency::MakesRoom)
     }
 
     /// Starts syncing the waiting appends in their segment, as one group. Returns `false` if they
@@ -363,7 +370,7 @@ impl Store {
         let is_worth_it = it.waiting_bytes >= self.group_bytes_min(slot).max(state_costs);
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
-            if self.wal.is_committing() && !has_begun {
+            if self.lane_of(slot).wal.is_committing() && !has_begun {
                 // Wait for the commit in flight to end. By then, enough appends may have arrived to
                 // be worth a segment sync.
                 return false;
@@ -396,7 +403,7 @@ impl Store {
         while let Some(first) = it.waiting.front() {
             let (place, bytes) = (first.place, first.bytes);
             if bytes > 0 {
-                if let Some(lack) = self.lacks_log(bytes) {
+                if let Some(lack) = self.lane_of_mut(slot).lacks(bytes) {
                     if lack > Lack::Commit {
                         self.checkpointer.hurry();
                     }
@@ -410,7 +417,7 @@ impl Store {
             }
             let Unlogged { end, answer, .. } = it.waiting.pop_front().expect("just seen");
             it.waiting_bytes -= bytes;
-            self.commits.push(self.wal.last_lsn(), slot, end, answer);
+            self.lane_of_mut(slot).await_last(slot, end, answer);
         }
         None
     }

@@ -11,14 +11,23 @@ use std::collections::VecDeque;
 use flatbuffers::FlatBufferBuilder;
 
 use super::append::Lack;
+use super::directories::FIRST;
+use super::lanes::{Lane, LaneIndex};
+use super::stored::StoredPartition;
 use super::{Owner, Store, StoreEvent, StoreFault, record};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
 use crate::planted::{Bug, planted};
-use crate::types::{Instant, Lsn, Now, Offset, PartitionSequence};
+use crate::types::{Instant, Now, Offset, PartitionSequence};
 use crate::wal::{SLOT_NAMES, SlotWriter};
 
 /// Maximum partitions whose segments are synced concurrently.
 const SYNCS_AT_ONCE: usize = 16;
+
+/// An early checkpoint covers at least 1/16 of all bytes that were logged since the start.
+const WRITTEN_SHARE: u64 = 16;
+/// An early checkpoint needs `first_checkpoint_bytes` for each 16 segments that it syncs. With fewer
+/// bytes, zeroing another file is cheaper.
+const FIRST_CHECKPOINT_SYNCS: u64 = 16;
 
 const TOKEN_SLOT: u32 = 0;
 const TOKEN_NAME: u32 = 1;
@@ -32,15 +41,10 @@ enum Phase {
         waiting: VecDeque<u32>,
         under_way: Vec<u32>,
     },
-    /// Waiting until the write-ahead log is durable up to `lsn`, since the captured state relies on
-    /// those entries.
-    AwaitingCommit {
-        lsn: Lsn,
-    },
-    /// Writing the checkpoint file. Once it is durable, replay starts at the write-ahead log file
-    /// `generation`.
+    /// Waiting until the write-ahead logs are durable as far as the captured state relies on them.
+    AwaitingCommit,
+    /// Writing the checkpoint file.
     Writing {
-        generation: u64,
         drains: bool,
     },
 }
@@ -51,21 +55,18 @@ pub(super) struct Checkpointer {
     changed: Vec<u32>,
     /// The last checkpoint record of each partition, by the partition's index in the store.
     records: Vec<Option<Vec<u8>>>,
+    /// The records that the current checkpoint has replaced, of partitions that log to lanes. They
+    /// come back if the lane fails before it has committed what the new records rely on.
+    replaced: Vec<(u32, Option<Vec<u8>>)>,
     builder: FlatBufferBuilder<'static>,
     number: u64,
     last_begin: Instant,
     last_end: Instant,
-    last_bytes: u64,
-    /// Generation number of the newest write-ahead log file when the last checkpoint began.
-    last_generation: u64,
-    /// Free bytes in the write-ahead log when the last checkpoint began.
-    last_free_bytes: u64,
     hurried: bool,
     /// Set if the last write of the checkpoint file found the device full. Meanwhile neither the
     /// logged bytes nor `hurried` trigger a checkpoint.
     refused: bool,
-    /// Set if the last checkpoint freed nothing for waiting appends, and the device has no room for
-    /// more files.
+    /// Set if appends waited for a checkpoint that was refused.
     in_vain: bool,
     /// Set once a checkpoint has made the write-ahead logs of previous runs unnecessary.
     drained: bool,
@@ -76,7 +77,7 @@ pub(super) struct Checkpointer {
     resting: Vec<(u32, PartitionSequence)>,
     /// Generation of the oldest write-ahead log file with metadata entries that are not in a
     /// metadata snapshot yet.
-    metadata_generation: Option<u64>,
+    pub(super) metadata_generation: Option<u64>,
 }
 
 impl fmt::Debug for Checkpointer {
@@ -98,13 +99,11 @@ impl Checkpointer {
             phase: Phase::Idle,
             changed: Vec::new(),
             records: Vec::new(),
+            replaced: Vec::new(),
             builder: FlatBufferBuilder::new(),
             number: 0,
             last_begin: Instant::new(0),
             last_end: Instant::new(0),
-            last_bytes: 0,
-            last_generation: 0,
-            last_free_bytes: 0,
             hurried: false,
             refused: false,
             in_vain: false,
@@ -127,6 +126,7 @@ impl Checkpointer {
 
     /// Unregisters a partition. Returns its last checkpoint record.
     pub(super) fn removed(&mut self, slot: u32) -> Option<Vec<u8>> {
+        self.replaced.retain(|(replaced, _)| *replaced != slot);
         self.records[slot as usize].take()
     }
 
@@ -149,8 +149,9 @@ impl Checkpointer {
         &mut self.builder
     }
 
-    pub(super) fn changed_count(&self) -> usize {
-        self.changed.len()
+    /// The partitions with changes that no checkpoint has recorded.
+    pub(super) fn unrecorded(&self) -> &[u32] {
+        &self.changed
     }
 
     /// The last instant at which a checkpoint was running: `now` during one, else the end of the
@@ -163,12 +164,6 @@ impl Checkpointer {
     /// Starts the next checkpoint early, because appends wait for the room that it frees.
     pub(super) fn hurry(&mut self) {
         self.hurried = true;
-    }
-
-    /// Whether checkpoints cannot free room because the device is full, so that waiting appends
-    /// need disk space first.
-    pub(super) fn is_in_vain(&self) -> bool {
-        self.in_vain
     }
 
     /// Allows another checkpoint attempt now that the device may have space. If appends are waiting
@@ -221,13 +216,48 @@ impl Store {
 
     /// Whether appends wait for a checkpoint to free room.
     pub(super) fn waits_for_checkpoint(&self) -> bool {
-        self.room_wanted > Some(Lack::Commit)
+        let lacks = |lane: &Lane| matches!(lane.shortage, Some((Lack::Checkpoint, _)));
+        self.room_wanted > Some(Lack::Commit) || self.lanes.others.iter().any(lacks)
+    }
+
+    /// Whether appends to this log wait for a checkpoint.
+    #[inline]
+    pub(super) fn lacks_checkpoint(&self, lane: LaneIndex) -> bool {
+        let lack = match lane {
+            LaneIndex::FIRST => self.room_wanted,
+            _ => self.lanes[lane].shortage.map(|(lack, _)| lack),
+        };
+        lack > Some(Lack::Commit)
+    }
+
+    /// Whether checkpoints cannot free room in this log because a device is full, so that waiting
+    /// appends need disk space first.
+    #[inline]
+    pub(super) fn checkpoints_are_in_vain(&self, lane: LaneIndex) -> bool {
+        self.checkpointer.in_vain
+            || self.lanes[lane].checkpoints.in_vain
+            || self.lanes.others.iter().any(Lane::is_stuck)
+    }
+
+    /// Whether enough was logged for a checkpoint. A log grows until it holds the bytes between two
+    /// checkpoints, and each new file is first filled with zeros. Checkpoints are therefore
+    /// frequent after a start, so that the zeros stay a small part of all writes.
+    #[inline]
+    fn checkpoint_is_due(&self) -> bool {
+        let (logged, first) =
+            (self.lanes.uncheckpointed_bytes(), self.config.first_checkpoint_bytes);
+        if logged < first {
+            return false;
+        }
+        let written: u64 = self.wals().map(|wal| wal.written().1).sum();
+        let syncs = self.checkpointer.changed.len() as u64 * (first / FIRST_CHECKPOINT_SYNCS);
+        logged >= (written / WRITTEN_SHARE).max(syncs).min(self.config.checkpoint_bytes)
     }
 
     /// Whether the next checkpoint is due already while this one runs.
     pub(super) fn checkpoint_is_late(&self) -> bool {
         !matches!(self.checkpointer.phase, Phase::Idle)
-            && self.wal.written().1 - self.checkpointer.last_bytes >= self.config.checkpoint_bytes
+            && self.lanes.uncheckpointed_bytes() >= self.config.checkpoint_bytes
     }
 
     /// Whether all partitions are recovered, so that a checkpoint would omit none.
@@ -250,10 +280,8 @@ impl Store {
     /// Starts a checkpoint if one is needed, and advances the current one as far as possible.
     pub(super) fn continue_checkpoint(&mut self, now: Now) {
         if matches!(self.checkpointer.phase, Phase::Idle) {
-            let logged = self.wal.written().1 - self.checkpointer.last_bytes;
-            let wanted = self.checkpointer.hurried
-                || logged >= self.config.checkpoint_bytes
-                || !self.checkpointer.drained;
+            let wanted =
+                self.checkpointer.hurried || self.checkpoint_is_due() || !self.checkpointer.drained;
             let closing = self.stopping && self.checkpointer.stop != StopPhase::Closed;
             let needed = closing || (wanted && !self.checkpointer.refused);
             if !needed || !self.speaks_for_all() {
@@ -262,8 +290,12 @@ impl Store {
             self.begin_checkpoint(now);
         }
         self.sync_partitions();
-        if let Phase::AwaitingCommit { lsn } = self.checkpointer.phase
-            && self.wal.durable_lsn() >= lsn
+        let is_committed = |lane: &Lane| {
+            lane.has_settled(lane.checkpoints.awaited)
+                || (lane.directory != FIRST && planted(Bug::CheckpointBeforeLane))
+        };
+        if matches!(self.checkpointer.phase, Phase::AwaitingCommit)
+            && self.lanes.iter().all(is_committed)
         {
             self.write_slot();
         }
@@ -276,9 +308,11 @@ impl Store {
         }
         let checkpointer = &mut self.checkpointer;
         checkpointer.last_begin = now.instant;
-        checkpointer.last_bytes = self.wal.written().1;
-        checkpointer.last_generation = self.wal.newest_generation();
-        checkpointer.last_free_bytes = self.wal.free_bytes();
+        for Lane { wal, checkpoints, .. } in self.lanes.iter_mut() {
+            checkpoints.written_bytes = wal.written().1;
+            checkpoints.newest_generation = wal.newest_generation();
+            checkpoints.free_bytes = wal.free_bytes();
+        }
         checkpointer.hurried = false;
         let mut changed = std::mem::take(&mut checkpointer.changed);
         // Also wait for the segment syncs of partitions that bypass the write-ahead log. If such a
@@ -295,7 +329,10 @@ impl Store {
 
     /// Whether no append is waiting to become durable.
     fn is_quiet(&self) -> bool {
-        self.wal.is_idle() && self.bypass.is_empty()
+        // Appends that a failed lane has lost become durable in an archive.
+        self.lanes.open().all(|lane| lane.wal.is_idle())
+            && self.bypass.is_empty()
+            && !self.offline.is_archiving()
     }
 
     /// Seals the active segment of every partition for shutdown.
@@ -350,12 +387,14 @@ impl Store {
         }
         let done = waiting.is_empty() && under_way.is_empty();
         for slot in taken {
+            self.settle_lane(slot);
             self.take_state(slot);
             self.carry_old_block(slot);
         }
         if done {
             self.slots_in_order().into_iter().for_each(|slot| self.carry_old_block(slot));
-            self.checkpointer.phase = Phase::AwaitingCommit { lsn: self.wal.last_lsn() };
+            self.lanes.iter_mut().for_each(|lane| lane.checkpoints.awaited = lane.wal.last_lsn());
+            self.checkpointer.phase = Phase::AwaitingCommit;
         }
     }
 
@@ -363,13 +402,14 @@ impl Store {
     fn take_state(&mut self, slot: u32) {
         if self.bypass.has(slot) {
             if let Some(state) = self.take_logged_state(slot) {
-                self.checkpointer.records[slot as usize] = Some(state);
+                self.replace_record(slot, state);
             }
             return self.checkpointer.changed.push(slot);
         }
         self.bypass.recorded(slot);
         self.partitions[slot as usize].recorded();
-        self.checkpointer.records[slot as usize] = Some(self.record_of(slot));
+        let record = self.record_of(slot);
+        self.replace_record(slot, record);
         let partition = &self.partitions[slot as usize];
         self.checkpointer.resting.push((slot, partition.sequence));
         if !partition.log.is_clean() {
@@ -379,35 +419,31 @@ impl Store {
         }
     }
 
+    fn replace_record(&mut self, slot: u32, record: Vec<u8>) {
+        let previous = self.checkpointer.records[slot as usize].replace(record);
+        if self.partitions[slot as usize].lane != LaneIndex::FIRST {
+            self.checkpointer.replaced.push((slot, previous));
+        }
+    }
+
+    /// Restores the previous records of a failed lane's partitions. All logs then keep their files
+    /// until those partitions are archived: the lane may also have lost a copy of a partial block
+    /// whose original is in an earlier log.
+    pub(super) fn withdraw_records(&mut self, lane: LaneIndex) {
+        let Checkpointer { replaced, records, .. } = &mut self.checkpointer;
+        let is_in_lane = |slot: u32| self.partitions[slot as usize].lane == lane;
+        for (slot, previous) in replaced.extract_if(.., |(slot, _)| is_in_lane(*slot)) {
+            records[slot as usize] = previous;
+        }
+        let partitions = self.partitions.iter_mut().map(|(_, partition)| partition);
+        partitions.filter(|partition| partition.lane == lane).for_each(StoredPartition::arrived);
+    }
+
     /// The state of a partition as a checkpoint would take it now.
     pub(super) fn record_of(&mut self, slot: u32) -> Vec<u8> {
         let partition = &self.partitions[slot as usize];
         let log = partition.log.checkpoint();
         record::encode(&mut self.checkpointer.builder, partition, &log, partition.sequence)
-    }
-
-    /// Copies a segment's partial last block into the newest write-ahead log file, if the partition
-    /// needs an older write-ahead log file only for that block. The older file can then be
-    /// recycled.
-    fn carry_old_block(&mut self, slot: u32) {
-        // A file counts as old if it precedes the one that was newest when this checkpoint began.
-        // So a block that this checkpoint has already copied is not copied again.
-        let Checkpointer { last_generation, drained, metadata_generation, .. } = self.checkpointer;
-        let partition = &self.partitions[slot as usize];
-        let needed =
-            partition.needed_generation().filter(|needed| *needed < last_generation.max(1));
-        let Some(needed) = needed else { return };
-        // Copying helps only if the oldest write-ahead log file can then be recycled. It cannot
-        // while recovery needs previous runs' logs, or metadata or a transfer needs that file.
-        let oldest = self.wal.oldest_generation();
-        let mut kept = metadata_generation.into_iter().chain(self.transfers.kept_generation());
-        let frees = drained && kept.all(|generation| generation > oldest);
-        let old = needed == 0 || (frees && self.wal.wants_files());
-        if old && self.bypass.has(slot) {
-            self.bypass.want_state(slot);
-        } else if old && partition.is_recorded() && partition.log.is_clean() {
-            self.carry(slot, false);
-        }
     }
 
     /// Releases the memory and files of partitions that have been idle since the last checkpoint.
@@ -423,36 +459,20 @@ impl Store {
 
     fn write_slot(&mut self) {
         self.cover_arrivals();
-        let needed =
-            || self.partitions.iter().filter_map(|(_, partition)| partition.needed_generation());
-        self.wal.set_carried(needed().count() + self.marker_reserve());
-        // The final checkpoint points past the newest write-ahead log file, so that startup replays
-        // nothing after a clean stop.
-        let closed = u64::from(self.checkpointer.stop == StopPhase::Closing);
-        let newest = self.wal.newest_generation() + closed;
-        let metadata = self.checkpointer.metadata_generation;
-        if metadata.is_some_and(|generation| generation < newest) {
-            self.events.push(StoreEvent::MetadataIsOld);
-        }
-        let departed = self.transfers.departed_generation();
-        let needed = needed().chain(metadata).chain(departed).min().unwrap_or(newest);
-        // Generation 0 stands for the write-ahead logs of previous runs. This checkpoint makes them
-        // unnecessary if nothing needs that generation.
-        let drains = needed > 0;
-        let mut generation = needed.max(self.wal.oldest_generation());
-        if planted(Bug::RecycleBeforeSync) {
-            generation = newest;
-        }
+        let (drains, claims) = self.plan_replay(self.checkpointer.stop == StopPhase::Closing);
+        let Lane { wal, checkpoints, .. } = &self.lanes.first;
         let checkpointer = &mut self.checkpointer;
         checkpointer.number += 1;
+        checkpointer.replaced.clear();
         let mut writer = SlotWriter::default();
         let records = checkpointer.records.iter().flatten().chain(self.transfers.kept_records());
         records.for_each(|record| writer.push(record));
-        let bytes = writer.finish(self.wal.id(), checkpointer.number, generation);
+        claims.iter().for_each(|claim| writer.claim(claim));
+        let bytes = writer.finish(wal.id(), checkpointer.number, checkpoints.next_generation);
         let slots = if planted(Bug::OverwriteSlot) { 1 } else { SLOT_NAMES.len() as u64 };
         let name = SLOT_NAMES[(checkpointer.number % slots) as usize];
-        let path = self.wal.directory().join(name);
-        checkpointer.phase = Phase::Writing { generation, drains };
+        let path = wal.directory().join(name);
+        checkpointer.phase = Phase::Writing { drains };
         let mut queue = DiskQueue::new(Owner::Checkpoint.encode(), &mut self.requests);
         queue.push(TOKEN_SLOT, DiskOp::WriteFile { path, bytes });
     }
@@ -475,32 +495,22 @@ impl Store {
         result.map_err(StoreFault::Checkpoint)?;
         self.checkpointer.refused = false;
         if token == TOKEN_SLOT && self.checkpointer.number <= SLOT_NAMES.len() as u64 {
-            let path = self.wal.directory().clone();
+            let path = self.wal().directory().clone();
             let mut queue = DiskQueue::new(Owner::Checkpoint.encode(), &mut self.requests);
             queue.push(TOKEN_NAME, DiskOp::SyncDirectory { path });
             return Ok(());
         }
-        let Phase::Writing { generation, drains } = self.checkpointer.phase else {
+        let Phase::Writing { drains } = self.checkpointer.phase else {
             unreachable!("a slot was being written")
         };
-        let freed = self.wal.recycle(generation);
         self.figures.checkpointed(self.checkpointer.last_begin, now.instant);
         self.checkpointer.last_end = now.instant;
         self.checkpointer.phase = Phase::Idle;
-        // Do not give up on freeing room while partitions bypass the write-ahead log: once they log
-        // their state, a later checkpoint can recycle the files that they still need.
-        let is_last = self.bypass.is_empty() && self.wal.is_starved();
-        // Another checkpoint is worth trying if this one increased the free room in the write-ahead
-        // log, or if some partitions still have unrecorded changes.
-        let has_gained = freed && self.wal.free_bytes() > self.checkpointer.last_free_bytes;
-        let another_helps = has_gained || !self.checkpointer.changed.is_empty();
-        if self.waits_for_checkpoint() && another_helps && self.wal.wants_files() {
-            self.checkpointer.hurry();
-        }
-        self.checkpointer.in_vain = self.waits_for_checkpoint() && is_last && !another_helps;
+        self.checkpointer.in_vain = false;
+        self.lanes.indexes().for_each(|lane| self.recycle(lane));
         if drains && !self.checkpointer.drained {
             self.checkpointer.drained = true;
-            self.wal.set_earlier_bytes(0);
+            self.lanes.iter_mut().for_each(|lane| lane.wal.set_earlier_bytes(0));
             self.events.push(StoreEvent::Drained);
         }
         self.release_sources();

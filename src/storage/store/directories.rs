@@ -7,7 +7,7 @@ use crate::io::{DiskQueue, DiskRequest, FreeSpace};
 use crate::log::LogDirectory;
 use crate::types::{Instant, Uuid};
 
-/// Index of the log directory that also holds the write-ahead logs and the metadata.
+/// Index of the log directory that also holds the checkpoints and the metadata.
 pub(super) const FIRST: usize = 0;
 
 pub(super) fn directory_bit(place: &LogDirectory) -> u64 {
@@ -87,6 +87,11 @@ impl Directories {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_known())
     }
 
+    #[inline]
+    pub(super) fn is_full(&self, index: usize) -> bool {
+        self.0[index].space.is_full()
+    }
+
     /// Whether all online directories are full.
     pub(super) fn are_full(&self) -> bool {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_full())
@@ -124,7 +129,7 @@ pub struct DirectorySpace<'a> {
 }
 
 impl Store {
-    /// Sets the log directories. The first holds the write-ahead log.
+    /// Sets the log directories. The first holds the checkpoints.
     pub(super) fn set_directories(&mut self, places: Vec<LogDirectory>, now: Instant) {
         self.directories = Directories::new(&self.config, places);
         for index in 0..self.directories.0.len() {

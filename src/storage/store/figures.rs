@@ -29,14 +29,18 @@ pub struct StoreFigures {
     pub last_compaction: Option<Timestamp>,
     /// When the last retention check began.
     pub last_retention: Option<Timestamp>,
-    pub(super) commit_begun: Instant,
+    /// Time during which a commit was in flight on any of the write-ahead logs.
+    pub committing_nanos: u64,
+    last_commit: Instant,
 }
 
 impl StoreFigures {
-    /// Notes that the commit in flight is durable.
-    pub(super) fn committed(&mut self, now: Instant) {
-        self.last_commit_time = now.since(self.commit_begun);
-        self.commit_time.record(nanos_between(self.commit_begun, now));
+    /// Notes that a commit is durable.
+    pub(super) fn committed(&mut self, begun: Instant, now: Instant) {
+        self.last_commit_time = now.since(begun);
+        self.commit_time.record(nanos_between(begun, now));
+        self.committing_nanos += nanos_between(begun.max(self.last_commit), now);
+        self.last_commit = now;
     }
 
     /// Notes that a checkpoint is durable.
@@ -62,14 +66,14 @@ impl Store {
 
     /// Whether a commit is in flight on a device that has space for it.
     pub fn awaits_disk(&self) -> bool {
-        (self.wal.is_committing() || !self.bypass.is_empty())
-            && !self.log_lacks_space
+        (self.lanes.open().any(|lane| lane.wal.is_committing()) || !self.bypass.is_empty())
+            && !self.lanes.open().any(|lane| lane.lacks_space)
             && !self.directories().any(|directory| directory.is_full)
     }
 
     /// Returns the number of appends that are not yet durable, and the number that wait for room.
     pub fn waiting_appends(&self) -> (usize, usize) {
-        let (committing, without_room) = self.commits.waiting();
-        (committing + self.bypass.waiting(), without_room)
+        let committing: usize = self.lanes.iter().map(|lane| lane.commits.len()).sum();
+        (committing + self.bypass.waiting(), self.backlog.len())
     }
 }

@@ -95,7 +95,7 @@ impl Store {
         let partition = &self.partitions[slot as usize];
         let Unsettled { queued, end, log_start } = partition.unsettled;
         let is_durable = partition.durable_end().offset >= end.min(partition.end().offset)
-            && self.wal.durable_lsn() >= log_start;
+            && self.lanes[partition.lane].wal.durable_lsn() >= log_start;
         queued == 0 && (is_durable || planted(Bug::FetchBeforeCommit))
     }
 }

@@ -118,8 +118,8 @@ impl Store {
         }
         if partition.replica.is_watched() {
             let last_stable = partition.last_stable().offset;
-            partition.replica.wake(last_stable, &mut self.commits.woken);
-            self.events.extend(self.commits.woken.drain(..).map(StoreEvent::Readable));
+            partition.replica.wake(last_stable, &mut self.woken);
+            self.events.extend(self.woken.drain(..).map(StoreEvent::Readable));
             let shown = partition.high_watermark().offset;
             if partition.replica.followed_high_watermark.take_if(|it| *it < shown).is_some() {
                 self.wake_followers(slot);
@@ -129,8 +129,8 @@ impl Store {
 
     /// Wakes every fetch that waits for a partition.
     pub(super) fn wake_all(&mut self, slot: u32) {
-        self.partitions[slot as usize].replica.wake_all(&mut self.commits.woken);
-        self.events.extend(self.commits.woken.drain(..).map(StoreEvent::Readable));
+        self.partitions[slot as usize].replica.wake_all(&mut self.woken);
+        self.events.extend(self.woken.drain(..).map(StoreEvent::Readable));
         self.wake_followers(slot);
     }
 

@@ -93,7 +93,7 @@ impl Store {
 
     pub(super) fn chunk_filled(&mut self, slot: u32, now: Instant) {
         self.limit_growth(now);
-        let busy = self.checkpointer.changed_count().max(1);
+        let busy = self.checkpointer.unrecorded().len().max(1);
         let partition = &mut self.partitions[slot as usize];
         let size = self.chunks.affordable(ChunkSize::LARGEST, busy);
         partition.log.limit_chunks(size);

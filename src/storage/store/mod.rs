@@ -5,12 +5,14 @@
 mod append;
 mod bypass;
 mod checkpoint;
+mod commits;
 mod compaction;
 mod directories;
 mod figures;
 mod following;
 mod full;
 mod high_watermark;
+mod lanes;
 mod layout;
 mod memory;
 mod meta_properties;
@@ -20,6 +22,7 @@ mod owner;
 mod pace;
 mod reading;
 mod record;
+mod recycling;
 mod removal;
 mod reply;
 mod requests;
@@ -43,20 +46,19 @@ use std::collections::VecDeque;
 
 use slab::Slab;
 
-use self::append::{Commits, Lack};
+use self::append::{Backlog, Lack};
 use self::bypass::Bypass;
 use self::checkpoint::Checkpointer;
 use self::compaction::Compactor;
 use self::directories::{Directories, FIRST};
 use self::high_watermark::Unreplicated;
+use self::lanes::{Lane, LaneIndex, Lanes};
 use self::moves::Moves;
 use self::offline::Offline;
-use self::pace::Pace;
 use self::reading::Reading;
 use self::removal::Removals;
 use self::retention::Retention;
 use self::roles::Roles;
-use self::scheduler::DiskScheduler;
 use self::scrubbing::Scrubber;
 use self::space::Space;
 use self::stored::StoredPartition;
@@ -69,7 +71,7 @@ use crate::partition::{Partition, ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Instant, Map, Now, Offset, ShardId, TopicPartition, Uuid};
-use crate::wal::{Wal, WalLimits};
+use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
 pub use self::compaction::{CompactionLimits, Skip};
@@ -103,7 +105,7 @@ pub use crate::partition::Marker;
 /// The configuration of a store.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// The parent directory of the write-ahead logs.
+    /// The parent directory of the write-ahead logs in the first log directory.
     pub wal_parent: FileName,
     /// The random id of the write-ahead log.
     pub wal_id: u64,
@@ -111,6 +113,9 @@ pub struct StoreConfig {
     pub shard: ShardId,
     /// Size limits of the write-ahead log.
     pub wal: WalLimits,
+    /// A log directory on another file system gets a write-ahead log of its own if it can spare
+    /// these bytes. `None` turns that off.
+    pub lane_spare_bytes: Option<u64>,
     /// Minimum bytes of one partition's appends that bypass the write-ahead log and are synced
     /// directly in their segment.
     pub group_bytes_min: usize,
@@ -121,6 +126,8 @@ pub struct StoreConfig {
     pub tail_bytes_max: usize,
     /// A checkpoint begins once this many bytes have been logged since the previous one.
     pub checkpoint_bytes: u64,
+    /// The same for a store that has logged little so far; see `Store::checkpoint_is_due`.
+    pub first_checkpoint_bytes: u64,
     /// A checkpoint also begins once this time has passed since the previous one.
     pub checkpoint_interval: Duration,
     /// Disk space that is set aside in each log directory.
@@ -182,11 +189,11 @@ pub struct Store {
     config: StoreConfig,
     partitions: Slab<StoredPartition>,
     slots: Map<TopicPartition, u32>,
-    wal: Wal,
+    lanes: Lanes,
     chunks: Chunks,
-    commits: Commits,
-    pace: Pace,
-    scheduler: DiskScheduler,
+    backlog: Backlog,
+    /// Scratch buffer for woken fetches. Empty between calls.
+    woken: Vec<Waiter>,
     bypass: Bypass,
     checkpointer: Checkpointer,
     reading: Reading,
@@ -211,8 +218,6 @@ pub struct Store {
     outstanding: Vec<u32>,
     events: Vec<StoreEvent>,
     stopping: bool,
-    /// Set after the device refused a commit. Appends are refused until it has free space.
-    log_lacks_space: bool,
     /// Set once all partitions are recovered. No checkpoint runs before that, since it would omit
     /// some partitions.
     recovered: bool,
@@ -227,16 +232,15 @@ pub struct Store {
 impl Store {
     pub fn new(config: StoreConfig) -> Self {
         Self {
-            wal: Wal::new(config.wal_id, &config.wal_parent, config.wal),
+            lanes: Lanes::new(&config),
             chunks: Chunks::new(config.tail_bytes_max),
-            scheduler: DiskScheduler::new(config.background_piece_bytes),
             checkpointer: Checkpointer::new(),
             directories: Directories::default(),
             config,
             partitions: Slab::new(),
             slots: Map::default(),
-            commits: Commits::default(),
-            pace: Pace::default(),
+            backlog: Backlog::default(),
+            woken: Vec::new(),
             bypass: Bypass::default(),
             reading: Reading::default(),
             removals: Removals::default(),
@@ -256,7 +260,6 @@ impl Store {
             outstanding: Vec::new(),
             events: Vec::new(),
             stopping: false,
-            log_lacks_space: false,
             recovered: false,
             may_have_lost: false,
             room_wanted: None,
@@ -279,13 +282,13 @@ impl Store {
     pub fn open(&mut self, now: Now, directories: Vec<LogDirectory>) {
         self.retention.begin(now.instant, self.config.retention_interval);
         self.compactor.begin(now.instant);
-        self.wal.create(&mut DiskQueue::new(Owner::Wal.encode(), &mut self.requests));
+        self.lanes.first.wal.create(&mut LaneIndex::FIRST.queue(&mut self.requests));
         self.set_directories(directories, now.instant);
     }
 
     /// Whether the store can accept appends.
     pub fn is_open(&self) -> bool {
-        self.wal.is_ready() && self.directories.are_known()
+        self.lanes.are_ready()
     }
 
     pub fn slot(&self, id: TopicPartition) -> Option<u32> {
@@ -332,17 +335,17 @@ impl Store {
         let id = partition.id;
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(0, partition.log.unreserved_bytes());
-        let slot = u32::try_from(self.partitions.insert(StoredPartition::new(partition)))
+        let lane = match self.recovered {
+            true => self.lanes.of_directory(partition.log.log_directory().index),
+            false => LaneIndex::FIRST,
+        };
+        let slot = u32::try_from(self.partitions.insert(StoredPartition::new(partition, lane)))
             .expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
         self.checkpointer.added(slot);
         self.usage.replace(slot, 0);
         self.note_full_chunks(slot, 0);
         slot
-    }
-
-    pub fn wal(&self) -> &Wal {
-        &self.wal
     }
 
     /// Memory held by the in-memory tails, in bytes.
@@ -370,8 +373,7 @@ impl Store {
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
         let cleanup = cleanup.filter(|_| self.recovered && !self.stopping);
-        let (commit, scheduler) = (self.commit_deadline(), self.scheduler_deadline());
-        let deadlines = [checkpoint, self.directories.deadline(), cleanup, commit, scheduler];
+        let deadlines = [checkpoint, self.directories.deadline(), cleanup, self.lanes.deadline()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -386,12 +388,15 @@ impl Store {
         }
         self.continue_sealing();
         self.tick_checkpoint(now);
+        if !self.lanes.others.is_empty() {
+            self.tick_lanes();
+        }
         let told = !planted(Bug::ForgetRoom);
         let waits = self.room_wanted.is_some();
-        if told && waits && (self.commits.has_queued() || self.has_room_again()) {
+        if told && waits && (self.backlog.has_queued() || self.has_room_again()) {
             (self.room_wanted, self.room_wanted_bytes) = (None, 0);
             self.append_queued(now);
-            let requests_wait = std::mem::take(&mut self.commits.requests_wait);
+            let requests_wait = std::mem::take(&mut self.backlog.requests_wait);
             if self.room_wanted.is_none() || requests_wait {
                 self.events.push(StoreEvent::Room);
             }
@@ -403,22 +408,9 @@ impl Store {
     pub fn end_turn(&mut self, now: Now) {
         // An append may have run out of room since the last tick and requested a checkpoint.
         self.continue_checkpoint(now);
-        self.continue_bypass(false);
-        if self.commit_is_due(now) {
-            self.begin_commit(now);
-        }
-        self.tick_scheduler(now.instant);
-    }
-
-    fn begin_commit(&mut self, now: Now) {
-        let mut queue = DiskQueue::new(Owner::Wal.encode(), &mut self.requests);
-        let (commits, _) = self.wal.written();
-        self.wal.flush(&mut queue);
-        if self.wal.written().0 > commits {
-            self.figures.commit_begun = now.instant;
-            self.pace.begun();
-            self.continue_bypass(true);
-        }
+        self.continue_bypass(None);
+        self.begin_commits(now);
+        self.tick_schedulers(now.instant);
     }
 
     /// Handles the result of a disk request.
@@ -433,7 +425,9 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        if self.scheduler.continues(owner.encode(), token, result.is_ok()) {
+        let (encoded, is_done) = (owner.encode(), result.is_ok());
+        let continues = |lane: &mut Lane| lane.scheduler.continues(encoded, token, is_done);
+        if continues(&mut self.lanes.first) || self.lanes.others.iter_mut().any(continues) {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
@@ -453,27 +447,9 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let mut queue = DiskQueue::new(owner.encode(), &mut self.requests);
         match owner {
-            Owner::Wal => {
-                let bytes = self.wal.committing_bytes();
-                let committed = self.wal.completed(token, result, &mut queue);
-                if committed.map_err(StoreFault::Wal)? {
-                    self.figures.committed(now.instant);
-                    self.watch_saturation(bytes, now.instant);
-                    self.scheduler.committed(bytes, now.instant);
-                    self.wal_committed(now);
-                    self.log_starts_committed();
-                    self.continue_leaving();
-                }
-                self.log_lacks_space |= self.wal.is_refused();
-                if self.wal.is_homeless() || self.wal.is_refused() {
-                    let (space, mut queue) = self.directories.space(FIRST, &mut self.requests);
-                    let may_help = space.give_back(&mut queue);
-                    if !may_help && self.wal.is_homeless() {
-                        return Err(StoreFault::Wal(DiskError::Full));
-                    }
-                }
+            Owner::Wal | Owner::Lane(_) => {
+                self.lane_completed(LaneIndex::of(owner), token, result, now)?;
             }
             Owner::Log(slot) => self.log_completed(slot, token, result)?,
             Owner::Checkpoint => self.checkpoint_completed(token, result, now)?,
@@ -561,17 +537,19 @@ impl Store {
             }
             return self.directory_failed(index, DiskError::Replaced);
         }
-        if index == FIRST && !space.is_full() {
-            self.log_lacks_space = self.wal.is_refused();
+        if !space.is_full()
+            && let Some(lane) = self.lanes.iter_mut().find(|lane| lane.directory == index)
+        {
+            lane.lacks_space = lane.wal.is_refused();
         }
+        self.plan_lanes();
         if may_have_space {
             self.space_is_back(index);
         }
         Ok(())
     }
 
-    /// Retries the work that failed because this log directory was full. For the first log
-    /// directory, that includes the write-ahead log's work.
+    /// Retries the work that failed because this log directory was full.
     fn space_is_back(&mut self, index: usize) {
         self.truncations.retry();
         let (space, _) = self.directories.space(index, &mut self.requests);
@@ -582,12 +560,10 @@ impl Store {
                 partition.log.retry(&mut queue);
             }
         }
+        self.lane_has_space(index, spare_bytes);
         if index != FIRST {
             return;
         }
-        let mut queue = DiskQueue::new(Owner::Wal.encode(), &mut self.requests);
-        self.wal.retry_commit(&mut queue);
-        self.wal.retry_files(spare_bytes, &mut queue);
         self.checkpointer.retry(self.waits_for_checkpoint());
         self.retry_archive();
         self.events.push(StoreEvent::Plenty);

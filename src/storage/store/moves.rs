@@ -9,12 +9,15 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::{Owner, Store, StoreEvent, StoreFault, name_aside};
+use super::directories::FIRST;
+use super::lanes::LaneIndex;
+use super::{Owner, Store, StoreEvent, StoreFault, name_aside, record};
 use crate::io::{DiskQueue, DiskResult};
 use crate::log::{LogDirectory, Relocation, RelocationError};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Instant, Now, Offset, TopicPartition, Uuid};
+use crate::wal::EntryKind;
 
 /// Suffix of the directory of an incomplete copy.
 pub const FUTURE_SUFFIX: &str = "-future";
@@ -36,6 +39,9 @@ enum Stage {
     Ending,
     /// Renaming the copy to the partition's name.
     Naming,
+    /// Committing the partition's state to the first write-ahead log, because the lanes of the old
+    /// directory may be gone at the next start.
+    Logging,
     /// The copy is complete. Waiting for the metadata to assign the partition to the new directory.
     Deciding,
     /// Abandoned. The copy is removed once the request in flight completes.
@@ -52,7 +58,7 @@ struct RunningMove {
     stage: Stage,
     /// Set while a disk request is in flight.
     is_asking: bool,
-    /// Set while waiting for segments to be sealed.
+    /// Set while waiting for segments to be sealed, or for a commit.
     awaits_log: bool,
     begun: Instant,
     /// When the current rate limit took effect, and the bytes copied before that.
@@ -91,7 +97,7 @@ impl Default for Moves {
 impl Moves {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let is_due = match &self.under_way {
-            Some(it) => !it.is_asking && !it.awaits_log && it.stage <= Stage::Naming,
+            Some(it) => !it.is_asking && !it.awaits_log && it.stage <= Stage::Logging,
             None => !self.wanted.is_empty(),
         };
         is_due.then_some(self.next_turn)
@@ -207,7 +213,7 @@ impl Store {
         }
         while let Some(under_way) = &mut self.moves.under_way
             && !under_way.is_asking
-            && under_way.stage <= Stage::Naming
+            && under_way.stage <= Stage::Logging
         {
             under_way.awaits_log = false;
             self.moves.next_turn = under_way.next_turn(self.moves.bytes_per_second, now.instant);
@@ -249,7 +255,7 @@ impl Store {
         }
         log.claim(true);
         let has_files = log.directory_on_disk().is_some() || !log.is_sealed_whole();
-        let name = name_aside(log.name(), &self.moves.unique(self.wal.id()), FUTURE_SUFFIX);
+        let name = name_aside(log.name(), &self.moves.unique(self.config.wal_id), FUTURE_SUFFIX);
         let copy = has_files.then(|| Relocation::new(log, &target, name));
         let (stage, begun) = (Stage::Copying, now.instant);
         let (is_asking, awaits_log) = (false, false);
@@ -260,16 +266,20 @@ impl Store {
     }
 
     /// Called when all queued files are copied: queues newly sealed segments, or advances the
-    /// stage. Returns `false` if the move must wait for a segment to be sealed.
+    /// stage. Returns `false` if the move must wait.
     fn all_is_copied(&mut self) -> bool {
         let under_way = self.moves.under_way.as_mut().expect("it copies");
         let (slot, stage) = (under_way.slot, under_way.stage);
         let log = &self.partitions[slot as usize].log;
-        let copy = under_way.copy.as_mut().filter(|_| stage != Stage::Naming);
+        let copy = under_way.copy.as_mut().filter(|_| stage < Stage::Naming);
         let Some(copy) = copy else {
-            under_way.stage = Stage::Deciding;
-            self.events.push(StoreEvent::Copied(under_way.id, under_way.target.id));
-            return true;
+            let next = self.stage_after_copy(slot, stage);
+            let under_way = self.moves.under_way.as_mut().expect("just seen");
+            (under_way.stage, under_way.awaits_log) = (next, next < Stage::Deciding);
+            if next == Stage::Deciding {
+                self.events.push(StoreEvent::Copied(under_way.id, under_way.target.id));
+            }
+            return false;
         };
         let forgets = planted(Bug::MoveWithoutRest) && stage == Stage::Ending;
         if !forgets && copy.take_sealed(log) {
@@ -293,6 +303,28 @@ impl Store {
         }
         self.seal_log(slot);
         false
+    }
+
+    /// Makes a partition whose copy is complete independent of its old directory's lanes.
+    fn stage_after_copy(&mut self, slot: u32, stage: Stage) -> Stage {
+        let partition = &self.partitions[slot as usize];
+        if partition.log.log_directory().index == FIRST {
+            return Stage::Deciding;
+        }
+        let (end, state_bytes) = (partition.end(), record::bytes_max(partition, 0, 0));
+        if !self.has_durable_entries(slot) {
+            return stage.max(Stage::Naming);
+        }
+        if stage == Stage::Logging {
+            return Stage::Deciding;
+        }
+        if !self.has_metadata_room(state_bytes) {
+            return Stage::Naming;
+        }
+        self.change_lane(slot, LaneIndex::FIRST);
+        self.log_state(slot, EntryKind::State);
+        self.lanes.first.await_last(slot, end, None);
+        Stage::Logging
     }
 
     /// Starts sealing the active segment, unless a segment is already being sealed. Does nothing if
@@ -369,10 +401,12 @@ impl Store {
             return;
         }
         under_way.stage = Stage::GivenUp;
-        self.partitions[under_way.slot as usize].log.claim(false);
+        let slot = under_way.slot;
+        self.partitions[slot as usize].log.claim(false);
         if !under_way.is_asking {
             self.remove_copy();
         }
+        self.settle_lane(slot);
         self.release_appends();
     }
 
@@ -381,7 +415,7 @@ impl Store {
         match &under_way.copy {
             Some(copy) if self.directories.is_online(&under_way.target) => {
                 let (parent, name) = copy.place();
-                let unique = self.moves.unique(self.wal.id());
+                let unique = self.moves.unique(self.config.wal_id);
                 self.remove_directory(parent.clone(), name, &unique);
             }
             _ if self.is_removing() => {}
@@ -409,9 +443,10 @@ impl Store {
             // directory has failed meanwhile, the old files are the only readable copy.
             let is_spare = self.directories.is_online(&old) && self.directories.is_online(&target);
             if let Some((parent, name)) = on_disk.filter(|_| is_spare) {
-                let unique = self.moves.unique(self.wal.id());
+                let unique = self.moves.unique(self.config.wal_id);
                 self.remove_directory(parent, &name, &unique);
             }
+            self.settle_lane(slot);
             self.release_appends();
         } else {
             self.give_move_up();

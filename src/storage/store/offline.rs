@@ -45,6 +45,11 @@ impl Offline {
     pub(super) fn is_settled(&self) -> bool {
         self.closing.is_empty() && self.waiting.is_empty() && self.under_way.is_none()
     }
+
+    /// Whether an archive is on its way to the disk.
+    pub(super) fn is_archiving(&self) -> bool {
+        !self.is_settled() && !self.is_refused
+    }
 }
 
 impl Kept {
@@ -110,7 +115,7 @@ impl Store {
         error: DiskError,
     ) -> Result<(), StoreFault> {
         let directory = self.directories.place(index).clone();
-        // Both cases are fatal: the first directory holds the write-ahead log, and the limit on
+        // Both cases are fatal: the first directory holds the checkpoints, and the limit on
         // open files affects every directory, not only this one.
         if index == FIRST || error == DiskError::TooManyOpenFiles {
             return Err(StoreFault::Log(directory.path, error));
@@ -132,6 +137,8 @@ impl Store {
     }
 
     fn take_offline(&mut self, index: usize) {
+        self.close_lane(index);
+        self.plan_lanes();
         self.give_move_up_to(index);
         let inside = self.slots.values().copied().filter(|slot| {
             // Skip a partition whose move has a complete copy in another directory. It may continue
@@ -142,12 +149,12 @@ impl Store {
         let mut inside: Vec<u32> = inside.collect();
         inside.sort_unstable();
         inside.into_iter().for_each(|slot| self.take_partition_offline(slot));
-        self.continue_offline();
+        self.continue_leaving();
     }
 
     pub(super) fn take_partition_offline(&mut self, slot: u32) {
         self.retire(slot);
-        self.offline.closing.push((slot, self.wal.last_lsn()));
+        self.offline.closing.push((slot, self.lane_of(slot).wal.last_lsn()));
     }
 
     /// Archives the data from previous runs of partitions whose log directory is unavailable.
@@ -171,8 +178,9 @@ impl Store {
     /// Writes all newly offline partitions to one archive, once none of them has requests in
     /// flight.
     pub(super) fn continue_offline(&mut self) {
-        let durable = self.wal.durable_lsn();
-        let is_closed = |(slot, lsn): &(u32, Lsn)| durable >= *lsn && self.outstanding(*slot) == 0;
+        let is_closed = |(slot, lsn): &(u32, Lsn)| {
+            self.lane_of(*slot).has_settled(*lsn) && self.outstanding(*slot) == 0
+        };
         if self.offline.closing.is_empty() || !self.offline.closing.iter().all(is_closed) {
             return;
         }
@@ -202,7 +210,7 @@ impl Store {
         self.offline.archives += 1;
         // Derive the archive's id from the write-ahead log's. That id is random, so adding a
         // counter is very unlikely to give an id that another shard uses.
-        let wal_id = self.wal.id().wrapping_add(self.offline.archives);
+        let wal_id = self.config.wal_id.wrapping_add(self.offline.archives);
         let (records, entries) = (kept.records.clone(), kept.entries.clone());
         let archive = Archive::new(wal_id, &self.config.wal_parent, records, entries);
         self.offline.under_way = Some((archive, kept));

@@ -6,8 +6,10 @@ const INDEX_BITS: u32 = 28;
 /// A component of the shard that issues disk requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
-    /// The write-ahead log.
+    /// The write-ahead log in the first log directory.
     Wal,
+    /// The write-ahead log with this index, which is above 0, in another log directory.
+    Lane(u32),
     Checkpoint,
     /// The log of the partition with this index.
     Log(u32),
@@ -41,6 +43,7 @@ impl Owner {
     pub fn encode(self) -> u32 {
         let (kind, index) = match self {
             Self::Wal => (0, 0),
+            Self::Lane(index) => (0, index),
             Self::Checkpoint => (1, 0),
             Self::Log(slot) => (2, slot),
             Self::Read(key) => (3, key),
@@ -68,7 +71,8 @@ impl Owner {
     pub fn decode(owner: u32) -> Self {
         let index = owner & ((1 << INDEX_BITS) - 1);
         match owner >> INDEX_BITS {
-            0 => Self::Wal,
+            0 if index == 0 => Self::Wal,
+            0 => Self::Lane(index),
             1 => Self::Checkpoint,
             2 => Self::Log(index),
             3 => Self::Read(index),

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::Store;
+use super::lanes::{Lane, Lanes};
 use crate::types::{Instant, Now};
 
 /// Maximum delay before appends acknowledged from memory are committed.
@@ -36,23 +36,41 @@ impl Pace {
     }
 }
 
-impl Store {
+impl Lane {
     /// Whether to commit the staged write-ahead log entries now. A commit is delayed only if all
     /// its entries are appends that were already acknowledged from memory.
+    #[inline]
     pub(super) fn commit_is_due(&self, now: Now) -> bool {
+        if self.pace.unawaited == 0 {
+            return true;
+        }
         let (entries, bytes) = self.wal.staged();
-        self.pace.unawaited == 0
-            || entries > self.pace.unawaited
+        entries > self.pace.unawaited
             || bytes >= STAGED_BYTES_MAX
             || now.instant >= self.pace.since.after(DELAY)
-            || self.stopping
-            || self.room_wanted.is_some()
+            || self.shortage.is_some()
     }
 
-    /// When the delayed commit is due.
-    pub(super) fn commit_deadline(&self) -> Option<Instant> {
+    /// When the delayed commit is due, or the scheduler has credit for a waiting request.
+    #[inline]
+    fn deadline(&self, may_commit: bool) -> Option<Instant> {
+        let scheduler = self.scheduler.deadline(self.awaits_commit());
         // No timer is needed during a commit: its completion starts the next one.
-        let waits = self.pace.unawaited > 0 && !self.wal.is_committing();
-        waits.then(|| self.pace.since.after(DELAY))
+        if self.pace.unawaited == 0 || self.wal.is_committing() || !may_commit {
+            return scheduler;
+        }
+        scheduler.into_iter().chain([self.pace.since.after(DELAY)]).min()
+    }
+}
+
+impl Lanes {
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let first = self.first.deadline(true);
+        if self.others.is_empty() {
+            return first;
+        }
+        let others = self.other_indexes().filter_map(|it| self[it].deadline(self.may_commit(it)));
+        others.chain(first).min()
     }
 }

@@ -137,7 +137,7 @@ impl Store {
         }
         self.retire(slot);
         self.checkpointer.removed(slot);
-        self.removals.closing.push((slot, self.wal.last_lsn(), is_stray));
+        self.removals.closing.push((slot, self.lane_of(slot).wal.last_lsn(), is_stray));
         self.continue_removals();
         self.continue_checkpoint(now);
     }
@@ -165,6 +165,7 @@ impl Store {
         space.reserved(partition.log.unreserved_bytes(), 0);
         partition.log.discard(&mut self.chunks);
         self.forget_reads_of(slot);
+        self.end_deletions(slot);
         partition
     }
 
@@ -175,7 +176,11 @@ impl Store {
         }
         let closing = std::mem::take(&mut self.removals.closing);
         for (slot, lsn, is_stray) in closing {
-            let committed = self.wal.durable_lsn() >= lsn;
+            if self.lane_of(slot).is_stuck() {
+                // Only this removal may free the space for which the commit waits.
+                self.drop_commits_of(slot);
+            }
+            let committed = self.lane_of(slot).has_settled(lsn) || self.lane_of(slot).is_stuck();
             if self.outstanding(slot) > 0 || !committed {
                 self.removals.closing.push((slot, lsn, is_stray));
                 continue;
@@ -187,7 +192,7 @@ impl Store {
             };
             if is_stray {
                 let (unique, index) =
-                    (self.moves.unique(self.wal.id()), partition.log.log_directory().index);
+                    (self.moves.unique(self.config.wal_id), partition.log.log_directory().index);
                 self.rename_directory(parent, &name, &unique, Some(index));
             } else {
                 self.remove_directory(parent, &name, &partition.id.topic.to_string());

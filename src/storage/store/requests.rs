@@ -1,7 +1,7 @@
 //! Hands the store's disk requests to the driver. Requests are counted per partition, and
 //! background work goes through the scheduler.
 
-use super::directories::FIRST;
+use super::lanes::LaneIndex;
 use super::scheduler::{WorkClass, loads_device};
 use super::{Owner, Store};
 use crate::io::{DiskOp, DiskRequest};
@@ -15,8 +15,8 @@ impl Store {
         if !self.requests.is_empty() {
             self.sort_requests(out);
         }
-        if self.scheduler.has_waiting() {
-            self.release_requests(out);
+        if self.lanes.first.scheduler.has_waiting() || !self.lanes.others.is_empty() {
+            self.lanes.indexes().for_each(|lane| self.release_requests(lane, out));
         }
     }
 
@@ -37,15 +37,19 @@ impl Store {
                 self.outstanding[slot] += 1;
             }
             match self.background_class(owner, &request) {
-                Some(class) => self.scheduler.hold(class, request),
+                Some((lane, class)) => self.lanes[lane].scheduler.hold(class, request),
                 None => out.push(request),
             }
         }
         self.requests = requests;
     }
 
-    fn release_requests(&mut self, out: &mut Vec<DiskRequest>) {
-        let Self { scheduler, bypass, truncations, moves, transfers, .. } = self;
+    fn release_requests(&mut self, lane: LaneIndex, out: &mut Vec<DiskRequest>) {
+        let Self { lanes, bypass, truncations, moves, transfers, .. } = self;
+        let scheduler = &mut lanes[lane].scheduler;
+        if !scheduler.has_waiting() {
+            return;
+        }
         let (leaving, is_ending_move) = (&transfers.leaving, moves.held_back().is_some());
         if !bypass.is_empty() || !truncations.is_empty() || is_ending_move || !leaving.is_empty() {
             let is_urgent = |owner| match Owner::decode(owner) {
@@ -62,59 +66,62 @@ impl Store {
         scheduler.release(out);
     }
 
-    /// The class under which the scheduler paces a request. `None` for requests that go to the disk
-    /// at once.
-    fn background_class(&self, owner: Owner, request: &DiskRequest) -> Option<WorkClass> {
-        if !self.scheduler.is_pacing() || !loads_device(&request.op) {
-            return None;
-        }
-        match owner {
-            Owner::Wal if Wal::writes_zeros(request.token) => Some(WorkClass::Zeros),
-            Owner::Log(slot) if self.is_beside_wal(slot) => Some(WorkClass::Segments),
-            Owner::Compaction(slot) | Owner::Scrub(slot) if self.is_beside_wal(slot) => {
-                Some(WorkClass::Maintenance)
+    /// The log whose scheduler paces a request, and the request's class. `None` for requests that
+    /// go to the disk at once.
+    fn background_class(
+        &self,
+        owner: Owner,
+        request: &DiskRequest,
+    ) -> Option<(LaneIndex, WorkClass)> {
+        let (lane, class) = match owner {
+            Owner::Wal | Owner::Lane(_) if Wal::writes_zeros(request.token) => {
+                (LaneIndex::of(owner), WorkClass::Zeros)
+            }
+            Owner::Log(slot) => (self.lane_beside_partition(slot)?, WorkClass::Segments),
+            Owner::Compaction(slot) | Owner::Scrub(slot) => {
+                (self.lane_beside_partition(slot)?, WorkClass::Maintenance)
             }
             // Pace only a move's writes. A read is charged by its requested length, which for a
             // small file is far more than the bytes actually read.
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
-                let is_to_wal = |target| self.directories.share_device(target, FIRST);
-                (self.is_beside_wal(slot) || self.moves.target().is_some_and(is_to_wal))
-                    .then_some(WorkClass::Maintenance)
+                let target = self.moves.target().and_then(|target| self.lane_beside(target));
+                let mut both = self.lane_beside_partition(slot).into_iter().chain(target);
+                (both.find(|lane| self.lanes[*lane].scheduler.is_pacing())?, WorkClass::Maintenance)
             }
-            _ => None,
-        }
+            _ => return None,
+        };
+        let is_paced = self.lanes[lane].scheduler.is_pacing() && loads_device(&request.op);
+        is_paced.then_some((lane, class))
     }
 
-    /// Whether a partition is on the device of the write-ahead log.
+    fn lane_beside_partition(&self, slot: u32) -> Option<LaneIndex> {
+        self.lane_beside(self.partitions.get(slot as usize)?.log.log_directory().index)
+    }
+
+    /// Whether a partition is on the device of its write-ahead log.
     pub(super) fn is_beside_wal(&self, slot: u32) -> bool {
-        self.partitions.get(slot as usize).is_some_and(|partition| {
-            self.directories.share_device(partition.log.log_directory().index, FIRST)
-        })
+        self.lane_beside_partition(slot) == Some(self.partitions[slot as usize].lane)
     }
 
     /// Slows compaction, scrubbing and moves down to a floor until `until`.
     pub fn yield_until(&mut self, until: Instant) {
-        self.scheduler.yields_until = self.scheduler.yields_until.max(until);
+        for lane in self.lanes.iter_mut() {
+            lane.scheduler.yields_until = lane.scheduler.yields_until.max(until);
+        }
     }
 
     #[inline]
     pub fn is_yielding(&self, now: Instant) -> bool {
-        now < self.scheduler.yields_until
+        now < self.lanes.first.scheduler.yields_until
     }
 
-    pub(super) fn tick_scheduler(&mut self, now: Instant) {
+    pub(super) fn tick_schedulers(&mut self, now: Instant) {
         let is_late = self.stopping || self.waits_for_checkpoint() || self.checkpoint_is_late();
-        self.scheduler.tick(now, self.awaits_commit(), is_late);
-    }
-
-    pub(super) fn scheduler_deadline(&self) -> Option<Instant> {
-        self.scheduler.deadline(self.awaits_commit())
-    }
-
-    /// Whether background work should wait for the commit in flight. A commit that found the device
-    /// full does not count, since background work may be needed to free space for it.
-    fn awaits_commit(&self) -> bool {
-        self.wal.is_committing() && !self.wal.is_refused()
+        let first = &mut self.lanes.first;
+        first.scheduler.tick(now, first.awaits_commit(), is_late);
+        for lane in &mut self.lanes.others {
+            lane.scheduler.tick(now, lane.awaits_commit(), is_late || lane.is_closed);
+        }
     }
 
     /// Number of a partition's uncompleted requests, including those not yet submitted.

@@ -4,6 +4,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use super::lanes::LaneIndex;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::config::TierMode;
 use crate::io::{DiskOp, DiskQueue, DiskResult};
@@ -44,6 +45,7 @@ pub enum DeleteError {
 /// A change of the log start offset that is not yet durable.
 #[derive(Clone, Copy, Debug)]
 struct Move {
+    lane: LaneIndex,
     lsn: Lsn,
     slot: u32,
     id: TopicPartition,
@@ -74,7 +76,7 @@ pub(super) struct Retention {
     waiting: VecDeque<TopicPartition>,
     /// The disk request in flight. Only one partition has one at a time.
     asking: Option<Asking>,
-    moves: VecDeque<Move>,
+    moves: Vec<Move>,
 }
 
 impl Retention {
@@ -297,9 +299,10 @@ impl Store {
         // Do not move the log start past records that bypass the write-ahead log and are not yet
         // durable. After a crash, the log start could otherwise be beyond the log end.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
+        let lane = self.partitions[slot as usize].lane;
         if (self.bypass.has(slot) && !is_known)
             || self.is_truncating(slot)
-            || !self.has_metadata_room(payload.len())
+            || !self.has_urgent_room(lane, payload.len())
         {
             return false;
         }
@@ -313,27 +316,39 @@ impl Store {
             segment_base_offset: place.segment_base_offset,
             position: place.position,
         };
-        let logged = self.wal.append(&meta, &payload, &[], Urgency::MakesRoom);
+        let logged = self.lanes[lane].wal.append(&meta, &payload, &[], Urgency::MakesRoom);
         if partition.is_recorded() {
             self.checkpointer.changed(slot);
         }
         partition.log_start_moved(start, logged.generation);
         partition.unsettled.log_start = logged.lsn;
-        self.retention.moves.push_back(Move { lsn: logged.lsn, slot, id, start, reply });
+        self.retention.moves.push(Move { lane, lsn: logged.lsn, slot, id, start, reply });
         self.wake_followers(slot);
         true
     }
 
-    /// Acknowledges the deletions that the latest commit made durable, and removes their files.
-    pub(super) fn log_starts_committed(&mut self) {
-        let durable = self.wal.durable_lsn();
-        while let Some(moved) = self.retention.moves.pop_front_if(|moved| moved.lsn <= durable) {
+    /// Acknowledges the deletions that a log's latest commit made durable, and removes their files.
+    pub(super) fn log_starts_committed(&mut self, lane: LaneIndex) {
+        if self.retention.moves.is_empty() {
+            return;
+        }
+        let durable = self.lanes[lane].wal.durable_lsn();
+        for moved in self.retention.moves.extract_if(.., |it| it.lane == lane && it.lsn <= durable)
+        {
             let Move { slot, id, start, reply, .. } = moved;
             self.events.extend(reply.map(|reply| StoreEvent::Deleted(reply, start)));
-            if self.slot(id) == Some(slot) {
+            if self.slots.get(&id) == Some(&slot) {
                 let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
                 self.partitions[slot as usize].log.start_committed(start, &mut queue);
             }
+        }
+    }
+
+    /// Acknowledges the deletions that waited for a failed lane. The partition is now deleted, or
+    /// its archive has the new log start offset.
+    pub(super) fn end_deletions(&mut self, slot: u32) {
+        for Move { start, reply, .. } in self.retention.moves.extract_if(.., |it| it.slot == slot) {
+            self.events.extend(reply.map(|reply| StoreEvent::Deleted(reply, start)));
         }
     }
 
@@ -373,8 +388,7 @@ impl Store {
         match self.retention.moves.iter().rev().find(|moved| moved.id == id) {
             None => Ok(Deletion::Done(before)),
             Some(last) => {
-                let moved = Move { reply: Some(reply), ..*last };
-                self.retention.moves.push_back(Move { lsn: self.wal.last_lsn(), ..moved });
+                self.retention.moves.push(Move { reply: Some(reply), ..*last });
                 Ok(Deletion::Pending)
             }
         }

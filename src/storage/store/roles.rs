@@ -21,8 +21,6 @@ pub(super) struct Roles {
     /// End of the broker's controller session. After it the controller may have elected other
     /// leaders.
     session_until: Instant,
-    /// The write-ahead log counts as full until this instant, after it had no room for a batch.
-    pub(super) log_is_full_until: Instant,
     /// Partitions that have changed while followers waited for them.
     news: Vec<TopicPartition>,
 }

@@ -9,8 +9,8 @@ use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
-use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, PartitionSequence, TopicPartition, Uuid};
-use crate::wal::{EntryKind, EntryMeta, Replayed, ReplayedEntry, Urgency};
+use crate::types::{LeaderEpoch, Lsn, Map, Now, TopicPartition, Uuid};
+use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry, Urgency};
 
 /// Maximum logs recovered concurrently.
 const RECOVERIES_AT_ONCE: usize = 64;
@@ -58,6 +58,8 @@ pub struct Sources {
     pub fences: Vec<(u64, Lsn)>,
     /// Disk bytes of the accepted commits of all write-ahead logs.
     pub logs_bytes: u64,
+    /// The claims on lanes that have not been read.
+    pub lanes: Vec<LaneClaim>,
 }
 
 /// A checkpoint has a valid CRC, but contains an invalid partition record.
@@ -75,7 +77,7 @@ impl fmt::Display for DamagedRecord {
 }
 
 impl Sources {
-    /// Merges all replayed write-ahead logs.
+    /// Merges the replayed write-ahead logs of the first log directory.
     ///
     /// Each run logs a *fence* for every earlier write-ahead log: the last LSN that the run
     /// accepted from it. Entries after a fence are dropped. They were never acknowledged, and their
@@ -93,39 +95,83 @@ impl Sources {
                 *fence = last.min(*fence);
             }
         }
-        let mut sources = Self::default();
+        let (mut sources, mut claims) = (Self::default(), BTreeMap::new());
+        let fence_of = |wal_id| fences.get(&wal_id).copied().unwrap_or(Lsn::new(u64::MAX));
         for (wal_id, log) in replayed {
-            sources.logs_bytes += log.commits_bytes;
-            for bytes in log.slot.iter().flat_map(|slot| slot.records()) {
-                let record = super::record::decode(bytes, now);
-                sources.take_record(record.ok_or(DamagedRecord { wal_id })?, bytes);
+            for claim in log.claims() {
+                let claim = claim.ok_or(DamagedRecord { wal_id })?;
+                let known = claims.entry(claim.wal_id).or_insert(claim);
+                known.first_generation = known.first_generation.max(claim.first_generation);
+                known.last = known.last.min(claim.last).min(fence_of(claim.wal_id));
             }
-            let fence = fences.get(&wal_id).copied().unwrap_or(Lsn::new(u64::MAX));
-            let kept = log.entries.into_iter().filter(|entry| entry.lsn <= fence);
-            let mut last = Lsn::new(0);
-            for entry in kept {
-                last = entry.lsn;
-                if matches!(entry.meta.kind, EntryKind::State | EntryKind::Truncate) {
-                    let state = super::record::decode(&entry.payload, now);
-                    sources.take_record(state.ok_or(DamagedRecord { wal_id })?, &entry.payload);
-                } else {
-                    sources.take_entry(entry);
-                }
-            }
-            sources.fences.push((wal_id, last));
+            sources.take_log(wal_id, log, fence_of(wal_id), now)?;
         }
-        for PartitionSource { record, entries, .. } in sources.partitions.values_mut() {
+        sources.lanes = claims.into_values().collect();
+        sources.drop_truncated();
+        Ok(sources)
+    }
+
+    /// Merges replayed lanes, and drops their claims.
+    ///
+    /// # Errors
+    ///
+    /// A logged state is invalid.
+    ///
+    /// # Panics
+    ///
+    /// If a lane has no claim.
+    pub fn add_lanes(
+        &mut self,
+        lanes: Vec<(u64, Replayed)>,
+        now: Now,
+    ) -> Result<(), DamagedRecord> {
+        for (wal_id, log) in lanes {
+            let claim = self.lanes.iter().position(|claim| claim.wal_id == wal_id);
+            let claim = self.lanes.remove(claim.expect("only claimed lanes are read"));
+            self.take_log(wal_id, log, claim.last, now)?;
+        }
+        self.drop_truncated();
+        Ok(())
+    }
+
+    fn take_log(
+        &mut self,
+        wal_id: u64,
+        log: Replayed,
+        fence: Lsn,
+        now: Now,
+    ) -> Result<(), DamagedRecord> {
+        self.logs_bytes += log.commits_bytes;
+        for bytes in log.slot.iter().flat_map(|slot| slot.records()) {
+            let record = super::record::decode(bytes, now);
+            self.take_record(record.ok_or(DamagedRecord { wal_id })?, bytes);
+        }
+        let mut last = Lsn::new(0);
+        for entry in log.entries.into_iter().filter(|entry| entry.lsn <= fence) {
+            last = entry.lsn;
+            if matches!(entry.meta.kind, EntryKind::State | EntryKind::Truncate) {
+                let state = super::record::decode(&entry.payload, now);
+                self.take_record(state.ok_or(DamagedRecord { wal_id })?, &entry.payload);
+            } else {
+                self.take_entry(entry);
+            }
+        }
+        self.fences.push((wal_id, last));
+        Ok(())
+    }
+
+    fn drop_truncated(&mut self) {
+        for PartitionSource { record, entries, .. } in self.partitions.values_mut() {
             if let Some(record) = record.as_ref().filter(|_| !planted(Bug::ReplayTruncated)) {
                 entries.retain(|entry| entry.meta.sequence >= record.truncation_sequence);
             }
         }
-        Ok(sources)
     }
 
     fn take_entry(&mut self, entry: ReplayedEntry) {
         match entry.meta.kind {
             EntryKind::Metadata => self.metadata.push(entry),
-            EntryKind::Fence => {}
+            EntryKind::Fence | EntryKind::Lane => {}
             _ => {
                 let id = self.meant(entry.meta.partition);
                 self.partitions.entry(id).or_default().entries.push(entry);
@@ -236,7 +282,7 @@ impl Store {
     ///
     /// A partition cannot be served.
     pub fn recover(&mut self, recovery: &mut Recovery) -> Result<(), RecoveryFault> {
-        self.wal.set_earlier_bytes(recovery.earlier_bytes);
+        self.lanes.first.wal.set_earlier_bytes(recovery.earlier_bytes);
         while recovery.under_way.len() < RECOVERIES_AT_ONCE
             && let Some(mut returning) = recovery.waiting.pop_front()
         {
@@ -336,17 +382,12 @@ impl Store {
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
         assert!(self.is_open() && !self.recovered);
         self.recovered = true;
-        let meta = EntryMeta {
-            kind: EntryKind::Fence,
-            partition: TopicPartition::default(),
-            sequence: PartitionSequence::new(0),
-            segment_base_offset: Offset::ZERO,
-            position: crate::types::Position::ZERO,
-        };
+        let meta = EntryMeta::without_partition(EntryKind::Fence);
         for (wal_id, last) in fences {
             let payload = encode_fence(*wal_id, *last);
-            self.wal.append(&meta, &payload, &[], Urgency::MakesRoom);
+            self.lanes.first.wal.append(&meta, &payload, &[], Urgency::MakesRoom);
         }
+        self.open_lanes();
     }
 }
 
@@ -448,7 +489,7 @@ mod tests {
     use super::*;
     use crate::io::MemoryRange;
     use crate::planted::plant;
-    use crate::types::{PartitionIndex, Position};
+    use crate::types::{Offset, PartitionIndex, PartitionSequence, Position};
 
     fn sorted(unsorted: [(u64, EntryKind); 3]) -> [(u64, EntryKind); 3] {
         let mut entries = unsorted.map(|(sequence, kind)| ReplayedEntry {

@@ -5,13 +5,16 @@ use core::ops::{Deref, DerefMut};
 use smallvec::SmallVec;
 
 use super::following::Unsettled;
+use super::lanes::LaneIndex;
 use crate::log::Place;
 use crate::partition::Partition;
-use crate::types::Offset;
+use crate::types::{Lsn, Offset};
 
 #[derive(Debug)]
 pub(super) struct StoredPartition {
     pub(super) partition: Partition,
+    /// The write-ahead log that takes its entries. The generations below are that log's.
+    pub(super) lane: LaneIndex,
     /// For each live write-ahead log file with bytes of this partition: the file's generation
     /// number, and the place of the first such byte in the partition's log.
     logged: SmallVec<[(u64, Place); 2]>,
@@ -50,23 +53,39 @@ impl DerefMut for StoredPartition {
 impl StoredPartition {
     /// Wraps a partition that is added to the store. Its unsynced bytes, if any, are in the
     /// write-ahead log of a previous run or of another shard; such logs count as generation 0.
-    pub(super) fn new(partition: Partition) -> Self {
-        let synced = partition.log.synced();
-        let recorded_need = (synced < partition.end().place).then_some(0);
-        Self {
+    pub(super) fn new(partition: Partition, lane: LaneIndex) -> Self {
+        let mut stored = Self {
             partition,
-            logged: recorded_need.map(|generation| (generation, synced)).into_iter().collect(),
-            recorded_need,
+            lane,
+            logged: SmallVec::new(),
+            recorded_need: None,
             unrecorded: None,
             recorded_segment: Offset::ZERO,
             commit_met: (0, 0),
             unsettled: Unsettled::default(),
             cold_reads: (Offset::ZERO, 0),
-        }
+        };
+        stored.rely_on_other_logs();
+        stored
     }
 
-    /// Marks the partition as transferred from another shard, whose write-ahead log has its state
-    /// until the next checkpoint.
+    fn rely_on_other_logs(&mut self) {
+        let synced = self.log.synced();
+        self.recorded_need = (synced < self.end().place).then_some(0);
+        self.logged =
+            self.recorded_need.map(|generation| (generation, synced)).into_iter().collect();
+    }
+
+    /// Continues in another of the shard's logs. The previous one counts as generation 0.
+    pub(super) fn change_lane(&mut self, lane: LaneIndex) {
+        (self.lane, self.commit_met) = (lane, (0, 0));
+        self.unsettled.log_start = Lsn::new(0);
+        self.rely_on_other_logs();
+        self.arrived();
+    }
+
+    /// Notes that another write-ahead log, such as that of the shard which the partition came from,
+    /// has its state until the next checkpoint.
     pub(super) fn arrived(&mut self) {
         self.unrecorded = Some(0);
     }

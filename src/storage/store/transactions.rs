@@ -44,11 +44,10 @@ impl Store {
             now,
         )
     }
+}
 
-    /// The write-ahead log room that the markers of all open transactions need, in units of a
-    /// commit with one block.
-    pub(super) fn marker_reserve(&self) -> usize {
-        let open: usize = self.partitions().map(|it| it.producers.open_transaction_count()).sum();
-        open.min(LONE_MARKERS_MAX) + open / MARKERS_PER_BLOCK
-    }
+/// The write-ahead log room that the markers of `open` transactions need, in units of a commit with
+/// one block.
+pub(super) fn marker_reserve(open: usize) -> usize {
+    open.min(LONE_MARKERS_MAX) + open / MARKERS_PER_BLOCK
 }

@@ -13,13 +13,14 @@
 //! The target treats the source's log files as generation 0, like the logs of a previous run.
 
 use super::directories::directory_bit;
+use super::lanes::LaneIndex;
 use super::usage::is_transferable;
 use super::{Appended, Reply, Store, StoreEvent};
 use crate::io::BLOCK_BYTES;
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, ShardId, TopicPartition};
-use crate::wal::{SLOT_NAMES, Urgency};
+use crate::wal::SLOT_NAMES;
 
 /// Maximum checkpoints run back to back after a partition arrives from another shard. A busy
 /// partition needs two, because the segment block begun on the source shard is complete only by the
@@ -77,6 +78,7 @@ struct Departure {
     id: TopicPartition,
     target: ShardId,
     record: Option<Vec<u8>>,
+    lane: LaneIndex,
     generation: Option<u64>,
 }
 
@@ -112,14 +114,14 @@ impl Transfers {
         self.departures.iter().filter_map(|it| it.record.as_ref())
     }
 
-    /// The oldest write-ahead log generation that a transfer still needs.
-    pub(super) fn kept_generation(&self) -> Option<u64> {
-        self.awaits_checkpoint().then_some(0).or(self.departed_generation())
+    /// The oldest generation of a write-ahead log that a transfer still needs.
+    pub(super) fn kept_generation(&self, lane: LaneIndex) -> Option<u64> {
+        self.awaits_checkpoint().then_some(0).or(self.departed_generation(lane))
     }
 
-    /// The oldest generation that departed partitions still need.
-    pub(super) fn departed_generation(&self) -> Option<u64> {
-        self.departures.iter().filter_map(|it| it.generation).min()
+    /// The oldest generation of a log that departed partitions still need.
+    pub(super) fn departed_generation(&self, lane: LaneIndex) -> Option<u64> {
+        self.departures.iter().filter(|it| it.lane == lane).filter_map(|it| it.generation).min()
     }
 
     pub(super) fn awaits_checkpoint(&self) -> bool {
@@ -136,6 +138,7 @@ impl Store {
         self.checkpointer.is_drained()
             && !self.stopping
             && is_transferable(partition)
+            && partition.needed_generation() != Some(0)
             && !log.is_claimed()
             && !log.is_starved()
             && !partition.replica.lacks_space
@@ -169,8 +172,8 @@ impl Store {
     pub fn is_at_rest(&self, slot: u32) -> bool {
         let id = self.partitions[slot as usize].id;
         self.outstanding(slot) == 0
-            && !self.commits.has(slot)
-            && !self.commits.has_queued_for(id)
+            && !self.awaits_commit_of(slot)
+            && !self.backlog.has_queued_for(id)
             && !self.bypass.has(slot)
             && !self.retention.is_moving_start(slot)
             && !self.reading.has(slot)
@@ -186,13 +189,13 @@ impl Store {
         assert!(self.may_transfer(slot) && self.is_at_rest(slot));
         self.unload_segments(slot);
         let stored = self.partitions.remove(slot as usize);
-        let (id, generation) = (stored.id, stored.needed_generation());
+        let (id, lane, generation) = (stored.id, stored.lane, stored.needed_generation());
         assert_ne!(generation, Some(0), "no third log has entries that a restart needs");
         self.slots.remove(&id);
         self.checkpointer.set_aside(slot);
         let record = self.checkpointer.removed(slot);
         if !planted(Bug::ForgetTransferredPartition) {
-            self.transfers.departures.push(Departure { id, target, record, generation });
+            self.transfers.departures.push(Departure { id, target, record, lane, generation });
         }
         self.bypass.recorded(slot);
         self.forget_compaction_of(id);
@@ -213,9 +216,9 @@ impl Store {
         let has_room = self.checkpointer.is_drained()
             && !self.checkpointer.is_refused()
             && !self.stopping
-            && !self.log_lacks_space
-            && !self.wal.is_starved()
-            && self.wal.has_room(BLOCK_BYTES, Urgency::Ordinary)
+            && self.lanes.iter_mut().filter(|lane| !lane.is_closed).all(|lane| {
+                !lane.lacks_space && !lane.wal.is_starved() && lane.lacks(BLOCK_BYTES).is_none()
+            })
             && !self.checkpointer.is_overdue(now, self.config.checkpoint_interval)
             && self.directories.all_have_room(room.directories, Some(room.unreserved_bytes))
             && (0..EVICTION_ROUNDS).any(|_| {
@@ -242,8 +245,9 @@ impl Store {
             self.chunks.count(partition.log.tail_bytes());
             // Reserve write-ahead log room for a copy of the segment's partial last block, and for
             // the end marker of each open transaction.
-            (0..=partition.producers.open_transaction_count()).for_each(|_| self.wal.add_carried());
+            let open_transactions = partition.producers.open_transaction_count();
             let slot = self.insert(partition);
+            (0..=open_transactions).for_each(|_| self.lane_of_mut(slot).wal.add_carried());
             self.partitions[slot as usize].arrived();
             if planted(Bug::ReleaseTransferEarly) {
                 self.events.push(StoreEvent::TransferDurable(id, source));

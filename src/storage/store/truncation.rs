@@ -138,7 +138,7 @@ impl Store {
         while !running.is_refused {
             let partition = &self.partitions[slot as usize];
             // Wait for disk requests and commits: they refer to bytes that truncation may remove.
-            let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
+            let is_durable = !self.bypass.has(slot) && !self.awaits_commit_of(slot);
             let is_quiet = is_durable && self.outstanding(slot) == 0;
             let new_start = self.truncations.new_starts.get(&slot).copied();
             running.stage = match &mut running.stage {
@@ -186,8 +186,8 @@ impl Store {
                     None => break,
                 },
                 TruncationStage::Shortening(lsn, shortening) => {
-                    let is_logged =
-                        self.wal.durable_lsn() >= *lsn || planted(Bug::ShortenBeforeCommit);
+                    let is_logged = self.lane_of(slot).wal.durable_lsn() >= *lsn
+                        || planted(Bug::ShortenBeforeCommit);
                     if !is_logged
                         || self.ask_for_truncation(slot, shortening.ask())
                         || !self.has_truncation_room(slot, (0, 0))
@@ -238,7 +238,7 @@ impl Store {
     /// producers and `aborted` more aborted transactions.
     fn has_truncation_room(&mut self, slot: u32, (producers, aborted): (usize, usize)) -> bool {
         let bytes = record::bytes_max(&self.partitions[slot as usize], producers, aborted);
-        self.has_state_room(bytes, false)
+        self.has_state_room(slot, bytes, false)
     }
 
     fn cut(
@@ -255,14 +255,14 @@ impl Store {
     }
 
     /// Logs the state of a partition whose bytes are all synced.
-    fn log_state(&mut self, slot: u32, kind: EntryKind) -> Lsn {
+    pub(super) fn log_state(&mut self, slot: u32, kind: EntryKind) -> Lsn {
         let partition = &mut self.partitions[slot as usize];
         let (log, sequence) = (partition.log.checkpoint(), partition.sequence.next());
         let state = record::encode(self.checkpointer.builder(), partition, &log, sequence);
         let (segment_base_offset, position) = (log.synced.segment_base_offset, log.synced.position);
         let meta =
             EntryMeta { kind, partition: partition.id, sequence, segment_base_offset, position };
-        let logged = self.wal.append(&meta, &state, &[], Urgency::MakesRoom);
+        let logged = self.lanes[partition.lane].wal.append(&meta, &state, &[], Urgency::MakesRoom);
         partition.state_logged(logged.generation, None);
         self.checkpointer.changed(slot);
         logged.lsn

@@ -1,6 +1,7 @@
 //! The checkpoint files, called slots, from which replay starts (`schema/internal/checkpoint.fbs`).
 //! Two slots are written alternately, so that a power cut always leaves one intact.
 
+use super::LaneClaim;
 use crate::formats::checkpoint::SlotHeader;
 use crate::formats::{UnknownVersion, VERSION, is_readable};
 use crate::record::crc32c;
@@ -24,12 +25,22 @@ pub struct Slot {
     pub number: u64,
     /// Replay starts with this generation of the WAL's files.
     pub replay_generation: u64,
+    partitions: usize,
     bytes: Vec<u8>,
 }
 
 impl Slot {
     /// The records of the partitions, each a FlatBuffers `checkpoint.Partition`.
     pub fn records(&self) -> impl Iterator<Item = &[u8]> {
+        self.frames().take(self.partitions)
+    }
+
+    /// The encoded claims on lanes.
+    pub(super) fn claims(&self) -> impl Iterator<Item = &[u8]> {
+        self.frames().skip(self.partitions)
+    }
+
+    fn frames(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = &self.bytes[HEADER_BYTES..];
         std::iter::from_fn(move || {
             let (length, behind) = rest.split_first_chunk::<PREFIX_BYTES>()?;
@@ -39,14 +50,14 @@ impl Slot {
         })
     }
 
-    /// Whether the slot has exactly `partitions` records, which end at its last byte.
-    fn is_framed(&self, partitions: u64) -> bool {
+    /// Whether the slot has the announced partitions, and its last record ends at its last byte.
+    fn is_framed(&self) -> bool {
         let (mut count, mut bytes) = (0, HEADER_BYTES);
-        for record in self.records() {
+        for record in self.frames() {
             count += 1;
             bytes += PREFIX_BYTES + record.len();
         }
-        (count, bytes) == (partitions, self.bytes.len())
+        count >= self.partitions && bytes == self.bytes.len()
     }
 }
 
@@ -66,10 +77,19 @@ impl Default for SlotWriter {
 impl SlotWriter {
     /// Adds a partition's record.
     pub fn push(&mut self, record: &[u8]) {
+        self.frame(record);
+        self.partitions += 1;
+    }
+
+    /// Adds a claim. No partition's record may follow.
+    pub fn claim(&mut self, claim: &LaneClaim) {
+        self.frame(&claim.encode());
+    }
+
+    fn frame(&mut self, record: &[u8]) {
         let length = u32::try_from(record.len()).expect("records stay below 4 GiB");
         self.bytes.extend_from_slice(&length.to_le_bytes());
         self.bytes.extend_from_slice(record);
-        self.partitions += 1;
     }
 
     /// Returns the content of the checkpoint file.
@@ -109,9 +129,9 @@ pub(super) fn parse_slot(bytes: &[u8]) -> Result<Option<Slot>, UnknownVersion> {
         return Err(UnknownVersion(header.version()));
     }
     let (number, replay_generation) = (header.number(), header.replay_generation());
-    let slot = Slot { number, replay_generation, bytes: bytes.to_vec() };
-    let is_whole = header.bytes() == (bytes.len() - HEADER_BYTES) as u64
-        && slot.is_framed(header.partitions());
+    let partitions = usize::try_from(header.partitions()).unwrap_or(usize::MAX);
+    let slot = Slot { number, replay_generation, partitions, bytes: bytes.to_vec() };
+    let is_whole = header.bytes() == (bytes.len() - HEADER_BYTES) as u64 && slot.is_framed();
     Ok(is_whole.then_some(slot))
 }
 

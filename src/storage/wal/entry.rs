@@ -54,6 +54,8 @@ pub enum EntryKind {
     /// Appends that bypassed the WAL are synced in the segment up to `position`. The payload is the
     /// partition's state after them, in checkpoint format.
     State = 8,
+    /// A [`LaneClaim`](super::LaneClaim), valid until the WAL has a checkpoint.
+    Lane = 9,
 }
 
 impl EntryKind {
@@ -67,6 +69,7 @@ impl EntryKind {
             6 => Self::Metadata,
             7 => Self::Fence,
             8 => Self::State,
+            9 => Self::Lane,
             _ => return None,
         })
     }
@@ -84,6 +87,19 @@ pub struct EntryMeta {
     pub segment_base_offset: Offset,
     /// The position in that segment.
     pub position: Position,
+}
+
+impl EntryMeta {
+    /// An entry that belongs to no partition.
+    pub fn without_partition(kind: EntryKind) -> Self {
+        Self {
+            kind,
+            partition: TopicPartition::default(),
+            sequence: PartitionSequence::new(0),
+            segment_base_offset: Offset::ZERO,
+            position: Position::ZERO,
+        }
+    }
 }
 
 /// Identifies one use of a WAL file. A recycled file gets a new generation.

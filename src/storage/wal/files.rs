@@ -19,6 +19,8 @@ const SPARE_SHARE: u64 = 4;
 /// Minimum number of free files: one for the next appends, and one in reserve for the entries that
 /// must be logged before other files can be freed (copies of partial blocks, and metadata).
 const FREE_FILES_WANTED: usize = 2;
+/// A share of the size limit is at least this many times the size of the first file.
+const FIRST_FILES_MIN: u64 = 4;
 /// An index into `slots` that refers to no file.
 const NO_SLOT: u32 = u32::MAX;
 
@@ -265,6 +267,17 @@ impl Files {
         }
         let reserved: u64 = self.live.iter().map(|live| live.reserved).sum();
         self.earlier_bytes + self.live_bytes() + reserved + bytes > self.bytes_max()
+    }
+
+    pub(super) fn share_limit(&mut self, logs: u64) {
+        let WalLimits { bytes_max, first_file_bytes, file_bytes_max, .. } = &mut self.limits;
+        *bytes_max = (*bytes_max / logs).max(FIRST_FILES_MIN * *first_file_bytes).min(*bytes_max);
+        let half = (*bytes_max / 2).next_multiple_of(self.zeros.len() as u64);
+        *file_bytes_max = half.min(*file_bytes_max);
+    }
+
+    pub(super) fn earlier_bytes(&self) -> u64 {
+        self.earlier_bytes
     }
 
     pub(super) fn set_earlier_bytes(&mut self, bytes: u64) {

@@ -10,6 +10,7 @@ mod archive;
 mod checkpoint;
 mod entry;
 mod files;
+mod lane;
 mod replay;
 mod token;
 
@@ -28,6 +29,7 @@ pub use self::archive::{Archive, ArchivedEntry};
 pub use self::checkpoint::{SLOT_NAMES, Slot, SlotWriter};
 pub use self::entry::{EntryKind, EntryMeta};
 pub use self::files::{Logged, Urgency};
+pub use self::lane::{LANES_DIRECTORY, LaneClaim};
 pub use self::replay::{Replay, ReplayError, Replayed, ReplayedEntry};
 
 /// Suffix of the directory of an unfinished write-ahead log.
@@ -148,6 +150,17 @@ impl Wal {
         queue.push(token.get(), DiskOp::CreateDirectory { path });
     }
 
+    /// Like [`Wal::create`], for a parent directory that may not exist.
+    pub fn create_with_parent(&mut self, queue: &mut DiskQueue<'_>) {
+        let token = Token::new(TokenKind::CreateParent, 0);
+        queue.push(token.get(), DiskOp::CreateDirectory { path: self.parent.clone() });
+    }
+
+    /// Divides the size limit among `logs` WALs, down to a floor of four first files each.
+    pub fn share_limit(&mut self, logs: u64) {
+        self.files.share_limit(logs);
+    }
+
     /// Whether appends can begin: the directory and a first file exist.
     pub fn is_ready(&self) -> bool {
         self.files.has_files()
@@ -232,6 +245,10 @@ impl Wal {
     /// Whether nothing is staged or in flight.
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_none() && self.stages.is_empty()
+    }
+
+    pub fn earlier_bytes(&self) -> u64 {
+        self.files.earlier_bytes()
     }
 
     /// Sets the bytes of previous runs' logs that startup would replay in addition to this one.
@@ -432,8 +449,20 @@ impl Wal {
     ) -> Result<bool, DiskError> {
         let kind = Token::from_number(token).kind();
         match kind {
-            TokenKind::CreateDirectory if matches!(result, Err(DiskError::Full)) => {
+            TokenKind::CreateDirectory | TokenKind::CreateParent
+                if matches!(result, Err(DiskError::Full)) =>
+            {
                 self.lacks_directory = true;
+            }
+            TokenKind::CreateParent => {
+                result?;
+                let path = self.parent.parent().expect("it is in a log directory");
+                let token = Token::new(TokenKind::SyncLogDirectory, 0);
+                queue.push(token.get(), DiskOp::SyncDirectory { path });
+            }
+            TokenKind::SyncLogDirectory => {
+                result?;
+                self.create(queue);
             }
             TokenKind::CreateDirectory => {
                 result?;

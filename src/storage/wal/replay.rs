@@ -106,6 +106,8 @@ pub struct Replayed {
     pub bytes: u64,
     /// Bytes of the accepted commits, including padding.
     pub commits_bytes: u64,
+    /// Whether the WAL has any file for commits.
+    pub has_files: bool,
 }
 
 #[derive(Debug)]
@@ -134,6 +136,8 @@ enum Reading {
 #[derive(Debug)]
 pub struct Replay {
     directory: FileName,
+    /// The first generation to replay if there is no checkpoint.
+    start_generation: u64,
     slots_to_read: Vec<FileName>,
     slots_seen: usize,
     /// Whether to sync the checkpoint file after reading it. A killed broker may have left that
@@ -167,6 +171,7 @@ impl Replay {
         Self {
             path: directory.clone(),
             directory,
+            start_generation: 1,
             slots_to_read: Vec::new(),
             slots_seen: 0,
             syncs_slot: true,
@@ -188,6 +193,12 @@ impl Replay {
     /// A replay that does not sync the checkpoint file. Its result must not be used for recovery.
     pub fn read_only(directory: FileName) -> Self {
         Self { syncs_slot: false, ..Self::new(directory) }
+    }
+
+    /// Starts with the files of `generation`, which the claim on a lane names.
+    #[must_use]
+    pub fn starting_at(self, generation: u64) -> Self {
+        Self { start_generation: generation, ..self }
     }
 
     /// Queues the first disk request.
@@ -248,6 +259,7 @@ impl Replay {
                 self.slots_to_read.push(path);
             } else if entry.name.ends_with(FILE_SUFFIX) && entry.len >= BLOCK_BYTES as u64 {
                 self.to_open.push(path);
+                self.result.has_files = true;
             }
         }
     }
@@ -340,7 +352,7 @@ impl Replay {
 
     /// The first generation to replay.
     fn first_generation(&self) -> u64 {
-        self.result.slot.as_ref().map_or(1, |slot| slot.replay_generation)
+        self.result.slot.as_ref().map_or(self.start_generation, |slot| slot.replay_generation)
     }
 
     fn corrupt(&self, evidence: &'static str) -> ReplayError {

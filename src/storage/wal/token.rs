@@ -13,9 +13,11 @@ pub(super) enum TokenKind {
     OpenToCommit,
     Abandoned,
     Commit,
+    CreateParent,
+    SyncLogDirectory,
 }
 
-const KINDS: [TokenKind; 9] = [
+const KINDS: [TokenKind; 11] = [
     TokenKind::CreateDirectory,
     TokenKind::SyncParent,
     TokenKind::OpenToZero,
@@ -25,6 +27,8 @@ const KINDS: [TokenKind; 9] = [
     TokenKind::OpenToCommit,
     TokenKind::Abandoned,
     TokenKind::Commit,
+    TokenKind::CreateParent,
+    TokenKind::SyncLogDirectory,
 ];
 
 /// Identifies a WAL's disk request by its kind and the index of the file that it concerns.

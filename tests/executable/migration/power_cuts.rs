@@ -17,6 +17,7 @@ use millstream::types::{Instant, NodeId, Now, Timestamp};
 use super::{NEWEST, STATES, Sample, change};
 
 const ROOT: &str = "/node";
+const LANE: &str = "/node/b/lanes/0000000000000001/00.wal";
 const NOW: Now = Now::new(Instant::new(0), Timestamp::new(1));
 /// The crashes at each step. They differ in the unsynced changes that survive.
 const SEEDS: u64 = 4;
@@ -254,8 +255,12 @@ fn an_interrupted_export_can_be_repeated_or_given_up() {
     let mut tree = tree_of(&sample);
     // After a clean stop the checkpoints have everything.
     tree.retain(|name, _| !name.ends_with(".wal"));
+    tree.insert(LANE.to_owned(), vec![0]);
     let exported = after(&tree, Machine::export);
+    assert!(!exported.keys().any(|name| name.ends_with(".wal")));
     let owners = crash_at_each_step(&tree, Machine::export, |machine, context| {
+        let stops_kafka = machine.tree().contains_key(LANE);
+        assert!(!stops_kafka || machine.occupant() == Occupant::Millstream, "{context}");
         machine.export().unwrap();
         machine.restart(1);
         assert_equal(&machine.tree(), &exported, context);
@@ -270,9 +275,11 @@ fn an_interrupted_export_can_be_repeated_or_given_up() {
     };
     let expected = of_partitions(exported.clone());
     crash_at_each_step(&tree, Machine::export, |machine, context| {
+        let is_undone = machine.occupant() == Occupant::Millstream;
         machine.start().unwrap();
         machine.restart(1);
         let names = Vec::from_iter(machine.tree().into_keys());
+        assert!(!is_undone || names.iter().any(|name| name == LANE), "{context}");
         assert!(names.iter().any(|name| name.contains("/a/metadata/")), "{context}");
         assert!(!names.iter().any(|name| name.contains("kafka_clean")), "{context}");
         machine.export().unwrap();

@@ -10,6 +10,7 @@ mod directories;
 mod disconnected;
 mod groups;
 mod interface;
+mod lanes;
 mod limits;
 mod listeners;
 mod manual;

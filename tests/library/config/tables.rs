@@ -63,6 +63,7 @@ const OWN: &[&str] = &[
     "wal.bytes.max",
     "wal.commit.bytes.max",
     "wal.file.bytes",
+    "wal.lanes.enable",
 ];
 
 /// Settings that Kafka has from 4.4 on.

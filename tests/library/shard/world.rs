@@ -466,6 +466,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         numa_nodes: Arc::default(),
         store: StoreConfig {
             wal_parent: root.join("wal"),
+            lane_spare_bytes: Some(512 << 10),
             wal_id: 0,
             shard: ShardId::FIRST,
             wal: WalLimits {
@@ -479,6 +480,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
             // Small, so that a long run reuses memory instead of allocating more.
             tail_bytes_max: 32 << 20,
             checkpoint_bytes: 8 << 20,
+            first_checkpoint_bytes: 8 << 20,
             checkpoint_interval: core::time::Duration::from_secs(5),
             reserve_bytes: 64 << 20,
             producer_expiry: core::time::Duration::from_secs(86_400),

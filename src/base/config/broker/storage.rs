@@ -40,6 +40,8 @@ pub struct StorageSettings {
     pub wal_file_bytes_max: u64,
     /// Maximum size of one write to the write-ahead log.
     pub wal_commit_bytes_max: usize,
+    /// Whether log directories on other file systems get write-ahead logs of their own.
+    pub has_wal_lanes: bool,
     /// A checkpoint starts once this number of bytes has been written to the write-ahead log since
     /// the previous checkpoint.
     pub checkpoint_bytes: u64,
@@ -67,6 +69,7 @@ pub(super) fn read(
         wal_bytes_max: reader.whole("wal.bytes.max")?,
         wal_file_bytes_max: reader.whole("wal.file.bytes")?,
         wal_commit_bytes_max: reader.whole("wal.commit.bytes.max")?,
+        has_wal_lanes: reader.boolean("wal.lanes.enable")?,
         checkpoint_bytes: reader.whole("checkpoint.bytes")?,
         checkpoint_interval: reader.millis("checkpoint.interval.ms")?,
         disk_reserve_bytes: reader.whole("disk.reserve.bytes")?,

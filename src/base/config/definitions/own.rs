@@ -118,22 +118,26 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("socket.send.zero.copy.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether large responses from memory are sent without a copy in the kernel (SEND_ZC)."),
     row("fetch.cold.pacing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
-        "Whether fetches that read from the disk of the write-ahead log yield to commits; if false, \
+        "Whether fetches that read from a disk with write-ahead logs yield to commits; if false, \
          consumers and followers catch up faster, and acknowledgements take longer meanwhile."),
     row("memory.bytes", Long, None, from(64 << 20), ReadOnly, Effective,
         "The memory for recent records and requests in flight; if unset, a quarter of the \
          machine's memory, at least 256 MiB and at most 1 GiB per core."),
     row("wal.bytes.max", Long, Some("1073741824"), from(16 << 20), ReadOnly, Effective,
         "The total disk space for the write-ahead logs of all cores, plus 24 KiB for each \
-         partition that is written to."),
+         partition that is written to, and at least 16 MiB for each core and disk."),
     row("wal.file.bytes", Long, Some("134217728"), from(4 << 20), ReadOnly, Effective,
         "The maximum size of a write-ahead log file; if unset, the default is adjusted to exceed \
          socket.request.max.bytes and to be at most half of wal.bytes.max."),
+    row("wal.lanes.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
+        "Whether log directories on other file systems than the first get write-ahead logs of \
+         their own; if false, all commits go to the first, which suits one fast disk beside slow \
+         ones."),
     row("wal.commit.bytes.max", Int, Some("1048576"), between(4096, 64 << 20), ReadOnly, Effective,
         "The maximum size of one write to a write-ahead log; must be a multiple of 4096."),
     row("checkpoint.bytes", Long, Some("67108864"), from(1 << 20), ReadOnly, Effective,
-        "The number of bytes written to a write-ahead log after which the next checkpoint starts, \
-         limited to 1/8 of that log's size."),
+        "The number of bytes written to a core's write-ahead logs after which the next checkpoint \
+         starts at the latest, limited to 1/8 of their size."),
     row("checkpoint.interval.ms", Long, Some("5000"), from(10), ReadOnly, Effective,
         "The maximum time between two checkpoints."),
     row("disk.reserve.bytes", Long, Some("67108864"), from(0), ReadOnly, Effective,

@@ -1,5 +1,5 @@
-//! Startup handling of the secondary log directories. The first log directory holds the write-ahead
-//! logs and the metadata.
+//! Startup handling of the secondary log directories. The first log directory holds the
+//! checkpoints and the metadata.
 //!
 //! All directories are inspected before anything is written. If a secondary directory already
 //! belongs to a broker, an empty first directory means an unmounted disk, not a new broker.
@@ -18,10 +18,11 @@ use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::store::{
     LOCK_FILE, META_BYTES_MAX, META_PROPERTIES, MetaProperties, REPLACED_MARKER, RESERVE_PREFIX,
-    Sources,
+    Sources, wal_id_named,
 };
 use crate::trace::Event;
 use crate::types::{CollectTree as _, NodeId, Uuid};
+use crate::wal::LANES_DIRECTORY;
 
 /// Tags the disk requests for secondary log directories, to tell them from other startup requests.
 pub const DIRECTORIES_DISK: u32 = 2;
@@ -50,6 +51,8 @@ struct Place {
     /// The directory's entries, if it exists.
     entries: Option<Vec<DirectoryEntry>>,
     properties: Option<MetaProperties>,
+    /// The directories of the lanes that earlier runs have left.
+    lanes: Vec<FileName>,
     /// Set if this startup initializes the directory.
     is_new: bool,
     /// Id of the lost log directory that this directory replaces at the same path.
@@ -78,6 +81,7 @@ impl Others {
             path,
             entries: None,
             properties: None,
+            lanes: Vec::new(),
             is_new: false,
             replaces: None,
             problem: None,
@@ -97,6 +101,17 @@ impl Others {
         self.places.iter().filter_map(|place| {
             Some((place.properties?.directory_id, &place.path, place.entries.as_deref()?))
         })
+    }
+
+    /// The path and the lanes of the directory with this id, if it is present and readable.
+    pub(super) fn lanes_of(&self, id: Uuid) -> Option<(&FileName, &[FileName])> {
+        let place = self.places.iter().find(|it| it.is(id) && it.problem.is_none())?;
+        Some((&place.path, &place.lanes))
+    }
+
+    /// Takes a directory offline because its lanes cannot be read.
+    pub(super) fn set_unreadable(&mut self, id: Uuid, error: DiskError) {
+        self.places.iter_mut().filter(|it| it.is(id)).for_each(|it| it.set_unreadable(error));
     }
 
     /// The ids of lost directories, each with the directory that takes its place.
@@ -184,9 +199,24 @@ impl Place {
         self.entries.iter().flatten().any(|entry| entry.name == name)
     }
 
+    fn is(&self, id: Uuid) -> bool {
+        self.properties.is_some_and(|properties| properties.directory_id == id)
+    }
+
+    /// Also hides the directory's partitions, which cannot be judged without their lanes.
+    fn set_unreadable(&mut self, error: DiskError) {
+        (self.problem, self.entries) = (Some(error), None);
+    }
+
     /// Records a result of the inspection and returns the next disk operation, if any.
     fn looked(&mut self, done: DiskDone) -> Result<Option<DiskOp>, String> {
+        let lanes = self.path.join(LANES_DIRECTORY);
         match done {
+            DiskDone::Listed(entries) if self.properties.is_some() => {
+                let found = entries.iter().filter(|entry| wal_id_named(&entry.name).is_some());
+                self.lanes = found.map(|entry| lanes.join(&entry.name)).collect();
+                Ok(None)
+            }
             DiskDone::Listed(entries) => {
                 self.entries = Some(entries);
                 let path = self.path.join(META_PROPERTIES);
@@ -197,7 +227,7 @@ impl Place {
                 let properties = MetaProperties::parse(&bytes);
                 let words = |problem| format!("{}/{META_PROPERTIES} {problem}", self.path);
                 self.properties = Some(properties.map_err(words)?);
-                Ok(None)
+                Ok(self.has(LANES_DIRECTORY).then_some(DiskOp::List { path: lanes }))
             }
             done => unreachable!("a look at a directory was answered by {done:?}"),
         }
@@ -296,6 +326,10 @@ impl Boot {
         let place = &mut others.places[index];
         let next = match result {
             Err(DiskError::NotFound) if is_looking => Ok(None),
+            Err(error) if is_looking && place.properties.is_some() => {
+                place.set_unreadable(error);
+                Ok(None)
+            }
             Err(error) => place.refused(error).map(|()| None),
             Ok(done) if is_looking => place.looked(done),
             Ok(done) => Ok(place.prepared(done)),

@@ -4,6 +4,7 @@
 mod amendment;
 mod directories;
 mod formatted;
+mod lanes;
 mod restoration;
 mod strays;
 mod survey;
@@ -13,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use self::directories::Others;
+use self::lanes::EarlierLanes;
 use self::strays::Strays;
 use self::survey::Survey;
 use super::journal::JournalStart;
@@ -98,6 +100,15 @@ const BOOT_REQUESTS: [BootRequest; 21] = [
     BootRequest::ReadFormatted,
 ];
 
+/// A write-ahead log of a previous run.
+#[derive(Clone, Debug)]
+pub struct EarlierLog {
+    pub wal_id: u64,
+    pub directory: FileName,
+    /// For a lane, the generation with which its replay starts.
+    pub lane_generation: Option<u64>,
+}
+
 #[derive(Debug)]
 pub enum BootOutput {
     /// Run this disk request. Pass the result to [`Boot::directory_answered`] if the request is
@@ -109,7 +120,7 @@ pub enum BootOutput {
     /// Have the shard read these write-ahead logs, and pass their content to [`Boot::replayed`].
     Replay {
         shard: ShardId,
-        directories: Vec<(u64, FileName)>,
+        logs: Vec<EarlierLog>,
     },
     /// All startup checks have passed. Start the quorum, then call [`Boot::settle_directories`].
     Surveyed {
@@ -146,7 +157,7 @@ pub struct Boot {
     /// Set if deleted topics may still have objects in a bucket, which are found by their ids.
     pub keeps_removed_topics: bool,
     outputs: VecDeque<BootOutput>,
-    replayed: Vec<(u64, Replayed)>,
+    replayed: Vec<(u64, Result<Replayed, DiskError>)>,
     replays_missing: u16,
     recoveries_missing: u16,
     drains_missing: u16,
@@ -171,6 +182,7 @@ pub struct Boot {
     /// The paths in `log.dirs` other than the first.
     configured: Vec<FileName>,
     wals: Vec<(u64, FileName)>,
+    lanes: EarlierLanes,
     /// Write-ahead logs that are renamed for deletion.
     doomed: Vec<FileName>,
     renames_missing: u32,
@@ -227,7 +239,7 @@ impl Boot {
             is_member,
             shards,
             keeps_removed_topics: false,
-            replays_missing: shards,
+            replays_missing: 0,
             recoveries_missing: shards,
             drains_missing: shards,
             stops_missing: shards,
@@ -245,6 +257,7 @@ impl Boot {
             is_closed: false,
             has_lost_records: false,
             wals: Vec::new(),
+            lanes: EarlierLanes::default(),
             doomed: Vec::new(),
             renames_missing: 0,
             snapshots: Vec::new(),
@@ -656,15 +669,21 @@ impl Boot {
         }
     }
 
-    /// Distributes the write-ahead logs among the shards for replay.
     fn booted(&mut self) {
+        let log = |(wal_id, directory)| EarlierLog { wal_id, directory, lane_generation: None };
+        self.replay(self.wals.iter().cloned().map(log).collect());
+    }
+
+    /// Distributes write-ahead logs among the shards for replay.
+    fn replay(&mut self, logs: Vec<EarlierLog>) {
         let shards = usize::from(self.shards);
-        let mut orders: Vec<Vec<(u64, FileName)>> = vec![Vec::new(); shards];
-        for (index, wal) in self.wals.clone().into_iter().enumerate() {
-            orders[index % shards].push(wal);
+        let mut orders = vec![Vec::new(); shards];
+        for (index, log) in logs.into_iter().enumerate() {
+            orders[index % shards].push(log);
         }
-        for (shard, directories) in (0..self.shards).zip(orders) {
-            self.outputs.push_back(BootOutput::Replay { shard: ShardId::new(shard), directories });
+        self.replays_missing = self.shards;
+        for (shard, logs) in (0..self.shards).zip(orders) {
+            self.outputs.push_back(BootOutput::Replay { shard: ShardId::new(shard), logs });
         }
     }
 
@@ -690,7 +709,8 @@ impl Boot {
     }
 
     fn remove_wals(&mut self) {
-        for path in std::mem::take(&mut self.doomed) {
+        // The claims on earlier lanes are durably gone now, so the lanes need no rename.
+        for path in std::mem::take(&mut self.doomed).into_iter().chain(self.earlier_lanes()) {
             self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
     }

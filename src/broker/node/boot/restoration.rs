@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::{Boot, BootOutput, FoundDirectory, WAL_DIRECTORY};
 use crate::balance::home;
 use crate::formats::VERSION;
+use crate::io::DiskError;
 use crate::metadata::{Image, JournalEntry};
 use crate::node::JournalStart;
 use crate::planted::{Bug, planted};
@@ -28,13 +29,18 @@ impl Boot {
 
     /// Takes the write-ahead logs that one shard has read. After the last shard, restores the
     /// metadata image from them.
-    pub fn replayed(&mut self, now: Now, logs: Vec<(u64, Replayed)>) {
+    pub fn replayed(&mut self, now: Now, logs: Vec<(u64, Result<Replayed, DiskError>)>) {
         self.replayed.extend(logs);
         self.replays_missing -= 1;
         if self.replays_missing > 0 {
             return;
         }
-        let mut sources = match Sources::of(std::mem::take(&mut self.replayed), now) {
+        let logs = std::mem::take(&mut self.replayed);
+        if self.lanes.is_reading() {
+            return self.lanes_replayed(now, logs);
+        }
+        let logs = logs.into_iter().map(|(id, log)| (id, log.expect("an error ends the start")));
+        let mut sources = match Sources::of(logs.collect(), now) {
             Ok(sources) => sources,
             Err(damaged) => return self.fail(damaged),
         };
@@ -58,7 +64,7 @@ impl Boot {
     }
 
     /// Checks that the restored image knows every topic that has records in the write-ahead logs,
-    /// then starts inspecting the partition directories.
+    /// then reads the lanes.
     fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
         let lost = sources
             .partitions
@@ -75,7 +81,7 @@ impl Boot {
             return self.refuse_member_directory();
         }
         match self.check_directories() {
-            Ok(()) => self.survey(image, sources),
+            Ok(()) => self.read_lanes(image, sources),
             Err(problem) => self.fail(problem),
         }
     }
@@ -115,6 +121,7 @@ impl Boot {
         let logs_bytes = sources.logs_bytes / u64::from(self.shards);
         let share = || Sources { logs_bytes, ..Sources::default() };
         let mut shares: Vec<Sources> = (0..self.shards).map(|_| share()).collect();
+        shares[0].lanes = self.claims_to_keep(sources.lanes);
         for (id, source) in sources.partitions {
             shares[home(id, self.shards).index()].partitions.insert(id, source);
         }

@@ -139,7 +139,7 @@ impl Balancing {
             at: now.instant,
             thread,
             served_bytes: store.served_bytes(),
-            commit_nanos: store.figures().commit_time.sum_nanos(),
+            commit_nanos: store.figures().committing_nanos,
             shortages: store.figures().shortages,
         };
         let load = ShardLoad {

@@ -20,9 +20,9 @@ pub(in crate::shard) struct ShardHealth {
     /// While the broker has no controller session: when the session lapsed, and when the next check
     /// of the followers is due.
     lapse: Option<(Instant, Instant)>,
-    /// While appends wait for the disk: the last durable write-ahead log entry, and the time at
-    /// which the disk counts as stalled if no later entry has become durable.
-    awaited: Option<(Lsn, Instant)>,
+    /// While appends wait for the disk: the slowest write-ahead log with its last durable entry,
+    /// and the time at which the disk counts as stalled if no later entry has become durable.
+    awaited: Option<((u64, Lsn), Instant)>,
     is_stalled: bool,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
@@ -71,7 +71,7 @@ impl ShardHealth {
             return;
         };
         let (limit, store) = (settings.session_timeout * STALL_SESSIONS, &parts.store);
-        let durable = store.wal().durable_lsn();
+        let durable = store.commit_progress();
         let unchanged = self.awaited.filter(|(before, _)| *before == durable);
         self.awaited = store
             .awaits_disk()

@@ -18,6 +18,7 @@ impl Busy {
         let slot = world.add_partition();
         world.settle();
         world.store.config.checkpoint_bytes = WAL_BYTES_MAX / 8;
+        world.store.config.first_checkpoint_bytes = WAL_BYTES_MAX / 8;
         // Of six 1 KiB batches per turn, one then bypasses the write-ahead log. That batch alone is
         // below this threshold, so it does not get a segment sync.
         world.store.config.group_bytes_min = 1200;
@@ -68,17 +69,17 @@ fn what_comes_during_a_commit_is_written_to_its_segment_only() {
             busy.turn();
         }
     }
-    let (commits, device_bytes) = busy.end(200).store.wal.written();
+    let (commits, device_bytes) = busy.end(200).store.wal().written();
     assert!(commits > 20, "{commits}");
     assert!(device_bytes < 200 * value.len() as u64 / 2, "{device_bytes}");
 }
 
 const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
 
-/// A store with two disks, in which appends of 16 KiB bypass the write-ahead log.
+/// A store with two disks and no lanes, in which appends of 16 KiB bypass the write-ahead log.
 fn with_two_disks() -> Busy {
     let mut world = World::new_store();
-    world.has_two_devices = true;
+    (world.has_two_devices, world.store.config.lane_spare_bytes) = (true, None);
     let other = LogDirectory { index: 1, id: OTHER_DISK, path: FileName::new("b") };
     world.store.open(world.now, vec![LogDirectory::only("data"), other]);
     world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
@@ -101,7 +102,7 @@ fn batches_that_are_worth_a_sync_are_written_once_on_every_disk() {
             }
             (0..2).for_each(|_| busy.turn());
         }
-        let (_, logged_bytes) = busy.end(100).store.wal.written();
+        let (_, logged_bytes) = busy.end(100).store.wal().written();
         assert!(logged_bytes < 400 * value.len() as u64 * 15 / 100, "{logged_bytes}");
     }
 }
@@ -214,7 +215,7 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     for sequence in 0..6000 {
         busy.append(9, sequence, &value);
         bypassed += u32::from(busy.world.store.bypass.has(busy.slot));
-        live_bytes = live_bytes.max(busy.world.store.wal.live_bytes());
+        live_bytes = live_bytes.max(busy.world.store.wal().live_bytes());
         if sequence % 6 == 5 {
             busy.turn();
         }
@@ -245,8 +246,8 @@ fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     }
     let store = &mut busy.world.store;
     let commit_bytes = store.config.wal.commit_bytes_max;
-    assert!(!store.has_state_room(commit_bytes, false), "what is left is for checkpoints");
-    assert!(store.has_state_room(commit_bytes, true));
+    assert!(!store.has_state_room(0, commit_bytes, false), "what is left is for checkpoints");
+    assert!(store.has_state_room(0, commit_bytes, true));
     busy.stalled = None;
     for _ in 0..2000 {
         busy.append(9, appended, &[7; KIB]);

@@ -2,6 +2,7 @@
 
 mod bypass;
 mod following;
+mod lanes;
 mod moves;
 mod overload;
 mod pacing;
@@ -20,7 +21,7 @@ use crate::types::{
     LeaderEpoch, Lsn, Offset, PartitionIndex, PartitionSequence, Position, ProducerEpoch,
     ProducerId, Timestamp, Uuid,
 };
-use crate::wal::{EntryKind, EntryMeta, ReplayedEntry, Urgency};
+use crate::wal::{EntryKind, EntryMeta, ReplayedEntry, Urgency, Wal};
 
 const KIB: usize = 1 << 10;
 const TOTAL_BYTES: u64 = 1 << 40;
@@ -78,6 +79,7 @@ impl World {
         };
         let config = StoreConfig {
             wal_parent: root.join("wal"),
+            lane_spare_bytes: Some(512 << 10),
             wal_id: 1,
             shard: ShardId::FIRST,
             wal,
@@ -85,6 +87,7 @@ impl World {
             background_piece_bytes: 0,
             tail_bytes_max: 1 << 20,
             checkpoint_bytes: 1 << 30,
+            first_checkpoint_bytes: 1 << 30,
             checkpoint_interval: Duration::from_secs(3600),
             reserve_bytes: 1 << 20,
             producer_expiry: Duration::from_secs(86_400),
@@ -260,7 +263,7 @@ fn full() -> (World, u32) {
     let slot = world.add_partition();
     // Enough for appends, too little for another file of the write-ahead log.
     world.look_at_the_device(2 << 20);
-    while world.store.wal.has_room(4 * KIB, Urgency::Ordinary) {
+    while world.store.lanes.first.wal.has_room(4 * KIB, Urgency::Ordinary) {
         let _ = world.store.log_metadata(&[7; 4 * KIB]);
         world.settle();
     }
@@ -304,7 +307,10 @@ fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
     }
     assert!(appended.contains(&0), "{appended:?}");
     let urgency = Urgency::MakesRoom;
-    assert!(world.store.wal.has_room(KIB, urgency), "what would free space can still be logged");
+    assert!(
+        world.store.lanes.first.wal.has_room(KIB, urgency),
+        "what would free space can still be logged"
+    );
     world.look_at_the_device(1 << 30);
     for (slot, sequence) in slots.iter().zip(appended) {
         world.append_with_patience(*slot, sequence, 3000).unwrap();
@@ -566,11 +572,15 @@ fn appends_get_what_earlier_logs_left_until_a_start_has_drained_them() {
         [(0, true), (WAL_BYTES_MAX - 32 * KIB as u64, true), (WAL_BYTES_MAX, false)]
     {
         let mut world = World::starting(logs_bytes);
-        assert_eq!(world.store.wal.has_room(KIB, Urgency::Ordinary), room, "{logs_bytes}");
-        assert!(world.store.wal.has_room(KIB, Urgency::MakesRoom));
+        assert_eq!(
+            world.store.lanes.first.wal.has_room(KIB, Urgency::Ordinary),
+            room,
+            "{logs_bytes}"
+        );
+        assert!(world.store.lanes.first.wal.has_room(KIB, Urgency::MakesRoom));
         world.store.recovered(&[]);
         world.settle();
-        assert!(world.store.wal.has_room(KIB, Urgency::Ordinary), "drained");
+        assert!(world.store.lanes.first.wal.has_room(KIB, Urgency::Ordinary), "drained");
     }
 }
 

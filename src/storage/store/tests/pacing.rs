@@ -31,6 +31,7 @@ impl Paced {
             group_bytes_min: ALWAYS_LOGGED,
             tail_bytes_max: 64 << 20,
             checkpoint_bytes: 1 << 20,
+            first_checkpoint_bytes: 1 << 20,
             wal: WalLimits {
                 bytes_max: 8 << 20,
                 first_file_bytes: 256 << 10,
@@ -75,7 +76,7 @@ impl Paced {
     fn produce_until_held(&mut self) {
         let is_held = (0..5000).any(|_| {
             self.produce(1);
-            self.world.store.scheduler.has_waiting()
+            self.world.store.lanes.first.scheduler.has_waiting()
         });
         assert!(is_held);
     }
@@ -118,13 +119,13 @@ fn held_requests_have_a_deadline_when_commits_end() {
     let mut it = Paced::new(PIECE_BYTES);
     it.produce_until_held();
     for _ in 0..10_000 {
-        if it.asked.is_empty() && it.world.store.scheduler.has_waiting() {
+        if it.asked.is_empty() && it.world.store.lanes.first.scheduler.has_waiting() {
             let deadline = it.world.store.deadline().unwrap();
             assert!(deadline.since(it.world.now.instant) <= Duration::from_millis(1));
         }
         it.turn();
     }
-    assert!(!it.world.store.scheduler.has_waiting());
+    assert!(!it.world.store.lanes.first.scheduler.has_waiting());
 }
 
 #[test]
@@ -139,7 +140,7 @@ fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
         }
         it.world.store.end_turn(it.world.now);
         it.world.store.take_requests(&mut it.asked);
-        assert!(!it.world.store.scheduler.has_waiting());
+        assert!(!it.world.store.lanes.first.scheduler.has_waiting());
     }
 }
 

@@ -50,3 +50,23 @@ fn a_segment_is_due_for_compaction_by_its_first_batch() {
         assert_eq!(!world.refused.is_empty(), is_due, "{millis}");
     }
 }
+
+/// The bytes of write-ahead log files after 768 KiB were appended to one partition.
+fn zeroed_bytes(first_checkpoint_bytes: u64) -> u64 {
+    let mut world = World::starting(0);
+    world.store.recovered(&[]);
+    world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    world.store.config.first_checkpoint_bytes = first_checkpoint_bytes;
+    let slot = world.add_partition();
+    for sequence in 0..192 {
+        world.append_with_patience(slot, sequence, 3 * KIB).unwrap();
+        world.settle();
+    }
+    world.store.wal().total_bytes()
+}
+
+#[test]
+fn early_checkpoints_keep_a_new_log_small() {
+    let (early, late) = (zeroed_bytes(64 << 10), zeroed_bytes(1 << 30));
+    assert!(early <= late / 2, "{early} and {late}");
+}

@@ -29,7 +29,7 @@ fn source() -> (World, u32) {
 #[test]
 fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition() {
     let ((mut source, slot), mut target) = (source(), store());
-    let (id, oldest) = (source.store.partition(slot).id, source.store.wal.oldest_generation());
+    let (id, oldest) = (source.store.partition(slot).id, source.store.wal().oldest_generation());
     let room = source.store.transfer_room(slot);
     assert!(target.store.expect_partitions(room, target.now.instant));
     target.store.take_over(SOURCE, vec![source.store.give_away(slot, TARGET)]);
@@ -40,7 +40,7 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
 
     source.store.checkpointer.hurry();
     source.settle();
-    assert_eq!(source.store.wal.oldest_generation(), oldest);
+    assert_eq!(source.store.wal().oldest_generation(), oldest);
 
     // The producer's sequence was transferred too.
     assert_eq!(target.append_of(1, slot, 40, b"next"), Outcome::Pending);
@@ -50,7 +50,7 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     assert!(target.store.may_transfer(slot));
     source.store.forget_departure(id, TARGET);
     source.settle();
-    assert!(source.store.wal.oldest_generation() > oldest);
+    assert!(source.store.wal().oldest_generation() > oldest);
 }
 
 /// The target has two alternating checkpoint files (slots), and startup uses the older one if the

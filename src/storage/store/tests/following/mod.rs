@@ -83,6 +83,7 @@ impl Follower {
         self.store = Store::new(StoreConfig {
             wal_id,
             checkpoint_bytes: 40_000,
+            first_checkpoint_bytes: 40_000,
             reserve_bytes: 256 << 10,
             ..config
         });

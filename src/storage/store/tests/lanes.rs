@@ -1,0 +1,202 @@
+//! Write-ahead logs on a second disk.
+
+use super::*;
+
+const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
+const LANE: Owner = Owner::Lane(1);
+
+/// A store with a partition on each of two disks. One log's writes can be held back.
+struct TwoDisks {
+    world: World,
+    slots: [u32; 2],
+    stalled: Option<Owner>,
+    held: Vec<DiskRequest>,
+}
+
+impl TwoDisks {
+    /// A store whose first entries are not committed yet.
+    fn recovered(free_bytes: u64) -> Self {
+        let mut world = World::new_store();
+        (world.has_two_devices, world.store.config.group_bytes_min) = (true, ALWAYS_LOGGED);
+        world.disk.free.free_bytes = free_bytes;
+        let other = LogDirectory { index: 1, id: OTHER_DISK, path: FileName::new("b") };
+        world.store.open(world.now, vec![LogDirectory::only("data"), other]);
+        world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
+        world.settle();
+        world.store.recovered(&[]);
+        let slots = [(Uuid::ZERO, 0), (OTHER_DISK, 1)]
+            .map(|(disk, number)| world.add_partition_in(disk, number, settings()));
+        Self { world, slots, stalled: None, held: Vec::new() }
+    }
+
+    fn new() -> Self {
+        let mut it = Self::recovered(TOTAL_BYTES);
+        it.settle();
+        it
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..1000 {
+            self.world.store.tick(self.world.now);
+            self.world.store.end_turn(self.world.now);
+            let mut requests = std::mem::take(&mut self.held);
+            self.world.store.take_requests(&mut requests);
+            for request in requests {
+                match Some(Owner::decode(request.owner)) == self.stalled {
+                    true => self.held.push(request),
+                    false => self.world.answer(request),
+                }
+            }
+        }
+    }
+
+    /// Appends a KiB to the partition on a disk, or queues it.
+    fn produce(&mut self, disk: usize, sequence: i32) -> Outcome {
+        let (header, body) = self.world.batch_of(9, sequence, &[7; KIB]);
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let reply = Reply::to_request(ShardId::FIRST, 0, 0);
+        self.world.store.append_or_queue(self.slots[disk], &batch, &body, reply, self.world.now)
+    }
+
+    fn answers(&mut self) -> Vec<Result<i64, AppendError>> {
+        self.settle();
+        let answer = |event| match event {
+            StoreEvent::Appended(_, answer) => Some(answer.map(|it| it.base_offset.get())),
+            _ => None,
+        };
+        self.world.store.events().drain(..).filter_map(answer).collect()
+    }
+
+    /// Answers the held requests with an error.
+    fn fail(&mut self, error: DiskError) {
+        for request in std::mem::take(&mut self.held) {
+            self.world.store.completed(LANE, request.token, Err(error), self.world.now).unwrap();
+        }
+    }
+
+    fn commits(&self) -> Vec<u64> {
+        self.world.store.wals().map(|wal| wal.written().0).collect()
+    }
+}
+
+#[test]
+fn each_disk_commits_the_appends_to_its_partitions() {
+    let mut it = TwoDisks::new();
+    let before = it.commits();
+    for (disk, sequence) in [(1, 0), (1, 1), (0, 0), (1, 2)] {
+        it.produce(disk, sequence);
+        assert_eq!(it.answers(), [Ok(sequence.into())]);
+    }
+    assert_eq!(it.commits(), [before[0] + 1, before[1] + 3]);
+    assert!(it.world.disk.lengths.keys().any(|path| path.starts_with("b/lanes/")));
+}
+
+#[test]
+fn a_lane_acknowledges_nothing_before_its_claim_is_durable() {
+    let mut it = TwoDisks::recovered(TOTAL_BYTES);
+    it.stalled = Some(Owner::Wal);
+    it.produce(1, 0);
+    assert_eq!(it.answers(), []);
+    it.stalled = None;
+    assert_eq!(it.answers(), [Ok(0)]);
+}
+
+#[test]
+fn a_stalled_lane_holds_back_only_its_own_appends_and_keeps_their_order() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(LANE);
+    let outcomes: Vec<_> = (0..60).map(|sequence| it.produce(1, sequence)).collect();
+    assert_eq!(outcomes.last(), Some(&Outcome::NoRoom));
+    assert_eq!(it.answers(), []);
+    let progress = it.world.store.commit_progress();
+
+    assert_eq!(it.produce(0, 0), Outcome::Pending);
+    assert_eq!(it.answers(), [Ok(0)]);
+    assert_eq!(it.world.store.commit_progress(), progress, "the stall stays visible");
+
+    it.stalled = None;
+    assert_eq!(it.answers(), (0..60).map(Ok).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_failed_lane_takes_only_its_directory_offline() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(LANE);
+    it.produce(1, 0);
+    it.settle();
+    it.fail(DiskError::Permission);
+    assert_eq!(it.answers(), [Err(AppendError::Offline)]);
+    assert!(it.world.store.log_directory(OTHER_DISK).is_none() && it.world.store.is_kept());
+    it.produce(0, 0);
+    assert_eq!(it.answers(), [Ok(0)]);
+}
+
+#[test]
+fn a_lane_without_space_delays_no_deletion() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(LANE);
+    it.produce(1, 0);
+    it.settle();
+    it.fail(DiskError::Full);
+    let id = it.world.store.partition(it.slots[1]).id;
+    it.world.store.remove(id, it.world.now);
+    assert_eq!(it.answers(), [Err(AppendError::NotHere)]);
+    assert!(!it.world.store.is_removing());
+}
+
+#[test]
+fn appends_are_refused_if_they_would_wait_for_a_lane_without_space() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(LANE);
+    it.produce(1, 0);
+    it.settle();
+    it.fail(DiskError::Full);
+    // The release of the reserve allows one more attempt.
+    it.settle();
+    it.fail(DiskError::Full);
+    (0..2000).for_each(|sequence| _ = it.produce(0, sequence));
+    let answers = it.answers();
+    assert_eq!((answers.len(), answers[0]), (2000, Ok(0)));
+    assert!(answers.contains(&Err(AppendError::StorageFull)));
+}
+
+#[test]
+fn a_disk_without_room_for_a_lane_uses_the_first_log() {
+    let mut it = TwoDisks::recovered((3 << 20) + (256 << 10));
+    it.produce(1, 0);
+    assert_eq!(it.answers(), [Ok(0)]);
+    assert_eq!(it.commits().len(), 1);
+}
+
+#[test]
+fn a_lane_recycles_its_files_within_its_share_of_the_limit() {
+    let mut it = TwoDisks::new();
+    for round in 0..20 {
+        let sequences = round * 100..(round + 1) * 100;
+        sequences.clone().for_each(|sequence| _ = it.produce(1, sequence));
+        assert_eq!(it.answers(), sequences.map(|it| Ok(it.into())).collect::<Vec<_>>());
+    }
+    let lane = it.world.store.wals().last().unwrap();
+    assert!(lane.written().1 > 2 * WAL_BYTES_MAX && lane.total_bytes() < WAL_BYTES_MAX * 3 / 4);
+}
+
+#[test]
+fn a_moved_partition_changes_to_the_log_of_its_new_disk() {
+    let mut it = TwoDisks::new();
+    for (disk, target) in [(0, OTHER_DISK), (1, Uuid::ZERO)] {
+        let id = it.world.store.partition(it.slots[disk]).id;
+        it.produce(disk, 0);
+        it.settle();
+        it.world.store.want_move(id, Some(target));
+        it.settle();
+        assert_eq!(it.world.store.undecided_move(), Some((id, target)));
+        it.world.store.end_move(true, it.world.now);
+        assert_eq!(it.answers(), [Ok(0)]);
+        let before = it.commits();
+        it.produce(disk, 1);
+        assert_eq!(it.answers(), [Ok(1)]);
+        let grown: Vec<_> =
+            it.commits().iter().zip(before).map(|(now, then)| *now > then).collect();
+        assert_eq!(grown, [disk == 1, disk == 0]);
+    }
+}
