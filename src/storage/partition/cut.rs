@@ -201,7 +201,8 @@ impl Partition {
         if !planted(Bug::KeepTruncatedProducers) {
             self.producers.truncate(found.offset, found.producers, now);
         }
-        let shortening = self.log.truncate(found.kept, self.producers.snapshot(), chunks);
+        let snapshot = self.producers.segment_snapshot(self.settings.tiering);
+        let shortening = self.log.truncate(found.kept, snapshot, chunks);
         let end = self.log.end_offset();
         (self.end.offset, self.end.place) = (end, self.log.end());
         self.durable_end = self.end;

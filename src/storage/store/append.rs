@@ -551,7 +551,7 @@ impl Store {
         let (producers, header) = (&partition.producers, &prepared.header);
         // A new segment gets a producer snapshot even if there are no producers. Without one, a
         // truncation would have to scan earlier segments to rebuild the producer state.
-        let snapshot = || Some(producers.snapshot());
+        let snapshot = || Some(producers.segment_snapshot(partition.settings.tiering));
         let filled = partition.log.append(
             prepared.place,
             header,

@@ -341,7 +341,7 @@ impl Store {
         let slots: Vec<u32> = self.slots_in_order();
         for slot in &slots {
             let partition = &mut self.partitions[*slot as usize];
-            let snapshot = partition.producers.snapshot();
+            let snapshot = partition.producers.segment_snapshot(partition.settings.tiering);
             let snapshot = (!partition.producers.is_empty()).then_some(snapshot);
             let mut queue = DiskQueue::new(Owner::Log(*slot).encode(), &mut self.requests);
             partition.log.stop(snapshot, &mut queue);

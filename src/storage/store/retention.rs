@@ -187,7 +187,7 @@ impl Store {
     pub(super) fn end_active(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
         let before = partition.log.unreserved_bytes();
-        let snapshot = Some(partition.producers.snapshot());
+        let snapshot = Some(partition.producers.segment_snapshot(partition.settings.tiering));
         let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
         partition.log.end_active(snapshot, &mut queue);
         let space = self.directories.space_of(partition.log.log_directory());

@@ -1,7 +1,12 @@
 //! Kafka's `.snapshot` file: the producers at the start of a segment, each with its last batch. The
 //! file has a version, a CRC-32C, the number of entries, then the entries; all big-endian.
+//!
+//! In a tiered log, entries for a producer's earlier batches precede that for its last one. A replica
+//! that begins after the uploaded records has no other way to recognize their retries. Kafka would
+//! read only the last entry.
 
-use super::{ProducerBatch, ProducerEntry, Producers};
+use super::{BATCHES_MAX, ProducerBatch, ProducerEntry, Producers};
+use crate::config::TierMode;
 use crate::record::crc32c;
 use crate::types::{Now, Offset, ProducerEpoch, ProducerId, Timestamp};
 
@@ -9,21 +14,34 @@ const VERSION: i16 = 1;
 
 impl Producers {
     pub fn snapshot(&self) -> Vec<u8> {
-        let count = i32::try_from(self.entries.len()).expect("fewer producers than 2^31");
-        let mut entries = count.to_be_bytes().to_vec();
+        self.snapshot_of_last(1)
+    }
+
+    /// The snapshot for the end of a segment.
+    pub fn segment_snapshot(&self, tiering: TierMode) -> Vec<u8> {
+        self.snapshot_of_last(if tiering.is_on() { BATCHES_MAX } else { 1 })
+    }
+
+    fn snapshot_of_last(&self, batches_max: usize) -> Vec<u8> {
+        let (mut count, mut entries) = (0_i32, vec![0; size_of::<i32>()]);
         for (id, entry) in self.sorted() {
-            let (sequence, offset, delta) = entry.batches.last().map_or((-1, -1, 0), |last| {
-                (last.last_sequence, last.last_offset.get(), last.offset_delta())
-            });
-            entries.extend(id.get().to_be_bytes());
-            entries.extend(entry.epoch.get().to_be_bytes());
-            entries.extend(sequence.to_be_bytes());
-            entries.extend(offset.to_be_bytes());
-            entries.extend(delta.to_be_bytes());
-            entries.extend(entry.last_timestamp.get().to_be_bytes());
-            entries.extend(entry.coordinator_epoch.to_be_bytes());
-            entries.extend(entry.transaction_first_offset.map_or(-1, Offset::get).to_be_bytes());
+            let kept = &entry.batches[entry.batches.len().saturating_sub(batches_max)..];
+            let batches =
+                kept.iter().map(|it| (it.last_sequence, it.last_offset.get(), it.offset_delta()));
+            for (sequence, offset, delta) in batches.chain(kept.is_empty().then_some((-1, -1, 0))) {
+                entries.extend(id.get().to_be_bytes());
+                entries.extend(entry.epoch.get().to_be_bytes());
+                entries.extend(sequence.to_be_bytes());
+                entries.extend(offset.to_be_bytes());
+                entries.extend(delta.to_be_bytes());
+                entries.extend(entry.last_timestamp.get().to_be_bytes());
+                entries.extend(entry.coordinator_epoch.to_be_bytes());
+                entries
+                    .extend(entry.transaction_first_offset.map_or(-1, Offset::get).to_be_bytes());
+                count += 1;
+            }
         }
+        entries[..size_of::<i32>()].copy_from_slice(&count.to_be_bytes());
         [&VERSION.to_be_bytes()[..], &crc32c(&entries).to_be_bytes(), &entries].concat()
     }
 
@@ -37,7 +55,11 @@ impl Producers {
         let mut producers = Self::default();
         for _ in 0..u32::from_be_bytes(take(rest)?) {
             let id = ProducerId::new(i64::from_be_bytes(take(rest)?));
-            producers.restore(id, entry(rest, now)?).ok()?;
+            let mut entry = entry(rest, now)?;
+            if let Some(earlier) = producers.entries.get(&id) {
+                entry.batches.insert_from_slice(0, &earlier.batches);
+            }
+            producers.restore(id, entry).ok()?;
         }
         rest.is_empty().then_some(producers)
     }
@@ -69,4 +91,29 @@ fn entry(rest: &mut &[u8], now: Now) -> Option<ProducerEntry> {
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     rest.split_off(..N)?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Instant;
+
+    #[test]
+    fn the_snapshot_of_a_tiered_log_has_all_batches_that_may_be_retried() {
+        let (id, now) = (ProducerId::new(7), Now::new(Instant::new(0), Timestamp::new(0)));
+        let batch = |number: i32| ProducerBatch {
+            first_sequence: 2 * number,
+            last_sequence: 2 * number + 1,
+            last_offset: Offset::new(i64::from(10 * number + 1)),
+            timestamp: Timestamp::new(0),
+        };
+        let mut written = entry(&mut &[0; 38][..], now).unwrap();
+        written.batches = (0..5).map(batch).collect();
+        let mut producers = Producers::default();
+        producers.restore(id, written).unwrap();
+        for (tiering, first) in [(TierMode::Uploading, 0), (TierMode::default(), 4)] {
+            let read = Producers::from_snapshot(&producers.segment_snapshot(tiering), now).unwrap();
+            assert_eq!(read.entries[&id].batches[..], Vec::from_iter((first..5).map(batch)));
+        }
+    }
 }
