@@ -131,6 +131,27 @@ fn a_failed_lane_takes_only_its_directory_offline() {
     assert_eq!(it.answers(), [Ok(0)]);
 }
 
+/// The failed commit may have held the only new copy of a block that an older log has.
+#[test]
+fn no_log_frees_a_file_until_the_partitions_of_a_failed_lane_are_archived() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(LANE);
+    it.produce(1, 0);
+    it.settle();
+    it.fail(DiskError::Permission);
+    it.stalled = Some(Owner::Archive);
+    (0..150).for_each(|sequence| _ = it.produce(0, sequence));
+    it.settle();
+    let oldest = it.world.store.wal().oldest_generation();
+    for (stalled, frees) in [(Some(Owner::Archive), false), (None, true)] {
+        it.stalled = stalled;
+        it.settle();
+        it.world.store.checkpointer.hurry();
+        it.settle();
+        assert_eq!(it.world.store.wal().oldest_generation() > oldest, frees);
+    }
+}
+
 #[test]
 fn a_lane_without_space_delays_no_deletion() {
     let mut it = TwoDisks::new();
