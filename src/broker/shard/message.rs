@@ -80,7 +80,7 @@ pub enum Message {
         /// For each write-ahead log of an earlier run, its id and the position up to which its
         /// entries were trusted.
         fences: Arc<[(u64, Lsn)]>,
-        /// The usable log directories, starting with the one that holds the write-ahead logs.
+        /// The usable log directories, starting with the one that holds the checkpoints.
         directories: Arc<[FoundDirectory]>,
     },
     /// The sender has recovered its partitions, and its write-ahead log is open.

@@ -105,7 +105,7 @@ pub struct ShardConfig {
     pub shards: u16,
     pub settings: Arc<BrokerSettings>,
     pub identity: Identity,
-    /// The first log directory, which also holds the write-ahead logs and the metadata. Must exist.
+    /// The first log directory, which also holds the checkpoints and the metadata. Must exist.
     pub root: FileName,
     /// The other log directories. They need not exist.
     pub log_directories: Vec<FileName>,

@@ -24,7 +24,7 @@ const NOT_ALONE: &str = "not started: with these settings a new node would serve
 pub(super) struct Start {
     pub(super) settings: Arc<BrokerSettings>,
     pub(super) notices: Vec<String>,
-    /// The configured path of the log directory that holds the write-ahead logs.
+    /// The configured path of the log directory that holds the checkpoints.
     pub(super) root: String,
     /// The remaining log directories.
     pub(super) others: Vec<String>,

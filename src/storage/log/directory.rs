@@ -6,7 +6,7 @@ use crate::types::Uuid;
 /// One of the broker's `log.dirs` that is available in this run. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirectory {
-    /// Position among the log directories. The first also holds the write-ahead logs and the
+    /// Position among the log directories. The first also holds the checkpoints and the
     /// metadata.
     pub index: usize,
     /// The directory id from `meta.properties`.

@@ -1,5 +1,5 @@
-//! Detects that the write-ahead log's disk is the store's bottleneck. Partitions on other disks
-//! then bypass that log even with smaller batches, to relieve it.
+//! Detects that the first write-ahead log is the store's bottleneck. Partitions on disks without a
+//! lane then bypass that log even with smaller batches, to relieve it.
 
 use core::time::Duration;
 
