@@ -50,18 +50,25 @@ pub fn with_defaults<'a>(options: &[&'a str]) -> Vec<&'a str> {
     all
 }
 
-/// A loopback address that no other call in this process returns. The port is below the kernel's
-/// ephemeral range, so no outgoing connection takes it while its broker is down.
-pub fn free_address() -> SocketAddr {
+/// The first of `count` consecutive free ports that no other call in this process returns. They are
+/// below the kernel's ephemeral range, so no outgoing connection takes one while its broker is down.
+pub fn free_ports(count: u16) -> u16 {
+    const FIRST: u32 = 20_000;
     const PORTS: u32 = 12_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
+    let count = u32::from(count);
     // Processes that run at the same time start far from each other.
-    let first = std::process::id() % PORTS * 1009;
-    let candidates = (0..PORTS).map(|_| {
-        let port = 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS;
-        SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16))
-    });
-    candidates.into_iter().find(|address| TcpListener::bind(address).is_ok()).expect("a free port")
+    let start = std::process::id() % PORTS * 1009;
+    let is_free = |at: u32| TcpListener::bind((Ipv4Addr::LOCALHOST, (FIRST + at) as u16)).is_ok();
+    let mut candidates =
+        (0..PORTS / count).map(|_| (start + NEXT.fetch_add(count, Ordering::Relaxed)) % PORTS);
+    let found = candidates.find(|&at| at + count <= PORTS && (at..at + count).all(is_free));
+    (FIRST + found.expect("free ports")) as u16
+}
+
+/// A loopback address with a port of [`free_ports`].
+pub fn free_address() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, free_ports(1)).into()
 }
 
 /// Converts an error to the `String` that failures have in these tests.

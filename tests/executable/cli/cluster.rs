@@ -2,11 +2,12 @@
 //! shrinks again.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use millstream_testing::broker::free_ports;
 use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream, wait};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
@@ -60,13 +61,6 @@ fn await_sum(nodes: &[Node], metric: &str, expected: u32) {
     until(sum, |sum| *sum == f64::from(expected));
 }
 
-/// The first of 300 consecutive free ports at or above `from`, below the kernel's ephemeral range.
-pub(super) fn free_ports(from: u16) -> u16 {
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let first = from + (std::process::id() % 10) as u16 * 300;
-    (first..30_000).step_by(300).find(|base| (*base..base + 300).all(is_free)).unwrap()
-}
-
 #[test]
 fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     let mut first = Node::start_with(&words(SMALL));
@@ -76,7 +70,7 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     run(&first, "groups reset-offsets g --topic t --to beginning --execute");
     has(&first.refuse(&words("topics alter t -r 3")), "needs 3 brokers, and has 1");
     first.stop();
-    let base = free_ports(12_000);
+    let base = free_ports(3);
     let line = format!("serve --node-id 1 --join 127.0.0.1:{base} -d {}", first.data().display());
     has(&failure(millstream(&words(&line))), "make it the first node with --cluster");
     let listen = |node: u16| format!("{SMALL} --controller-listen 127.0.0.1:{}", base + node - 1);
@@ -319,7 +313,7 @@ fn lose_the_majority([node, second, _]: &mut [Node; 3]) {
 
 #[test]
 fn a_development_cluster_starts_and_ends_with_one_signal() {
-    let (scratch, port) = (Folder::temporary(), free_ports(16_000));
+    let (scratch, port) = (Folder::temporary(), free_ports(300));
     let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.path().display());
     // `timeout` forwards signals, and stops the cluster if this test fails.
     let mut dev = Command::new("timeout");

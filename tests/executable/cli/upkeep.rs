@@ -3,13 +3,14 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
+use millstream_testing::broker::free_ports;
 use millstream_testing::command::{finish, wait};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 use serde_json::{Value, json};
 
 use super::balancing::Load;
-use super::cluster::{column, free_ports, has, run, status, until, words};
+use super::cluster::{column, has, run, status, until, words};
 
 /// The exit code of `cluster doctor`, and its findings as `check: finding`. The machine's disk may
 /// be nearly full and its cores busy, so those findings are left out.
@@ -34,7 +35,7 @@ fn await_findings(node: &Node, expected: &[&str]) {
 
 #[test]
 fn a_cluster_is_examined_balanced_rested_and_shrunk() {
-    let base = free_ports(20_000);
+    let base = free_ports(3);
     let join = [0, 1, 2].map(|at| format!("127.0.0.1:{}", base + at)).join(",");
     let options = |node: u16| {
         let first = if node == 1 { "--cluster".to_owned() } else { format!("--join {join}") };

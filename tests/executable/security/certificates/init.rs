@@ -1,12 +1,11 @@
 //! `millstream secure` and `cluster dev --secure`.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use millstream_testing::broker::{Broker, free_address};
+use millstream_testing::broker::{Broker, free_ports};
 use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream};
 use millstream_testing::folder::{Folder, content};
 use rustix::process::{Pid, Signal, kill_process};
@@ -28,16 +27,6 @@ fn run(folder: &Folder, line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The first of four consecutive free ports, all of which other tests then pass over.
-fn free_ports() -> u16 {
-    loop {
-        let ports = [(); 4].map(|()| free_address().port());
-        if ports[0] + 3 == ports[3] {
-            return ports[0];
-        }
-    }
-}
-
 fn serve(folder: &Folder, node: u16) -> Broker {
     let line = format!("serve --strict --config millstream-secure/node-{node}/server.properties");
     Broker::launch(&mut command(folder, &line), None).unwrap().greeted().unwrap()
@@ -45,12 +34,12 @@ fn serve(folder: &Folder, node: u16) -> Broker {
 
 #[test]
 fn init_gives_a_secured_cluster_that_can_grow() {
-    let (folder, port) = (Folder::temporary(), free_ports());
+    let (folder, port) = (Folder::temporary(), free_ports(4));
     let printed = run(&folder, &format!("secure init localhost:{port} --set cores=1"));
     has(&printed, "export MILLSTREAM_PROFILE=admin");
     folder.write("password", "of-alice\n");
     let first = serve(&folder, 1);
-    run(&folder, &format!("secure add-node 127.0.0.1:{}", free_ports()));
+    run(&folder, &format!("secure add-node 127.0.0.1:{}", free_ports(4)));
     let second = serve(&folder, 2);
     run(&folder, "topics create orders --replication-factor 2 --profile admin");
     run(&folder, "users create alice --new-password-file password --profile admin");
@@ -136,12 +125,8 @@ fn inspect_shows_what_a_certificate_maps_to() {
 
 #[test]
 fn a_secured_development_cluster_admits_only_its_admin() {
-    let folder = Folder::temporary();
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    // Below the range of `free_address`, because the second node needs ports as well.
-    let has_room = |port: &u16| (0..4).all(|it| is_free(port + it) && is_free(port + 100 + it));
-    let port =
-        (10_500 + std::process::id() as u16 % 200 * 4..11_800).step_by(4).find(has_room).unwrap();
+    // The second node's ports are 100 above those of the first.
+    let (folder, port) = (Folder::temporary(), free_ports(200));
     // `timeout` forwards signals, and stops the cluster if this test fails.
     let mut dev = Command::new("timeout");
     dev.args(["--foreground", "90"]).arg(binary()).current_dir(folder.path());
