@@ -3,10 +3,13 @@
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use rustix::fs::{Advice, OFlags, fadvise};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::{Trial, Used};
 use crate::Result;
@@ -89,12 +92,36 @@ pub(super) fn write_at_rate(trial: &Trial<'_>, rate: u64, sync: OFlags) -> Resul
     keep_rate(&mut target, trial.time, rate)
 }
 
+/// Like [`write_at_rate`], while a thread on another core wakes up as often, as a client would.
+pub(super) fn write_beside_client(trial: &Trial<'_>, rate: u64) -> Result<Figures> {
+    let allowed = sched_getaffinity(None)?;
+    let mut cores = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core));
+    let (own, other) = cores.next().zip(cores.next()).ok_or("this limit needs two cores")?;
+    let pin = |core| {
+        let mut only = CpuSet::new();
+        only.set(core);
+        sched_setaffinity(None, &only)
+    };
+    let (end, ended) = channel::<()>();
+    let interval = Duration::from_nanos(1_000_000_000 / rate);
+    let client = thread::spawn(move || {
+        pin(other).map(|()| while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {})
+    });
+    pin(own)?;
+    let figures = write_at_rate(trial, rate, DSYNC);
+    drop(end);
+    // Later turns inherit this thread's cores.
+    sched_setaffinity(None, &allowed)?;
+    client.join().expect("the client does not panic")?;
+    figures
+}
+
 fn keep_rate(target: &mut Durable, time: Duration, rate: u64) -> Result<Figures> {
     let (start, used, mut took) = (Instant::now(), Used::now()?, histogram()?);
     let due = |count: u64| start + Duration::from_nanos(count * 1_000_000_000 / rate);
     let mut written = 0;
     while start.elapsed() < time {
-        std::thread::sleep(due(written).saturating_duration_since(Instant::now()));
+        thread::sleep(due(written).saturating_duration_since(Instant::now()));
         let until = (start.elapsed().as_nanos() * u128::from(rate) / 1_000_000_000) as u64 + 1;
         let bytes = (until - written) as usize * RECORD_BYTES;
         target.write(bytes.next_multiple_of(DEVICE_BLOCK_BYTES).min(FILE_BYTES / 4))?;

@@ -30,13 +30,14 @@ pub(crate) struct Trial<'a> {
 
 type Program = fn(&Trial<'_>) -> Result<Figures>;
 
-const PROGRAMS: [(&str, Program); 20] = [
+const PROGRAMS: [(&str, Program); 21] = [
     ("write-16k", |it| disk::write_durably(it.directory, it.time, 16 << 10)),
     ("write-1m", |it| disk::write_durably(it.directory, it.time, 1 << 20)),
     ("write-parallel", parallel::write),
     ("append-parallel", parallel::append),
     ("write-transactions", parallel::commit_transactions),
     ("write-5000", |it| disk::write_at_rate(it, 5_000, DSYNC)),
+    ("write-5000-client", |it| disk::write_beside_client(it, 5_000)),
     ("write-1000", |it| disk::write_at_rate(it, 1_000, DSYNC)),
     ("write-100", |it| disk::write_at_rate(it, 100, DSYNC)),
     ("write-100-sync", |it| disk::write_at_rate(it, 100, OFlags::SYNC)),
