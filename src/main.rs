@@ -1,7 +1,10 @@
 //! The `millstream` binary.
 
+use millstream::runtime::HugePages;
+use mimalloc::MiMalloc;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: HugePages<MiMalloc> = HugePages(MiMalloc);
 
 fn main() -> std::process::ExitCode {
     millstream::cli::run()

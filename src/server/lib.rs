@@ -1,6 +1,7 @@
 //! The broker's I/O: executes the shards' effects and makes no decisions of its own.
 
 mod admin;
+mod allocator;
 mod blocking;
 mod broker;
 mod cached_pages;
@@ -38,6 +39,7 @@ use millstream_storage::{store, tier};
 use millstream_wire::{protocol, types};
 
 pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};
+pub use allocator::HugePages;
 pub use blocking::{for_ring, perform};
 pub use broker::{Broker, StartError, Stopper};
 pub use claim::private_files::{create_directory, restrict_existing};

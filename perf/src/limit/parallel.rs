@@ -8,6 +8,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use millstream::io::{Buffer, CONTIGUOUS_BYTES};
 use millstream::prng::Prng;
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
@@ -101,9 +102,11 @@ impl WritePattern {
     ) -> io::Result<f64> {
         // Random data, like the generator's records, in case the device compresses.
         let mut prng = Prng::new(1);
-        let words = (self.record_bytes + DEVICE_BLOCK_BYTES) / size_of::<u64>();
-        let memory: Vec<u8> = (0..words).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
-        let aligned = &memory[memory.as_ptr().align_offset(DEVICE_BLOCK_BYTES)..];
+        let mut memory = Buffer::contiguous(self.record_bytes.max(CONTIGUOUS_BYTES));
+        while memory.remaining() > 0 {
+            memory.extend(&prng.next_u64().to_le_bytes());
+        }
+        let aligned = memory.filled();
         let start = Instant::now();
         let bytes = thread::scope(|scope| {
             let write = &write;

@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// The unit of direct I/O and of torn writes: 4 KiB on every supported device.
 pub const BLOCK_BYTES: usize = 4096;
 
+/// The alignment of [contiguous buffers](Buffer::contiguous), by which the allocator knows them.
+pub const CONTIGUOUS_BYTES: usize = 1 << 20;
+
 /// Rounds `bytes` down to a multiple of [`BLOCK_BYTES`].
 pub const fn round_down_to_block(bytes: u64) -> u64 {
     bytes & !(BLOCK_BYTES as u64 - 1)
@@ -27,9 +30,9 @@ pub const fn round_up_to_block(bytes: u64) -> u64 {
 /// A block-aligned, zero-initialised allocation, or the allocation of a `Vec`.
 struct Memory {
     start: NonNull<u8>,
-    capacity: usize,
-    /// No [`Buffer`] may have such memory: it is not aligned, and its end is not initialised.
-    is_from_vec: bool,
+    /// A `Vec`'s memory has an alignment of 1. No [`Buffer`] may have it: it is not aligned, and its
+    /// end is not initialised.
+    layout: Layout,
 }
 
 // SAFETY: the memory is plain bytes owned by this value. `Buffer` and `MemoryRange` control all
@@ -39,28 +42,22 @@ unsafe impl Send for Memory {}
 unsafe impl Sync for Memory {}
 
 impl Memory {
-    fn layout(capacity: usize) -> Layout {
-        Layout::from_size_align(capacity, BLOCK_BYTES).expect("a capacity far below isize::MAX")
-    }
-
-    fn new(capacity: usize) -> Self {
-        assert!(capacity > 0 && capacity.is_multiple_of(BLOCK_BYTES));
-        let layout = Self::layout(capacity);
+    /// Allocates at least `capacity` bytes, rounded up to whole blocks.
+    fn new(capacity: usize, alignment: usize) -> Self {
+        let capacity = capacity.max(1).next_multiple_of(BLOCK_BYTES);
+        let layout =
+            Layout::from_size_align(capacity, alignment).expect("a capacity far below isize::MAX");
         // SAFETY: the layout's size is not zero.
         let start = unsafe { alloc_zeroed(layout) };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
-        Self { start, capacity, is_from_vec: false }
+        Self { start, layout }
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        let layout = match self.is_from_vec {
-            true => Layout::array::<u8>(self.capacity).expect("a Vec had it"),
-            false => Self::layout(self.capacity),
-        };
         // SAFETY: allocated with the same layout, and freed only here.
-        unsafe { dealloc(self.start.as_ptr(), layout) }
+        unsafe { dealloc(self.start.as_ptr(), self.layout) }
     }
 }
 
@@ -73,14 +70,25 @@ pub struct Buffer {
 impl Buffer {
     /// An empty buffer of at least `capacity` bytes, rounded up to whole blocks.
     pub fn with_capacity(capacity: usize) -> Self {
-        let blocks = capacity.max(1).div_ceil(BLOCK_BYTES);
-        Self { memory: Arc::new(Memory::new(blocks * BLOCK_BYTES)), len: 0 }
+        Self { memory: Arc::new(Memory::new(capacity, BLOCK_BYTES)), len: 0 }
+    }
+
+    /// Like [`Buffer::with_capacity`], but from [`CONTIGUOUS_BYTES`] on, the binary's allocator puts
+    /// the buffer into huge pages. That makes direct writes faster, and the allocation slower: use
+    /// it for buffers that are reused.
+    pub fn contiguous(capacity: usize) -> Self {
+        let alignment = if capacity >= CONTIGUOUS_BYTES { CONTIGUOUS_BYTES } else { BLOCK_BYTES };
+        Self { memory: Arc::new(Memory::new(capacity, alignment)), len: 0 }
+    }
+
+    pub fn is_contiguous(&self) -> bool {
+        self.memory.layout.align() == CONTIGUOUS_BYTES
     }
 
     /// Turns a range's memory back into an empty buffer, if no other reference to it exists.
     pub fn reuse(range: MemoryRange) -> Option<Self> {
         let mut memory = range.memory;
-        Arc::get_mut(&mut memory).filter(|it| !it.is_from_vec)?;
+        Arc::get_mut(&mut memory).filter(|it| it.layout.align() >= BLOCK_BYTES)?;
         Some(Self { memory, len: 0 })
     }
 
@@ -100,7 +108,7 @@ impl Buffer {
     }
 
     pub fn capacity(&self) -> usize {
-        self.memory.capacity
+        self.memory.layout.size()
     }
 
     /// The number of bytes written so far.
@@ -114,7 +122,7 @@ impl Buffer {
 
     /// The number of bytes that still fit.
     pub fn remaining(&self) -> usize {
-        self.memory.capacity - self.len
+        self.memory.layout.size() - self.len
     }
 
     /// Appends `bytes`.
@@ -229,8 +237,8 @@ impl MemoryRange {
         let end = u32::try_from(bytes.len()).expect("less than 4 GiB");
         let mut bytes = ManuallyDrop::new(bytes);
         let start = NonNull::new(bytes.as_mut_ptr()).expect("it is allocated");
-        let memory = Memory { start, capacity: bytes.capacity(), is_from_vec: true };
-        Self { memory: Arc::new(memory), start: 0, end }
+        let layout = Layout::array::<u8>(bytes.capacity()).expect("the Vec has it");
+        Self { memory: Arc::new(Memory { start, layout }), start: 0, end }
     }
 
     /// Returns a sub-range; `range` is relative to the start of this range.
@@ -253,7 +261,7 @@ impl MemoryRange {
 
     /// The size of the allocation that this range keeps alive.
     pub fn pinned_bytes(&self) -> usize {
-        self.memory.capacity
+        self.memory.layout.size()
     }
 
     /// The total size of the allocations that `ranges` keep alive, counting each allocation once.

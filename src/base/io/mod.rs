@@ -8,7 +8,9 @@ pub use disk::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskRequest, DiskResult, EntryKind,
     FileHandle, FileName, FreeSpace, OpenFile, OpenMode,
 };
-pub use memory::{BLOCK_BYTES, Buffer, MemoryRange, round_down_to_block, round_up_to_block};
+pub use memory::{
+    BLOCK_BYTES, Buffer, CONTIGUOUS_BYTES, MemoryRange, round_down_to_block, round_up_to_block,
+};
 
 #[cfg(feature = "simulation")]
 mod answering;

@@ -159,7 +159,7 @@ impl Probe {
 
 /// Returns random bytes, which a device cannot compress.
 fn noise(len: usize) -> MemoryRange {
-    let (mut buffer, mut dice) = (Buffer::with_capacity(len), Prng::new(7));
+    let (mut buffer, mut dice) = (Buffer::contiguous(len), Prng::new(7));
     while buffer.remaining() > 0 {
         buffer.extend(&dice.next_u64().to_le_bytes());
     }

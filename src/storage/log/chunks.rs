@@ -14,9 +14,13 @@ const SIZES: [usize; 5] = [BLOCK_BYTES, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
 /// limited rate, so fast producers reuse chunks: faulting in a new page costs more than receiving
 /// and writing its bytes.
 const FIRST_BYTES: usize = 64 << 20;
-const GROWTH_BYTES_PER_MILLISECOND: usize = 32 << 10;
+const GROWTH_BYTES_PER_MILLISECOND: usize = 4 << 10;
 /// Longest time over which the in-memory tails can accumulate unused allowance for growth.
 const GROWTH_SAVED_MAX: Duration = Duration::from_secs(1);
+/// Bytes of other chunks that must be taken between two new chunks of the largest size. Those are
+/// in huge pages, each of which is faulted in at once, and partitions with equal loads need their
+/// chunks at the same moment. Without this spacing they would stall the shard together.
+const NEW_LARGEST_SPACING_BYTES: usize = 1 << 20;
 
 /// A chunk size class: an index into `SIZES`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -62,6 +66,8 @@ pub struct Chunks {
     /// `raised_at`.
     allowed_bytes: usize,
     raised_at: Instant,
+    /// What remains of [`NEW_LARGEST_SPACING_BYTES`].
+    spacing_bytes: usize,
 }
 
 impl Chunks {
@@ -76,6 +82,7 @@ impl Chunks {
             numa_node: 0,
             allowed_bytes: FIRST_BYTES,
             raised_at: Instant::new(0),
+            spacing_bytes: 0,
         }
     }
 
@@ -121,18 +128,39 @@ impl Chunks {
     }
 
     /// Returns an empty chunk, even above the limit. Appenders check [`Chunks::has_room`] first.
+    /// Instead of one of the largest size, it may be a size smaller.
     pub fn take(&mut self, size: ChunkSize) -> Buffer {
+        let chunk = match self.reuse(size) {
+            Some(chunk) => chunk,
+            None if size < ChunkSize::LARGEST => Buffer::with_capacity(size.bytes()),
+            None => return self.take_new_largest(),
+        };
         self.bytes_used += size.bytes();
-        if let Some(buffer) = self.free[usize::from(size.0)].pop() {
-            self.free_bytes -= buffer.capacity();
-            return buffer;
+        self.spacing_bytes = self.spacing_bytes.saturating_sub(size.bytes());
+        chunk
+    }
+
+    fn reuse(&mut self, size: ChunkSize) -> Option<Buffer> {
+        if self.free[usize::from(size.0)].is_empty() {
+            self.collect();
         }
-        self.collect();
-        if let Some(buffer) = self.free[usize::from(size.0)].pop() {
-            self.free_bytes -= buffer.capacity();
-            return buffer;
+        let chunk = self.free[usize::from(size.0)].pop()?;
+        self.free_bytes -= size.bytes();
+        Some(chunk)
+    }
+
+    fn take_new_largest(&mut self) -> Buffer {
+        let (bytes, smaller) = (ChunkSize::LARGEST.bytes(), ChunkSize(ChunkSize::LARGEST.0 - 1));
+        if self.spacing_bytes > 0 {
+            return self.take(smaller);
         }
-        Buffer::with_capacity(size.bytes())
+        // The new chunk replaces smaller ones that stood in for it. They would fill the free lists.
+        for _ in 0..bytes / smaller.bytes() {
+            drop(self.reuse(smaller));
+        }
+        self.bytes_used += bytes;
+        self.spacing_bytes = NEW_LARGEST_SPACING_BYTES;
+        Buffer::contiguous(bytes)
     }
 
     /// Adds chunks that were transferred from another shard to this pool's usage.
@@ -211,6 +239,21 @@ mod tests {
         let bytes = |bytes| ChunkSize::filled_by(bytes).bytes();
         assert_eq!((bytes(0), bytes(5000), bytes(16 << 10)), (4096, 4096, 16 << 10));
         assert_eq!((bytes((1 << 20) - 1), bytes(90 << 20)), (256 << 10, 1 << 20));
+    }
+
+    #[test]
+    fn new_huge_pages_are_spaced_out_until_all_chunks_have_them() {
+        let mut chunks = Chunks::new(1 << 30);
+        let mut contiguous_per_round = Vec::new();
+        for _ in 0..10 {
+            let taken = [(); 16].map(|()| chunks.take(ChunkSize::LARGEST));
+            assert_eq!(chunks.bytes_used(), taken.iter().map(Buffer::capacity).sum::<usize>());
+            contiguous_per_round.push(taken.iter().filter(|it| it.is_contiguous()).count());
+            taken.into_iter().for_each(|chunk| chunks.give(chunk, 0));
+            chunks.collect();
+        }
+        assert_eq!(contiguous_per_round[0], 4);
+        assert_eq!((contiguous_per_round[9], chunks.free_bytes), (16, 16 << 20));
     }
 
     #[test]

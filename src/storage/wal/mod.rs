@@ -20,8 +20,8 @@ use self::entry::{COMMIT_HEADER_BYTES, Commit, FileIdentity, entry_bytes, entry_
 use self::files::{Files, Place};
 use self::token::{Token, TokenKind};
 use crate::io::{
-    BLOCK_BYTES, Buffer, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName,
-    MemoryRange,
+    BLOCK_BYTES, Buffer, CONTIGUOUS_BYTES, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle,
+    FileName, MemoryRange,
 };
 use crate::types::Lsn;
 
@@ -39,6 +39,9 @@ pub const UNFINISHED_SUFFIX: &str = ".tmp";
 const STAGES_MAX: usize = 2;
 /// Size of a commit that holds one copy of a segment's partial last block, including headers.
 const CARRIED_BYTES: u64 = 2 * BLOCK_BYTES as u64;
+/// From the first commit of this size on, commits are staged in contiguous buffers. Those take
+/// their whole memory at once, which a log with small commits would never use.
+const LARGE_COMMIT_BYTES: usize = 128 << 10;
 
 /// Size limits of a WAL, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,6 +101,7 @@ pub struct Wal {
     stages: VecDeque<Stage>,
     in_flight: Option<InFlight>,
     spare: Vec<Buffer>,
+    has_large_commits: bool,
     next_lsn: Lsn,
     durable_lsn: Lsn,
     /// The commit size that files must be able to hold: the usual maximum, or the largest commit
@@ -125,6 +129,7 @@ impl Wal {
             stages: VecDeque::new(),
             in_flight: None,
             spare: Vec::new(),
+            has_large_commits: false,
             next_lsn: Lsn::new(1),
             durable_lsn: Lsn::new(0),
             wanted_bytes: limits.commit_bytes_max as u64,
@@ -380,7 +385,11 @@ impl Wal {
     fn spare_buffer(&mut self, bytes: usize) -> Buffer {
         let found = self.spare.iter().position(|buffer| buffer.capacity() >= bytes);
         let found = found.map(|index| self.spare.swap_remove(index));
-        found.unwrap_or_else(|| Buffer::with_capacity(bytes.max(self.usual_buffer_bytes())))
+        let usual = self.usual_buffer_bytes();
+        found.unwrap_or_else(|| match self.has_large_commits && bytes <= usual {
+            true => Buffer::contiguous(usual),
+            false => Buffer::with_capacity(bytes.max(usual)),
+        })
     }
 
     fn usual_buffer_bytes(&self) -> usize {
@@ -497,8 +506,10 @@ impl Wal {
         assert!(last_lsn > self.durable_lsn);
         self.durable_lsn = last_lsn;
         let usual = self.usual_buffer_bytes().next_multiple_of(BLOCK_BYTES);
+        self.has_large_commits |= bytes.len() >= LARGE_COMMIT_BYTES && usual >= CONTIGUOUS_BYTES;
         if let Some(buffer) = Buffer::reuse(bytes)
             && buffer.capacity() == usual
+            && buffer.is_contiguous() == self.has_large_commits
             && self.spare.len() <= STAGES_MAX
         {
             self.spare.push(buffer);

@@ -97,5 +97,5 @@ fn fast_producers_reuse_chunks_and_slow_ones_keep_their_records_in_memory() {
         let fast = tail_bytes_after(partitions, Duration::from_millis(1));
         assert!((64 * MIB..96 * MIB).contains(&fast), "{partitions}: {fast}");
     }
-    assert!(tail_bytes_after(16, Duration::from_millis(50)) >= 256_000_000);
+    assert!(tail_bytes_after(16, Duration::from_millis(250)) >= 256_000_000);
 }
