@@ -33,7 +33,8 @@ fn check(what: &str, each: u64, allocated: u64) {
 #[test]
 fn a_produce_allocates_nothing() {
     let (mut world, produce) = (World::new(), world::produce());
-    (0..WARM_UP).for_each(|_| world.request(&produce));
+    // Enough to fill the tail's memory, so that chunks are reused.
+    (0..4 * REQUESTS).for_each(|_| world.request(&produce));
     let allocated = allocations::during(|| (0..REQUESTS).for_each(|_| world.request(&produce)));
     check("produces", 0, allocated);
 }
