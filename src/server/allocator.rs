@@ -1,7 +1,7 @@
 //! Puts [contiguous buffers](crate::io::Buffer::contiguous) into transparent huge pages. A direct
 //! write of a megabyte from small pages pins 256 of them, and hands the device as many segments.
 //!
-//! All other memory stays in small pages, so that an idle broker stays small.
+//! No other memory asks for huge pages, so that an idle broker stays small.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
