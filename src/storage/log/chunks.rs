@@ -128,12 +128,15 @@ impl Chunks {
     }
 
     /// Returns an empty chunk, even above the limit. Appenders check [`Chunks::has_room`] first.
-    /// Instead of one of the largest size, it may be a size smaller.
+    /// A request for the largest size may return the next smaller size.
     pub fn take(&mut self, size: ChunkSize) -> Buffer {
         let chunk = match self.reuse(size) {
             Some(chunk) => chunk,
-            None if size < ChunkSize::LARGEST => Buffer::with_capacity(size.bytes()),
-            None => return self.take_new_largest(),
+            // Huge pages are too costly for chunks that cannot be kept for reuse.
+            None if size == ChunkSize::LARGEST && size.bytes() <= self.free_bytes_max() => {
+                return self.take_new_largest();
+            }
+            None => Buffer::with_capacity(size.bytes()),
         };
         self.bytes_used += size.bytes();
         self.spacing_bytes = self.spacing_bytes.saturating_sub(size.bytes());
@@ -182,6 +185,22 @@ impl Chunks {
         }
     }
 
+    /// Up to 1/8 of the limit is kept for reuse; the rest goes back to the system.
+    fn free_bytes_max(&self) -> usize {
+        self.bytes_max / 8
+    }
+
+    /// Drops smaller free chunks until one of the largest size can be kept: it is far more costly
+    /// to replace.
+    fn make_room_for_largest(&mut self) {
+        let bytes_max = self.free_bytes_max().saturating_sub(ChunkSize::LARGEST.bytes());
+        for free in &mut self.free[..usize::from(ChunkSize::LARGEST.0)] {
+            while let Some(dropped) = free.pop_if(|_| self.free_bytes > bytes_max) {
+                self.free_bytes -= dropped.capacity();
+            }
+        }
+    }
+
     /// Frees every retired chunk that is no longer referenced.
     fn collect(&mut self) {
         for _ in 0..self.retired.len() {
@@ -192,10 +211,12 @@ impl Chunks {
             }
             self.bytes_used -= buffer.capacity();
             let size = SIZES.iter().position(|size| *size == buffer.capacity());
-            // Up to 1/8 of the limit is kept for reuse; the rest goes back to the system.
+            if buffer.is_contiguous() {
+                self.make_room_for_largest();
+            }
             if let Some(size) = size
                 && numa_node == self.numa_node
-                && self.free_bytes + buffer.capacity() <= self.bytes_max / 8
+                && self.free_bytes + buffer.capacity() <= self.free_bytes_max()
             {
                 self.free_bytes += buffer.capacity();
                 buffer.clear();
@@ -254,6 +275,17 @@ mod tests {
         }
         assert_eq!(contiguous_per_round[0], 4);
         assert_eq!((contiguous_per_round[9], chunks.free_bytes), (16, 16 << 20));
+    }
+
+    #[test]
+    fn huge_pages_are_kept_for_reuse_or_not_taken_at_all() {
+        assert!(!Chunks::new(7 << 20).take(ChunkSize::LARGEST).is_contiguous());
+        let mut chunks = Chunks::new(16 << 20);
+        let small: Vec<_> = (0..1000).map(|_| chunks.take(ChunkSize::SMALLEST)).collect();
+        let large = chunks.take(ChunkSize::LARGEST);
+        small.into_iter().chain([large]).for_each(|chunk| chunks.give(chunk, 0));
+        assert!(chunks.reuse(ChunkSize::LARGEST).is_some_and(|chunk| chunk.is_contiguous()));
+        assert_eq!(chunks.free_bytes, 1 << 20);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 
 const PAGE_BYTES: f64 = 4096.0;
@@ -47,7 +48,9 @@ fn produce_until(broker: &Node, bytes: f64) -> Counts {
 
 #[test]
 fn large_batches_are_written_once_from_memory_that_is_kept() {
-    let broker = Node::start_with(&["--set", "memory.bytes=128MiB"]);
+    // This turns huge pages off for the process. One of their faults would hide 512 others.
+    let shell = Some("export MIMALLOC_ALLOW_THP=0");
+    let broker = Node::start_after(shell, Folder::temporary(), &["--set", "memory.bytes=128MiB"]);
     broker.run(&["topics", "create", "t", "--partitions", "4"]);
     let before = produce_until(&broker, 200e6);
     let after = produce_until(&broker, before.received_bytes + 500e6);
@@ -55,6 +58,6 @@ fn large_batches_are_written_once_from_memory_that_is_kept() {
     let per_byte = |count: fn(&Counts) -> f64| (count(&after) - count(&before)) / bytes;
     assert!(per_byte(|it| it.logged_bytes) < 0.1, "{before:?} {after:?}");
     assert!(per_byte(|it| it.commits) * 1e6 < 2.0, "{before:?} {after:?}");
-    // The tails are full by now. Buffers allocated per request would cost a fault per page.
+    // The tails hardly grow by now. Buffers allocated per request would cost a fault per page.
     assert!(per_byte(|it| it.page_faults) * PAGE_BYTES < 0.5, "{before:?} {after:?}");
 }
