@@ -1,6 +1,7 @@
 //! Runs the broker many times on one directory, and ends each run by force under load. After each
 //! restart, all acknowledged records must be there.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +12,7 @@ use millstream::prng::Prng;
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::Broken;
 use millstream_testing::requests::create_new_topic;
+use rustix::fs::{SeekFrom, seek};
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -209,6 +211,22 @@ struct PowerCut {
     disk: Disk,
     mount: Option<Mount>,
     folder: PathBuf,
+    kind: Kind,
+}
+
+impl PowerCut {
+    fn new(folder: &Path, kind: Kind) -> Result<Self, String> {
+        crate::mount::separate()?;
+        let disk = Disk::new(folder, DISK_BYTES)?;
+        Mount::make(&disk.path(), kind)?;
+        let folder = folder.join("mount");
+        let mount = Some(Mount::new(&disk.path(), &folder, kind)?);
+        Ok(Self { disk, mount, folder, kind })
+    }
+
+    fn unmount(&mut self) -> Result<(), String> {
+        self.mount.take().map_or(Ok(()), Mount::unmount)
+    }
 }
 
 impl End for PowerCut {
@@ -219,30 +237,74 @@ impl End for PowerCut {
     fn end(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String> {
         self.disk.cut(prng)?;
         broker.kill()?;
-        if let Some(mount) = self.mount.take() {
-            mount.unmount()?;
-        }
+        self.unmount()?;
         self.disk.power_on();
-        self.mount = Some(Mount::new(&self.disk.path(), &self.folder, Kind::Ext4)?);
+        self.mount = Some(Mount::new(&self.disk.path(), &self.folder, self.kind)?);
         Ok(())
     }
 }
 
 pub fn power_cuts_lose_nothing(scratch: &Scratch) -> Result<String, String> {
-    crate::mount::separate()?;
-    let disk = Disk::new(&scratch.folder, DISK_BYTES)?;
-    Mount::make(&disk.path(), Kind::Ext4)?;
-    let folder = scratch.path("mount");
-    let mount = Some(Mount::new(&disk.path(), &folder, Kind::Ext4)?);
-    let mut end = PowerCut { disk, mount, folder };
+    let mut end = PowerCut::new(&scratch.folder, Kind::Ext4)?;
     let lived = live(scratch, &mut end, CUTS, scratch.seed);
     let counts = end.disk.counts();
-    if let Some(mount) = end.mount.take() {
-        mount.unmount()?;
-    }
+    end.unmount()?;
     let lived = lived?;
     if counts.lost_sectors == 0 {
         return Err(format!("no sector was lost, nothing was tested: {counts:?}"));
     }
     Ok(format!("{lived}; {counts:?}"))
+}
+
+/// Under large commits, a new file of the write-ahead log is only allocated. A commit there is
+/// durable only together with the file system's record that its blocks are written.
+pub fn commits_to_allocated_files_survive(scratch: &Scratch) -> Result<String, String> {
+    let mut told = Vec::new();
+    for kind in [Kind::Ext4, Kind::Xfs] {
+        let folder = scratch.path(&format!("{kind:?}"));
+        fs::create_dir(&folder).map_err(text)?;
+        let mut end = PowerCut::new(&folder, kind)?;
+        let records = cut_in_allocated_file(&mut end, &folder.join("broker.log"), scratch.seed);
+        end.unmount()?;
+        told.push(format!("{} records on {kind:?}", records?));
+    }
+    Ok(told.join(", "))
+}
+
+fn cut_in_allocated_file(end: &mut PowerCut, log: &Path, seed: u64) -> Result<u64, String> {
+    let broker = Broker::start(&end.directory(), 1, log)?;
+    create_new_topic(broker.address, TOPIC, PARTITIONS, &[])?;
+    let shape = Shape { records_max: 30, filler_bytes_max: 3000 };
+    let mut producer = Producer::new(0, TOPIC, PARTITIONS, shape, seed);
+    let mut rounds = 0..100;
+    while !commits_to_allocated_file(&end.directory()).map_err(text)? {
+        rounds.next().ok_or("no commit went to a file without zeros")?;
+        producer.produce(broker.address, 40)?;
+    }
+    end.end(broker, &mut Prng::new(seed))?;
+    let broker = Broker::start(&end.directory(), 1, log)?;
+    let mut clients =
+        Clients { producers: vec![producer], consumer: Consumer::new(TOPIC, PARTITIONS) };
+    clients.check(broker.address, true)?;
+    broker.stop()?;
+    Ok(clients.acknowledged_records())
+}
+
+/// Whether a file of a write-ahead log has commits, and after them a MiB that was never written.
+fn commits_to_allocated_file(directory: &Path) -> std::io::Result<bool> {
+    for log in fs::read_dir(directory.join("wal"))? {
+        for entry in fs::read_dir(log?.path())? {
+            let path = entry?.path();
+            if path.extension().is_none_or(|it| it != "wal") {
+                continue;
+            }
+            let file = File::open(path)?;
+            let Ok(hole) = seek(&file, SeekFrom::Hole(0)) else { continue };
+            // Zeros end on a whole MiB, and commits hardly ever do.
+            if !hole.is_multiple_of(1 << 20) && hole + (1 << 20) < file.metadata()?.len() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }

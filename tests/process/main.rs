@@ -57,6 +57,7 @@ type Test = fn(&Scratch) -> Result<String, String>;
 const TESTS: &[(&str, Test)] = &[
     ("kills_lose_nothing", lives::kills_lose_nothing),
     ("power_cuts_lose_nothing", lives::power_cuts_lose_nothing),
+    ("commits_to_allocated_files_survive", lives::commits_to_allocated_files_survive),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),
     ("the_log_is_written_past_the_cache", descriptors::the_log_is_written_past_the_cache),
     ("a_full_disk_refuses_and_recovers", full::a_full_disk_refuses_and_recovers),

@@ -240,8 +240,8 @@ impl Store {
     }
 
     /// Whether enough was logged for a checkpoint. A log grows until it holds the bytes between two
-    /// checkpoints, and each new file is first filled with zeros. Checkpoints are therefore
-    /// frequent after a start, so that the zeros stay a small part of all writes.
+    /// checkpoints, and a new file costs more than a recycled one: it is filled with zeros, or its
+    /// commits write metadata. Checkpoints are therefore frequent after a start.
     #[inline]
     fn checkpoint_is_due(&self) -> bool {
         let (logged, first) =

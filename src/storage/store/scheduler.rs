@@ -13,7 +13,7 @@ use crate::io::{BLOCK_BYTES, DiskOp, DiskRequest};
 use crate::types::Instant;
 
 /// Background bytes allowed per committed byte. Each logged byte is also written to a segment, and
-/// a growing write-ahead log must zero one byte for it in advance.
+/// a growing write-ahead log may zero one byte for it in advance.
 const LOG_CREDIT_PER_BYTE: usize = 2;
 /// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
 /// each new byte twice and writes it at most once, so this lets it keep up with producers.

@@ -1,4 +1,8 @@
-//! The files of one WAL. Each is zeroed in advance, filled sequentially, and recycled as a whole.
+//! The files of one WAL. Each is prepared in advance, filled sequentially, and recycled as a whole.
+//!
+//! The first write to an allocated block also changes the file system's metadata, which delays a
+//! small commit. While commits are small, a new file is therefore filled with zeros. While they are
+//! large, it is only allocated: the zeros would double the log's writes, and fall behind it.
 
 use std::collections::VecDeque;
 
@@ -13,6 +17,10 @@ use crate::types::Lsn;
 
 /// Maximum bytes zeroed by one write.
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
+/// New files are filled with zeros while the mean commit has at most this size.
+const SMALL_COMMIT_BYTES: usize = 16 << 10;
+/// Each commit has a weight of 1/16 in that mean.
+const MEAN_COMMITS: u64 = 16;
 /// A new file takes at most 1/4 of the device's spare space, so that the log never fills the
 /// device.
 const SPARE_SHARE: u64 = 4;
@@ -24,7 +32,7 @@ const FIRST_FILES_MIN: u64 = 4;
 /// An index into `slots` that refers to no file.
 const NO_SLOT: u32 = u32::MAX;
 
-/// A file on disk, zeroed to its full length.
+/// A file on disk. Its full length is allocated, and reads as zeros until its first use.
 #[derive(Debug)]
 struct Slot {
     file: FileHandle,
@@ -42,11 +50,12 @@ struct Live {
     reserved: u64,
 }
 
-/// A file that is being created and zeroed.
+/// A file that is being created.
 #[derive(Debug)]
 struct Preparing {
     slot: u32,
     bytes: u64,
+    /// The length that is zeroed or allocated.
     written: u64,
     file: Option<FileHandle>,
 }
@@ -94,6 +103,8 @@ pub(super) struct Files {
     /// Set while an unfinished file is being removed, during which its name cannot be reused.
     removing: bool,
     next_generation: u64,
+    /// Moving average of the commits' sizes.
+    mean_commit_bytes: u64,
     zeros: MemoryRange,
 }
 
@@ -123,6 +134,7 @@ impl Files {
             carried_since: 0,
             removing: false,
             next_generation: 1,
+            mean_commit_bytes: 0,
             zeros: zeros.range(0..zeros_bytes),
         }
     }
@@ -314,6 +326,7 @@ impl Files {
         let position = live.end;
         assert_eq!(position == 0, place.starts_file);
         live.end += bytes;
+        self.mean_commit_bytes = (self.mean_commit_bytes * (MEAN_COMMITS - 1) + bytes) / MEAN_COMMITS;
         live.reserved -= place.reserved;
         let slot = live.slot;
         (self.slot(slot).file.clone(), position)
@@ -354,7 +367,7 @@ impl Files {
         self.spare = bytes.saturating_sub(left);
     }
 
-    /// Starts creating and zeroing another file in either of two cases:
+    /// Starts creating another file in either of two cases:
     /// - No free file is available for appends, and the size limit allows one more.
     /// - Fewer than two files can hold a commit of `wanted` bytes. Consecutive commits of that size
     ///   need two files, because the newest file is never recycled.
@@ -435,6 +448,7 @@ impl Files {
         match (kind, done) {
             (TokenKind::OpenToZero, DiskDone::Opened { file, .. }) => preparing.file = Some(file),
             (TokenKind::Zero, _) => preparing.written += self.zeros.len() as u64,
+            (TokenKind::Allocate, _) => preparing.written = preparing.bytes,
             (TokenKind::SyncZeros, _) => {
                 preparing.file = None;
                 if planted(Bug::ForgetWalDirectory) {
@@ -454,28 +468,33 @@ impl Files {
             }
             (TokenKind::OpenToCommit, DiskDone::Opened { file, len }) => {
                 let Preparing { slot, bytes, .. } = self.preparing.take().expect("present");
-                assert_eq!(len, bytes, "a WAL file was zeroed to its length");
+                assert_eq!(len, bytes, "a WAL file was extended to its length");
                 self.slots[slot as usize] = Some(Slot { file, bytes });
                 self.release(slot);
                 return Ok(true);
             }
             (kind, done) => unreachable!("{kind:?} was answered by {done:?}"),
         }
-        self.zero_on(queue);
+        self.extend(queue);
         Ok(false)
     }
 
-    fn zero_on(&mut self, queue: &mut DiskQueue<'_>) {
+    /// Requests the next step towards the full length of the file being prepared.
+    fn extend(&mut self, queue: &mut DiskQueue<'_>) {
         let preparing = self.preparing.as_ref().expect("being made");
-        let file = preparing.file.clone().expect("open while zeroed");
+        let file = preparing.file.clone().expect("open while it is extended");
         let slot = preparing.slot;
         if preparing.written >= preparing.bytes {
             queue.push(Token::new(TokenKind::SyncZeros, slot).get(), DiskOp::Sync { file });
             return;
         }
-        let (position, bytes) = (preparing.written, self.zeros.clone());
-        let write = DiskOp::Write { file, position, bytes };
-        queue.push(Token::new(TokenKind::Zero, slot).get(), write);
+        let (position, len) = (preparing.written, preparing.bytes - preparing.written);
+        let small = SMALL_COMMIT_BYTES.min(self.limits.commit_bytes_max / 2);
+        let (kind, op) = match self.mean_commit_bytes > small as u64 {
+            true => (TokenKind::Allocate, DiskOp::Allocate { file, position, len }),
+            false => (TokenKind::Zero, DiskOp::Write { file, position, bytes: self.zeros.clone() }),
+        };
+        queue.push(Token::new(kind, slot).get(), op);
     }
 
     /// Removes an unfinished file to release its space.
@@ -530,12 +549,13 @@ mod tests {
         disk: AnsweringDisk,
         /// The bytes of the largest commit.
         wanted: u64,
+        zeroed_bytes: u64,
     }
 
     impl World {
         fn new() -> Self {
             let files = Files::new(FileName::new("wal"), &LIMITS);
-            Self { files, disk: AnsweringDisk::new(1 << 40), wanted: COMMIT }
+            Self { files, disk: AnsweringDisk::new(1 << 40), wanted: COMMIT, zeroed_bytes: 0 }
         }
 
         /// Prepares all wanted files. Returns the sizes of the files on disk.
@@ -543,6 +563,9 @@ mod tests {
             let mut requests = Vec::new();
             self.files.prepare(self.wanted, &mut DiskQueue::new(0, &mut requests));
             while let Some(DiskRequest { token, op, .. }) = requests.pop() {
+                if let DiskOp::Write { bytes, .. } = &op {
+                    self.zeroed_bytes += bytes.len() as u64;
+                }
                 let (kind, answer) = (Token::from_number(token).kind(), self.disk.answer(op));
                 let mut queue = DiskQueue::new(0, &mut requests);
                 if self.files.prepared(kind, answer, &mut queue).unwrap() {
@@ -554,9 +577,13 @@ mod tests {
 
         /// Commits until there is no more room. Returns the bytes used.
         fn fill(&mut self) -> u64 {
+            self.fill_with(COMMIT)
+        }
+
+        fn fill_with(&mut self, commit_bytes: u64) -> u64 {
             let mut bytes = 0;
-            while self.files.has_place(COMMIT, Urgency::Ordinary) {
-                let place = self.files.reserve(COMMIT, Urgency::Ordinary).unwrap();
+            while self.files.has_place(commit_bytes, Urgency::Ordinary) {
+                let place = self.files.reserve(commit_bytes, Urgency::Ordinary).unwrap();
                 self.files.seal(place, place.reserved);
                 bytes += place.reserved;
             }
@@ -580,6 +607,27 @@ mod tests {
         assert!(world.files.is_starved());
         world.files.set_spare(127 * KIB);
         assert_eq!(world.prepare(), [64 * KIB; 2], "as large as the first at least");
+    }
+
+    #[test]
+    fn new_files_are_filled_with_zeros_only_while_commits_are_small() {
+        let limits = WalLimits {
+            bytes_max: 1 << 30,
+            first_file_bytes: 1 << 20,
+            file_bytes_max: 2 << 20,
+            commit_bytes_max: 256 << 10,
+        };
+        let mut world = World { files: Files::new(FileName::new("wal"), &limits), ..World::new() };
+        let mut length: u64 = world.prepare().iter().sum();
+        assert_eq!(world.zeroed_bytes, length);
+        for (commit, is_zeroed) in [(4, true), (20, false), (128, false), (12, true)] {
+            world.fill_with(commit * KIB);
+            world.zeroed_bytes = 0;
+            let added = world.prepare().iter().sum::<u64>() - length;
+            length += added;
+            assert_eq!(added, limits.file_bytes_max);
+            assert_eq!(world.zeroed_bytes, if is_zeroed { added } else { 0 }, "{commit} KiB");
+        }
     }
 
     #[test]

@@ -15,9 +15,10 @@ pub(super) enum TokenKind {
     Commit,
     CreateParent,
     SyncLogDirectory,
+    Allocate,
 }
 
-const KINDS: [TokenKind; 11] = [
+const KINDS: [TokenKind; 12] = [
     TokenKind::CreateDirectory,
     TokenKind::SyncParent,
     TokenKind::OpenToZero,
@@ -29,6 +30,7 @@ const KINDS: [TokenKind; 11] = [
     TokenKind::Commit,
     TokenKind::CreateParent,
     TokenKind::SyncLogDirectory,
+    TokenKind::Allocate,
 ];
 
 /// Identifies a WAL's disk request by its kind and the index of the file that it concerns.

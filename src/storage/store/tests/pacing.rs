@@ -36,7 +36,7 @@ impl Paced {
                 bytes_max: 8 << 20,
                 first_file_bytes: 256 << 10,
                 file_bytes_max: 1 << 20,
-                commit_bytes_max: 8 << 10,
+                commit_bytes_max: 32 << 10,
             },
             ..world.store.config.clone()
         });
