@@ -195,9 +195,6 @@ impl Planner {
             self.plan_spreading(now, &loads);
             if self.orders.is_empty() && now >= self.packing.until {
                 self.plan_packing(now, &loads);
-                if self.orders.is_empty() {
-                    self.plan_trial(now, &loads);
-                }
             }
         }
         self.orders.pop_front()
@@ -280,22 +277,24 @@ impl Planner {
         }
     }
 
+    /// Packs light loads, or else packs on trial if that frees more shards. Many shards that share
+    /// a disk lengthen each other's commits, so they would otherwise be packed only in pairs.
     fn plan_packing(&mut self, now: Instant, loads: &[ShardLoad]) {
         let is_light =
             |sum: &ShardLoad| sum.cpu <= PACKED_CPU_MAX && sum.log <= PACKED_LOG_MAX && !sum.is_hot;
-        for (shards, _) in self.groups(now, loads, is_light) {
-            self.pack(&shards);
+        let light = self.groups(now, loads, is_light);
+        let mut trials = self.groups(now, loads, |sum| sum.cpu <= TRIAL_CPU_MAX);
+        trials.retain(|(shards, sum)| shards.len() > 1 && sum.runnable >= TRIAL_RUNNABLE_MIN);
+        let freed = |groups: &[(Vec<usize>, ShardLoad)]| {
+            groups.iter().map(|(shards, _)| shards.len() - 1).sum::<usize>()
+        };
+        if freed(&light) >= freed(&trials) {
+            return light.iter().for_each(|(shards, _)| self.pack(shards));
         }
-    }
-
-    fn plan_trial(&mut self, now: Instant, loads: &[ShardLoad]) {
-        for (shards, sum) in self.groups(now, loads, |sum| sum.cpu <= TRIAL_CPU_MAX) {
-            if shards.len() > 1 && sum.runnable >= TRIAL_RUNNABLE_MIN {
-                let until = now.after(self.config.interval * TRIAL_INTERVALS);
-                self.shards[shards[0]].trial =
-                    Some(Trial { until, bytes_per_second: sum.bytes_per_second });
-                self.pack(&shards);
-            }
+        let until = now.after(self.config.interval * TRIAL_INTERVALS);
+        for (shards, ShardLoad { bytes_per_second, .. }) in trials {
+            self.shards[shards[0]].trial = Some(Trial { until, bytes_per_second });
+            self.pack(&shards);
         }
     }
 

@@ -151,3 +151,12 @@ fn shards_that_wait_for_processors_are_packed_for_as_long_as_that_serves_no_fewe
         assert_eq!(at(end + 400, &[apart; 2]) == pack, is_good, "{load:?}");
     }
 }
+
+#[test]
+fn many_shards_that_wait_for_processors_are_packed_at_once_and_others_in_steps() {
+    let sharing = steady(60, 400);
+    let all: Vec<_> = (1..16).map(|source| (source, 0, WHOLE)).collect();
+    assert_eq!(first_plan(16, &[ShardLoad { runnable: 200, ..sharing }; 16]), all);
+    let pairs: Vec<_> = (0..8).map(|pair| (2 * pair + 1, 2 * pair, WHOLE)).collect();
+    assert_eq!(first_plan(16, &[sharing; 16]), pairs);
+}
