@@ -30,11 +30,12 @@ pub(crate) struct Trial<'a> {
 
 type Program = fn(&Trial<'_>) -> Result<Figures>;
 
-const PROGRAMS: [(&str, Program); 21] = [
+const PROGRAMS: [(&str, Program); 22] = [
     ("write-16k", |it| disk::write_durably(it.directory, it.time, 16 << 10)),
     ("write-1m", |it| disk::write_durably(it.directory, it.time, 1 << 20)),
     ("write-parallel", parallel::write),
-    ("append-parallel", parallel::append),
+    ("append-parallel", |it| parallel::append(it, 4, 4 << 20)),
+    ("append-partitions", |it| parallel::append(it, 16, 256 << 10)),
     ("write-transactions", parallel::commit_transactions),
     ("write-5000", |it| disk::write_at_rate(it, 5_000, DSYNC)),
     ("write-5000-client", |it| disk::write_beside_client(it, 5_000)),

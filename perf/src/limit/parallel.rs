@@ -48,8 +48,8 @@ pub(super) fn write(trial: &Trial<'_>) -> Result<Figures> {
 
 /// Measures durable appends to new files. A log cannot overwrite, and some devices take new blocks
 /// more slowly than used ones.
-pub(super) fn append(trial: &Trial<'_>) -> Result<Figures> {
-    let pattern = WritePattern { threads: 4, record_bytes: 4 * MIB, commit_bytes: 0 };
+pub(super) fn append(trial: &Trial<'_>, files: usize, record_bytes: usize) -> Result<Figures> {
+    let pattern = WritePattern { threads: files, record_bytes, commit_bytes: 0 };
     let append = |name: &str, time| {
         pattern.measure(time, |memory, thread, end| {
             pattern.append(&trial.directory.join(format!("{name}-{thread}")), memory, end)
