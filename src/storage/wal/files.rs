@@ -27,6 +27,9 @@ const SPARE_SHARE: u64 = 4;
 /// Minimum number of free files: one for the next appends, and one in reserve for the entries that
 /// must be logged before other files can be freed (copies of partial blocks, and metadata).
 const FREE_FILES_WANTED: usize = 2;
+/// Number of files of the first size, all made at the start: one for appends, and two free ones.
+/// All shards get their first appends at once, and would otherwise all begin to write zeros then.
+const STARTING_FILES: usize = 1 + FREE_FILES_WANTED;
 /// A share of the size limit is at least this many times the size of the first file.
 const FIRST_FILES_MIN: u64 = 4;
 /// An index into `slots` that refers to no file.
@@ -326,7 +329,8 @@ impl Files {
         let position = live.end;
         assert_eq!(position == 0, place.starts_file);
         live.end += bytes;
-        self.mean_commit_bytes = (self.mean_commit_bytes * (MEAN_COMMITS - 1) + bytes) / MEAN_COMMITS;
+        self.mean_commit_bytes =
+            (self.mean_commit_bytes * (MEAN_COMMITS - 1) + bytes) / MEAN_COMMITS;
         live.reserved -= place.reserved;
         let slot = live.slot;
         (self.slot(slot).file.clone(), position)
@@ -367,7 +371,8 @@ impl Files {
         self.spare = bytes.saturating_sub(left);
     }
 
-    /// Starts creating another file in either of two cases:
+    /// Starts creating another file in any of these cases:
+    /// - There are fewer than [`STARTING_FILES`], and the device has plenty of space.
     /// - No free file is available for appends, and the size limit allows one more.
     /// - Fewer than two files can hold a commit of `wanted` bytes. Consecutive commits of that size
     ///   need two files, because the newest file is never recycled.
@@ -384,14 +389,13 @@ impl Files {
         let holds = |slot: &Slot| slot.bytes >= needed;
         let large_enough = self.slots.iter().flatten().filter(|slot| holds(slot)).count();
         let too_small = large_enough < FREE_FILES_WANTED;
-        if !too_small && self.free_slot(wanted, Urgency::Ordinary).is_some() {
+        let is_starting = self.slots.len() < STARTING_FILES
+            && self.spare / SPARE_SHARE >= self.limits.first_file_bytes;
+        if !too_small && !is_starting && self.free_slot(wanted, Urgency::Ordinary).is_some() {
             return;
         }
         let made = u32::try_from(self.slots.len()).expect("few files");
-        // Each new file is larger than the last. A quiet broker then zeroes only small files, and a
-        // busy broker still needs only a few.
-        let grown = self.limits.first_file_bytes.saturating_mul(u64::from(made) + 1);
-        let mut bytes = grown.min(self.limits.file_bytes_max);
+        let mut bytes = self.next_file_bytes();
         let full = self.total_bytes() + bytes > self.bytes_max();
         if too_small && !self.slots.is_empty() {
             // Once over the size limit, round up to a multiple of the maximum file size. Otherwise
@@ -423,6 +427,16 @@ impl Files {
         self.preparing = Some(Preparing { slot: made, bytes, written: 0, file: None });
         let open = DiskOp::Open { path, mode: OpenMode::Direct, create: true };
         queue.push(Token::new(TokenKind::OpenToZero, made).get(), open);
+    }
+
+    /// After the starting files, each file is larger than the last, as far as the size limit leaves
+    /// room. A quiet broker then has only small files, and a busy broker still needs only a few.
+    fn next_file_bytes(&self) -> u64 {
+        let WalLimits { first_file_bytes, file_bytes_max, .. } = self.limits;
+        let wanted_steps = (self.slots.len() + 2).saturating_sub(STARTING_FILES) as u64;
+        let steps_left = self.bytes_max().saturating_sub(self.total_bytes()) / first_file_bytes;
+        let steps = if steps_left > 0 { wanted_steps.min(steps_left) } else { wanted_steps };
+        first_file_bytes.saturating_mul(steps.max(1)).min(file_bytes_max)
     }
 
     fn path(&self, slot: u32) -> FileName {
@@ -594,11 +608,10 @@ mod tests {
     #[test]
     fn files_take_a_part_of_what_the_device_can_spare_and_none_of_its_last() {
         let mut world = World::new();
-        assert_eq!(world.prepare(), [64 * KIB, 128 * KIB], "a step larger each");
-
-        let mut world = World::new();
+        world.prepare();
+        world.fill();
         world.files.set_spare(400 * KIB);
-        assert_eq!(world.prepare(), [64 * KIB; 2], "a quarter of what is left");
+        assert_eq!(world.prepare(), [64 * KIB; 4], "a quarter of what is left");
         assert!(!world.files.is_starved());
 
         let mut world = World::new();
@@ -607,6 +620,26 @@ mod tests {
         assert!(world.files.is_starved());
         world.files.set_spare(127 * KIB);
         assert_eq!(world.prepare(), [64 * KIB; 2], "as large as the first at least");
+        assert!(!world.files.is_starved(), "the third file is not needed yet");
+    }
+
+    #[test]
+    fn the_first_appends_need_no_new_file_and_later_files_grow_up_to_the_limit() {
+        let mut world = World::new();
+        assert_eq!(world.prepare(), [64 * KIB; 3]);
+        let place = world.files.reserve(COMMIT, Urgency::Ordinary).unwrap();
+        world.files.seal(place, place.reserved);
+        assert_eq!(world.prepare(), [64 * KIB; 3]);
+        while world.fill() > 0 {
+            world.prepare();
+        }
+        assert_eq!(world.prepare()[3..], [128, 192, 256, 256].map(|kib| kib * KIB));
+
+        let limits = WalLimits { bytes_max: FIRST_FILES_MIN * LIMITS.first_file_bytes, ..LIMITS };
+        let mut world = World { files: Files::new(FileName::new("wal"), &limits), ..World::new() };
+        world.prepare();
+        world.fill();
+        assert_eq!(world.prepare(), [64 * KIB; 4]);
     }
 
     #[test]
@@ -640,7 +673,9 @@ mod tests {
         };
         let files = Files::new(FileName::new("wal"), &limits);
         let mut world = World { files, ..World::new() };
-        assert_eq!(world.prepare(), [2, 4].map(|steps| steps * ZEROS_BYTES_MAX));
+        world.prepare();
+        world.fill_with(BLOCK_BYTES as u64);
+        assert_eq!(world.prepare(), [2, 2, 2, 4].map(|steps| steps * ZEROS_BYTES_MAX));
     }
 
     #[test]
@@ -649,10 +684,10 @@ mod tests {
         let mut world = World { files, ..World::new() };
         world.prepare();
         world.fill();
-        assert_eq!(world.prepare(), [64, 128, 192].map(|kib| kib * KIB), "as much as it may have");
+        assert_eq!(world.prepare(), [64, 64, 64, 128].map(|kib| kib * KIB));
         for commit in [200 * KIB, 220 * KIB, 240 * KIB] {
             world.wanted = commit;
-            assert_eq!(world.prepare()[3..], [256 * KIB; 2]);
+            assert_eq!(world.prepare()[4..], [256 * KIB; 2]);
         }
     }
 

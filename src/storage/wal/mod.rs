@@ -50,8 +50,8 @@ pub struct WalLimits {
     /// until those logs are no longer needed. The limit is raised by 24 KiB for each partition that
     /// is written to, and is exceeded if a commit needs larger files.
     pub bytes_max: u64,
-    /// Size of the first file. It is small so that startup is fast; later files are larger so that
-    /// a busy broker has few of them.
+    /// Size of the first three files. They are small so that startup is fast; later files are
+    /// larger so that a busy broker has few of them.
     pub first_file_bytes: u64,
     /// Maximum size of a file. Must exceed the largest entry that can be appended.
     pub file_bytes_max: u64,
@@ -536,4 +536,50 @@ impl Wal {
 /// The name of a WAL's directory.
 pub fn directory_name(wal_id: u64) -> String {
     format!("{wal_id:016x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::{AnsweringDisk, DiskRequest};
+
+    /// Answers all requests. Returns the address of the last commit's buffer.
+    fn settle(wal: &mut Wal, disk: &mut AnsweringDisk, mut requests: Vec<DiskRequest>) -> usize {
+        let mut address = 0;
+        while let Some(DiskRequest { token, op, .. }) = requests.pop() {
+            if let DiskOp::Write { bytes, .. } = &op
+                && !Wal::writes_zeros(token)
+            {
+                address = bytes.as_ptr().addr();
+            }
+            wal.completed(token, disk.answer(op), &mut DiskQueue::new(0, &mut requests)).unwrap();
+        }
+        address
+    }
+
+    #[test]
+    fn commits_after_the_first_large_one_share_a_contiguous_buffer() {
+        let limits = WalLimits {
+            bytes_max: 64 << 20,
+            first_file_bytes: 4 << 20,
+            file_bytes_max: 8 << 20,
+            commit_bytes_max: 1 << 20,
+        };
+        let mut wal = Wal::new(1, &FileName::new("wal"), limits);
+        let (mut disk, mut requests) = (AnsweringDisk::new(1 << 40), Vec::new());
+        wal.create(&mut DiskQueue::new(0, &mut requests));
+        settle(&mut wal, &mut disk, requests);
+        let commits = [100, LARGE_COMMIT_BYTES / 2, LARGE_COMMIT_BYTES, 100, 100].map(|bytes| {
+            assert!(wal.has_room(bytes, Urgency::Ordinary));
+            let meta = EntryMeta::without_partition(EntryKind::Metadata);
+            wal.append(&meta, &[], &vec![7; bytes], Urgency::Ordinary);
+            let mut requests = Vec::new();
+            wal.flush(&mut DiskQueue::new(0, &mut requests));
+            let address = settle(&mut wal, &mut disk, requests);
+            (address, wal.spare.iter().map(Buffer::is_contiguous).collect::<Vec<_>>())
+        });
+        let kept = commits.each_ref().map(|(_, kept)| kept.as_slice());
+        assert_eq!(kept, [&[false][..], &[false], &[], &[true], &[true]]);
+        assert!(commits[3].0 == commits[4].0 && commits[4].0.is_multiple_of(CONTIGUOUS_BYTES));
+    }
 }

@@ -51,21 +51,41 @@ impl World {
     /// A store that has finished recovery.
     fn new() -> Self {
         let mut world = Self::starting(0);
-        world.store.recovered(&[]);
+        world.serve();
+        world
+    }
+
+    /// Like `new`, on a device that had space for only two write-ahead log files at the start.
+    fn with_two_files() -> Self {
+        let (mut world, free_bytes) = (Self::new_store(), (2 << 20) + (160 << 10));
+        world.disk.free.free_bytes = free_bytes;
+        world.recover(0);
+        // The second file is made once the device's reserve is held.
+        world.look_at_the_device(free_bytes);
+        world.serve();
+        assert_eq!(world.store.lanes.first.wal.total_bytes(), 128 << 10);
+        world
+    }
+
+    fn serve(&mut self) {
+        self.store.recovered(&[]);
         // Pretend that the first write-ahead log file has metadata that is in no snapshot yet.
         // Checkpoints must then keep that file and all later ones.
-        world.store.set_metadata_generation(Some(1));
-        world.settle();
-        world
+        self.store.set_metadata_generation(Some(1));
+        self.settle();
     }
 
     /// A store in recovery, with `logs_bytes` of earlier write-ahead logs.
     fn starting(logs_bytes: u64) -> Self {
         let mut world = Self::new_store();
-        world.store.open(world.now, vec![LogDirectory::only("data")]);
-        world.store.recover(&mut Recovery::new(Vec::new(), logs_bytes)).unwrap();
-        world.settle();
+        world.recover(logs_bytes);
         world
+    }
+
+    fn recover(&mut self, logs_bytes: u64) {
+        self.store.open(self.now, vec![LogDirectory::only("data")]);
+        self.store.recover(&mut Recovery::new(Vec::new(), logs_bytes)).unwrap();
+        self.settle();
     }
 
     /// A store that has not been opened.
@@ -291,7 +311,7 @@ fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
 /// write-ahead log file can be freed. Together these copies would not fit in the write-ahead log.
 #[test]
 fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
-    let mut world = World::new();
+    let mut world = World::with_two_files();
     world.store.set_metadata_generation(None);
     let slots: Vec<u32> = (0..30).map(|it| world.add_partition_with(it, settings())).collect();
     world.look_at_the_device(2 << 20);
@@ -363,7 +383,7 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
     for ((turns, count), group_bytes_min) in cases.flat_map(logged_and_bypassing) {
-        let mut world = World::new();
+        let mut world = World::with_two_files();
         world.store.config.group_bytes_min = group_bytes_min;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
@@ -382,7 +402,7 @@ fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() 
 /// instead of being told to retry forever.
 #[test]
 fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
-    let mut world = World::new();
+    let mut world = World::with_two_files();
     world.store.config.group_bytes_min = ALWAYS_LOGGED;
     world.store.set_metadata_generation(None);
     let slots = [0, 1, 2, 3].map(|number| world.add_partition_with(number, settings()));
