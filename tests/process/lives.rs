@@ -281,10 +281,14 @@ fn cut_in_allocated_file(end: &mut PowerCut, log: &Path, seed: u64) -> Result<u6
         rounds.next().ok_or("no commit went to a file without zeros")?;
         producer.produce(broker.address, 40)?;
     }
+    let clients = Clients { producers: vec![producer], consumer: Consumer::new(TOPIC, PARTITIONS) };
+    let running = clients.start(broker.address);
+    std::thread::sleep(Duration::from_millis(10));
     end.end(broker, &mut Prng::new(seed))?;
+    let mut clients = running.end()?;
     let broker = Broker::start(&end.directory(), 1, log)?;
-    let mut clients =
-        Clients { producers: vec![producer], consumer: Consumer::new(TOPIC, PARTITIONS) };
+    clients.check(broker.address, false)?;
+    clients.producers[0].drain(broker.address)?;
     clients.check(broker.address, true)?;
     broker.stop()?;
     Ok(clients.acknowledged_records())

@@ -16,8 +16,8 @@ use crate::store::{CompactionLimits, StoreConfig};
 use crate::types::ShardId;
 use crate::wal::WalLimits;
 
-/// Default size of the first file of a write-ahead log. It is small, so that filling it with zeros
-/// does not delay startup.
+/// Default size of the first files of a write-ahead log. It is small, so that filling them with
+/// zeros does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
 /// A log directory gets lanes only if it can spare this many first files for each core.
 const LANE_SPARE_FILES: u64 = 8;

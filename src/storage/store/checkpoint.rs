@@ -26,7 +26,7 @@ const SYNCS_AT_ONCE: usize = 16;
 /// An early checkpoint covers at least 1/16 of all bytes that were logged since the start.
 const WRITTEN_SHARE: u64 = 16;
 /// An early checkpoint needs `first_checkpoint_bytes` for each 16 segments that it syncs. With fewer
-/// bytes, zeroing another file is cheaper.
+/// bytes, another log file is cheaper.
 const FIRST_CHECKPOINT_SYNCS: u64 = 16;
 
 const TOKEN_SLOT: u32 = 0;

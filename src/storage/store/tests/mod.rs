@@ -383,7 +383,7 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
     for ((turns, count), group_bytes_min) in cases.flat_map(logged_and_bypassing) {
-        let mut world = World::with_two_files();
+        let mut world = if turns % 3 == 0 { World::new() } else { World::with_two_files() };
         world.store.config.group_bytes_min = group_bytes_min;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
