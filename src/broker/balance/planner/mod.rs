@@ -81,13 +81,16 @@ struct Pause {
 }
 
 impl Pause {
+    fn is_recent(&self, now: Instant, config: &BalanceConfig) -> bool {
+        !self.length.is_zero() && now.since(self.until) < config.pause_max
+    }
+
     fn extend(&mut self, now: Instant, config: &BalanceConfig) {
         if now < self.until {
             self.until = now.after(self.length);
             return;
         }
-        let is_recent = now.since(self.until) < config.pause_max;
-        let length = if is_recent { 2 * self.length } else { Duration::ZERO };
+        let length = if self.is_recent(now, config) { 2 * self.length } else { Duration::ZERO };
         self.length = length.max(config.interval * PAUSE_INTERVALS).min(config.pause_max);
         self.until = now.after(self.length);
     }
@@ -288,7 +291,9 @@ impl Planner {
         let freed = |groups: &[(Vec<usize>, ShardLoad)]| {
             groups.iter().map(|(shards, _)| shards.len() - 1).sum::<usize>()
         };
-        if freed(&light) >= freed(&trials) {
+        // After a spread the load may well be too heavy for a trial, so take the safe step first.
+        let is_careful = self.packing.is_recent(now, &self.config) && freed(&light) > 0;
+        if is_careful || freed(&light) >= freed(&trials) {
             return light.iter().for_each(|(shards, _)| self.pack(shards));
         }
         let until = now.after(self.config.interval * TRIAL_INTERVALS);

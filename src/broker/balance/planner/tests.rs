@@ -159,4 +159,9 @@ fn many_shards_that_wait_for_processors_are_packed_at_once_and_others_in_steps()
     assert_eq!(first_plan(16, &[ShardLoad { runnable: 200, ..sharing }; 16]), all);
     let pairs: Vec<_> = (0..8).map(|pair| (2 * pair + 1, 2 * pair, WHOLE)).collect();
     assert_eq!(first_plan(16, &[sharing; 16]), pairs);
+
+    let mut planner = Planner::new(BalanceConfig::default(), 16);
+    assert_eq!(plan(&mut planner, SECOND, &[hot(800)], true), [(0, 1, 500)]);
+    let waiting = [ShardLoad { runnable: 200, ..sharing }; 16];
+    assert_eq!(plan(&mut planner, 5 * SECOND, &waiting, true), pairs, "soon after a spread");
 }
