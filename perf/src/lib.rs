@@ -16,6 +16,7 @@ mod memory;
 mod nats;
 mod peer;
 mod run;
+mod settle;
 mod site;
 mod table;
 mod throttle;

@@ -14,6 +14,7 @@ use crate::file_system::{JournaledFileSystem, LoopMount};
 use crate::limit::{Limit, Trial};
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
+use crate::settle::await_quiet_disk;
 use crate::site::Site;
 use crate::tls::Transport;
 use crate::workload::{End, Workload};
@@ -76,6 +77,7 @@ impl Contender {
         let mount = kind.map(|kind| LoopMount::over(&turn.directory, kind)).transpose()?;
         // Flush the previous turn's writes, which would keep the device busy.
         rustix::fs::sync();
+        await_quiet_disk(&turn.directory, turn.seconds)?;
         let figures = match self {
             Self::Broker(peer) if peer.is_nats() => {
                 nats::take_turn(peer, workload, turn).map(|figures| (figures, Manifest::new()))
