@@ -1,7 +1,7 @@
 //! Waits until the previous turn no longer disturbs the disk.
 //!
-//! A virtual machine may hand freed memory back to its host, in bursts about two seconds apart.
-//! After a turn that filled the page cache, those stall the disk for up to ten seconds.
+//! After gigabytes of cached files are removed, a virtual disk may stall in bursts about two seconds
+//! apart. The likely cause is that the machine hands the freed memory back to its host.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
