@@ -1,5 +1,9 @@
 //! Copies a log to another log directory, one sealed segment at a time. Until the copy is complete
 //! and durable it has a temporary name, and startup removes directories with such names.
+//!
+//! The copy uses direct I/O, so that it neither evicts other files from the page cache nor reaches
+//! the device in bursts. Between two devices, the next piece is read while the previous one is
+//! written. On one device that would gain nothing, and make commits wait for both.
 
 use std::collections::VecDeque;
 
@@ -8,13 +12,17 @@ use super::segment::{FileKind, INDEXES, SealedSegment, file_name};
 use super::writer::UNSYNCED_BYTES_MAX;
 use super::{Directory, Log, LogDirectory, METADATA_FILE, Names, Place, ReadError};
 use crate::io::{
-    DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName, MemoryRange, OpenMode,
+    BLOCK_BYTES, Buffer, DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName,
+    MemoryRange, OpenMode,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
 
-/// Bytes per read and write.
-const PIECE_BYTES: usize = 1 << 20;
+/// Bytes per read and write. A commit on the same device may have to wait for one.
+const PIECE_BYTES: usize = 256 << 10;
+/// The tokens of the two requests that may be in flight: a read, and a request of any other kind.
+const TOKEN_READ: u32 = 1;
+const TOKEN_OTHER: u32 = 0;
 
 /// Why a copy failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,25 +59,32 @@ struct Open {
     wanted: Wanted,
     source: FileHandle,
     target: Option<FileHandle>,
-    /// Bytes written so far.
-    position: u64,
+    /// The bytes read, written and synced so far, without padding.
+    read: u64,
+    written: u64,
     synced: u64,
     unwritten: Option<MemoryRange>,
+    is_reading: bool,
+    /// Set once a read has reached the end of the source.
     is_read: bool,
+    /// Set while the target ends with zeros that fill its last block.
+    is_padded: bool,
 }
 
-/// The kind of the last disk request.
+/// The kind of a disk request other than a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RelocationRequest {
     Step,
     Source,
     Target,
-    Read,
-    Write,
+    /// The bytes of a write, without padding.
+    Write(u64),
+    RemovePadding,
     Sync,
+    LastSync,
 }
 
-/// A copy in progress. It makes one disk request at a time.
+/// A copy in progress.
 #[derive(Debug)]
 pub struct Relocation {
     source: FileName,
@@ -79,7 +94,8 @@ pub struct Relocation {
     steps: VecDeque<DiskOp>,
     files: VecDeque<Wanted>,
     open: Option<Open>,
-    asked: RelocationRequest,
+    asked: Option<RelocationRequest>,
+    is_on_one_device: bool,
     /// End offset of the last segment queued for copying.
     taken: Offset,
     /// End offset of the last segment copied.
@@ -89,7 +105,7 @@ pub struct Relocation {
 
 impl Relocation {
     /// Starts a copy of `log` in the log directory `parent`, under the temporary `name`.
-    pub fn new(log: &Log, parent: &LogDirectory, name: String) -> Self {
+    pub fn new(log: &Log, parent: &LogDirectory, name: String, is_on_one_device: bool) -> Self {
         let directory = parent.path.join(&name);
         let (path, bytes) = (directory.join(METADATA_FILE), log.metadata.clone());
         let steps =
@@ -101,7 +117,8 @@ impl Relocation {
             steps: steps.into(),
             files: VecDeque::new(),
             open: None,
-            asked: RelocationRequest::Step,
+            asked: None,
+            is_on_one_device,
             taken: Offset::ZERO,
             copied: log.start_offset,
             bytes: 0,
@@ -141,98 +158,89 @@ impl Relocation {
         ]);
     }
 
-    /// The next disk request; `None` when everything queued has been copied.
-    pub fn ask(&mut self) -> Option<DiskOp> {
-        let (asked, op) = if let Some(op) = self.steps.pop_front() {
+    /// Whether a disk request is in flight.
+    pub fn is_asking(&self) -> bool {
+        self.asked.is_some() || self.open.as_ref().is_some_and(|open| open.is_reading)
+    }
+
+    /// The next disk request and its token. Everything queued has been copied if there is none,
+    /// and none is in flight.
+    pub fn ask(&mut self) -> Option<(u32, DiskOp)> {
+        if self.asked.is_none()
+            && let Some((asked, op)) = self.next_request()
+        {
+            self.asked = Some(asked);
+            return Some((TOKEN_OTHER, op));
+        }
+        if self.is_on_one_device && self.asked.is_some() {
+            return None;
+        }
+        Some((TOKEN_READ, self.open.as_mut()?.next_read()?))
+    }
+
+    fn next_request(&mut self) -> Option<(RelocationRequest, DiskOp)> {
+        if let Some(op) = self.steps.pop_front() {
             if let DiskOp::Rename { to, .. } = &op {
                 to.rsplit('/').next().unwrap_or_default().clone_into(&mut self.name);
             }
-            (RelocationRequest::Step, op)
-        } else if let Some(open) = &self.open {
-            self.ask_to_copy(open)
-        } else {
+            return Some((RelocationRequest::Step, op));
+        }
+        let mode = OpenMode::Direct;
+        let Some(open) = &mut self.open else {
             let path = self.source.join(&self.files.front()?.name);
-            (
-                RelocationRequest::Source,
-                DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false },
-            )
+            return Some((RelocationRequest::Source, DiskOp::Open { path, mode, create: false }));
         };
-        self.asked = asked;
-        Some(op)
-    }
-
-    fn ask_to_copy(&self, open: &Open) -> (RelocationRequest, DiskOp) {
-        let position = open.position;
-        let Some(file) = open.target.clone() else {
+        let Some(target) = open.target.clone() else {
             let path = self.parent.join(&self.name).join(&open.wanted.name);
-            return (
-                RelocationRequest::Target,
-                DiskOp::Open { path, mode: OpenMode::Buffered, create: true },
-            );
+            return Some((RelocationRequest::Target, DiskOp::Open { path, mode, create: true }));
         };
-        if let Some(bytes) = open.unwritten.clone() {
-            return (RelocationRequest::Write, DiskOp::Write { file, position, bytes });
-        }
-        if open.is_read || position - open.synced >= UNSYNCED_BYTES_MAX {
-            return (RelocationRequest::Sync, DiskOp::Sync { file });
-        }
-        (
-            RelocationRequest::Read,
-            DiskOp::Read { file: open.source.clone(), position, len: PIECE_BYTES },
-        )
+        open.next_for_target(target)
     }
 
     /// Handles the result of a disk request.
     ///
     /// # Errors
     ///
-    /// The copy cannot continue.
-    pub fn completed(&mut self, result: DiskResult) -> Result<(), RelocationError> {
+    /// The copy cannot continue. The result of the other request in flight is still to be reported.
+    ///
+    /// # Panics
+    ///
+    /// If no request with this token is in flight.
+    pub fn completed(&mut self, token: u32, result: DiskResult) -> Result<(), RelocationError> {
+        if token == TOKEN_READ {
+            return self.open.as_mut().expect("it is being read").was_read(result);
+        }
+        let asked = self.asked.take().expect("a request was in flight");
         let done = match result {
             Ok(done) => done,
             Err(DiskError::NotFound)
-                if self.asked == RelocationRequest::Source && self.may_be_missing() =>
+                if asked == RelocationRequest::Source && self.may_be_missing() =>
             {
                 self.files.pop_front();
                 return Ok(());
             }
-            Err(error @ (DiskError::Full | DiskError::TooManyOpenFiles)) => {
-                return Err(RelocationError::Later(error));
-            }
-            Err(error)
-                if matches!(self.asked, RelocationRequest::Source | RelocationRequest::Read) =>
-            {
-                return Err(RelocationError::Source(ReadError::Disk(error)));
-            }
-            Err(error) => return Err(RelocationError::Target(error)),
+            Err(error) => return Err(failure(error, asked == RelocationRequest::Source)),
         };
-        match (&mut self.open, done) {
-            (None, DiskDone::Opened { file: source, .. }) => {
+        match (asked, &mut self.open, done) {
+            (RelocationRequest::Source, _, DiskDone::Opened { file, .. }) => {
                 let wanted = self.files.pop_front().expect("its file was opened");
-                self.open = Some(Open {
-                    wanted,
-                    source,
-                    target: None,
-                    position: 0,
-                    synced: 0,
-                    unwritten: None,
-                    is_read: false,
-                });
+                self.open = Some(Open::new(wanted, file));
             }
-            (Some(open), DiskDone::Opened { file, .. }) => open.target = Some(file),
-            (Some(open), DiskDone::Read(bytes)) => return open.read(bytes),
-            (Some(open), _) if self.asked == RelocationRequest::Write => {
-                let bytes = open.unwritten.take().expect("written").len() as u64;
-                open.position += bytes;
+            (RelocationRequest::Target, Some(open), DiskDone::Opened { file, .. }) => {
+                open.target = Some(file);
+            }
+            (RelocationRequest::Write(bytes), Some(open), _) => {
+                open.written += bytes;
                 self.bytes += bytes;
-                if planted(Bug::MoveUnsynced) && open.is_read {
+            }
+            (RelocationRequest::RemovePadding, Some(open), _) => {
+                open.is_padded = false;
+                if planted(Bug::MoveUnsynced) {
                     self.file_copied();
                 }
             }
-            (Some(open), _) if self.asked == RelocationRequest::Sync && !open.is_read => {
-                open.synced = open.position;
-            }
-            (Some(_), _) if self.asked == RelocationRequest::Sync => self.file_copied(),
+            (RelocationRequest::Sync, Some(open), _) => open.synced = open.written,
+            (RelocationRequest::LastSync, ..) => self.file_copied(),
             _ => {}
         }
         Ok(())
@@ -249,9 +257,37 @@ impl Relocation {
 }
 
 impl Open {
-    fn read(&mut self, bytes: MemoryRange) -> Result<(), RelocationError> {
+    fn new(wanted: Wanted, source: FileHandle) -> Self {
+        Self {
+            wanted,
+            source,
+            target: None,
+            read: 0,
+            written: 0,
+            synced: 0,
+            unwritten: None,
+            is_reading: false,
+            is_read: false,
+            is_padded: false,
+        }
+    }
+
+    fn next_read(&mut self) -> Option<DiskOp> {
+        if self.is_reading || self.is_read || self.unwritten.is_some() {
+            return None;
+        }
+        self.is_reading = true;
+        Some(DiskOp::Read { file: self.source.clone(), position: self.read, len: PIECE_BYTES })
+    }
+
+    fn was_read(&mut self, result: DiskResult) -> Result<(), RelocationError> {
+        self.is_reading = false;
+        let DiskDone::Read(bytes) = result.map_err(|error| failure(error, true))? else {
+            unreachable!("a read returns bytes")
+        };
         self.is_read = bytes.len() < PIECE_BYTES;
-        let position = Position::new(self.position + bytes.len() as u64);
+        self.read += bytes.len() as u64;
+        let position = Position::new(self.read);
         let is_short = |(_, size): (Offset, Position)| self.is_read && position != size;
         if let Some((segment_base_offset, _)) = self.wanted.log.filter(|log| is_short(*log)) {
             let place = Place { segment_base_offset, position };
@@ -259,6 +295,37 @@ impl Open {
         }
         self.unwritten = (!bytes.is_empty()).then_some(bytes);
         Ok(())
+    }
+
+    /// The next request for the target, which has none in flight. `None` until a read completes.
+    fn next_for_target(&mut self, file: FileHandle) -> Option<(RelocationRequest, DiskOp)> {
+        let position = self.written;
+        if position - self.synced >= UNSYNCED_BYTES_MAX {
+            return Some((RelocationRequest::Sync, DiskOp::Sync { file }));
+        }
+        if let Some(mut bytes) = self.unwritten.take() {
+            let asked = RelocationRequest::Write(bytes.len() as u64);
+            self.is_padded = !bytes.len().is_multiple_of(BLOCK_BYTES);
+            if self.is_padded {
+                let mut padded = Buffer::with_capacity(bytes.len());
+                padded.extend(&bytes);
+                padded.pad_to_block();
+                bytes = padded.range(0..padded.len());
+            }
+            return Some((asked, DiskOp::Write { file, position, bytes }));
+        }
+        self.is_read.then(|| match self.is_padded {
+            true => (RelocationRequest::RemovePadding, DiskOp::SetLength { file, len: position }),
+            false => (RelocationRequest::LastSync, DiskOp::Sync { file }),
+        })
+    }
+}
+
+fn failure(error: DiskError, is_of_source: bool) -> RelocationError {
+    match error {
+        DiskError::Full | DiskError::TooManyOpenFiles => RelocationError::Later(error),
+        _ if is_of_source => RelocationError::Source(ReadError::Disk(error)),
+        _ => RelocationError::Target(error),
     }
 }
 

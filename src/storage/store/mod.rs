@@ -460,7 +460,7 @@ impl Store {
             Owner::Scrub(slot) => self.scrub_completed(slot, result)?,
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
-            Owner::Move(_) => self.move_completed(result, now)?,
+            Owner::Move(_) => self.move_completed(token, result, now)?,
             Owner::Removal(key) => self.removal_completed(key, token, result)?,
             Owner::Replay(_) | Owner::Recovery(_) | Owner::Outside(_) => {
                 unreachable!("{owner:?} is not the store's")

@@ -44,7 +44,7 @@ enum Stage {
     Logging,
     /// The copy is complete. Waiting for the metadata to assign the partition to the new directory.
     Deciding,
-    /// Abandoned. The copy is removed once the request in flight completes.
+    /// Abandoned. The copy is removed once its requests in flight complete.
     GivenUp,
 }
 
@@ -56,8 +56,6 @@ struct RunningMove {
     /// `None` if the log has no files.
     copy: Option<Relocation>,
     stage: Stage,
-    /// Set while a disk request is in flight.
-    is_asking: bool,
     /// Set while waiting for segments to be sealed, or for a commit.
     awaits_log: bool,
     begun: Instant,
@@ -97,7 +95,7 @@ impl Default for Moves {
 impl Moves {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let is_due = match &self.under_way {
-            Some(it) => !it.is_asking && !it.awaits_log && it.stage <= Stage::Logging,
+            Some(it) => !it.is_asking() && !it.awaits_log && it.stage <= Stage::Logging,
             None => !self.wanted.is_empty(),
         };
         is_due.then_some(self.next_turn)
@@ -144,6 +142,10 @@ impl Moves {
 }
 
 impl RunningMove {
+    fn is_asking(&self) -> bool {
+        self.copy.as_ref().is_some_and(Relocation::is_asking)
+    }
+
     fn bytes(&self) -> u64 {
         self.copy.as_ref().map_or(0, Relocation::bytes)
     }
@@ -212,7 +214,6 @@ impl Store {
             self.begin_move(now);
         }
         while let Some(under_way) = &mut self.moves.under_way
-            && !under_way.is_asking
             && under_way.stage <= Stage::Logging
         {
             under_way.awaits_log = false;
@@ -225,12 +226,11 @@ impl Store {
             if under_way.stage == Stage::Copying && space.spare_bytes() < SPARE_BYTES_MIN {
                 return self.move_failed(TOO_LITTLE_ROOM.to_owned(), now);
             }
-            if let Some(op) = under_way.copy.as_mut().and_then(Relocation::ask) {
-                under_way.is_asking = true;
-                let owner = Owner::Move(under_way.slot).encode();
-                return DiskQueue::new(owner, &mut self.requests).push(0, op);
+            let owner = Owner::Move(under_way.slot).encode();
+            while let Some((token, op)) = under_way.copy.as_mut().and_then(Relocation::ask) {
+                DiskQueue::new(owner, &mut self.requests).push(token, op);
             }
-            if !self.all_is_copied() {
+            if under_way.is_asking() || !self.all_is_copied() {
                 return;
             }
         }
@@ -256,12 +256,12 @@ impl Store {
         log.claim(true);
         let has_files = log.directory_on_disk().is_some() || !log.is_sealed_whole();
         let name = name_aside(log.name(), &self.moves.unique(self.config.wal_id), FUTURE_SUFFIX);
-        let copy = has_files.then(|| Relocation::new(log, &target, name));
+        let is_on_one_device =
+            self.directories.share_device(log.log_directory().index, target.index);
+        let copy = has_files.then(|| Relocation::new(log, &target, name, is_on_one_device));
         let (stage, begun) = (Stage::Copying, now.instant);
-        let (is_asking, awaits_log) = (false, false);
-        let paced = None;
-        let under_way =
-            RunningMove { slot, id, target, copy, stage, is_asking, awaits_log, begun, paced };
+        let (awaits_log, paced) = (false, None);
+        let under_way = RunningMove { slot, id, target, copy, stage, awaits_log, begun, paced };
         self.moves.under_way = Some(under_way);
     }
 
@@ -350,17 +350,19 @@ impl Store {
     /// Handles the result of one of the copy's disk requests.
     pub(super) fn move_completed(
         &mut self,
+        token: u32,
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
         let under_way = self.moves.under_way.as_mut().expect("it asked");
-        under_way.is_asking = false;
+        let outcome = under_way.copy.as_mut().expect("it asked").completed(token, result);
         if under_way.stage == Stage::GivenUp {
-            self.remove_copy();
+            if !under_way.is_asking() {
+                self.remove_copy();
+            }
             return Ok(());
         }
-        let copy = under_way.copy.as_mut().expect("it asked");
-        let Err(error) = copy.completed(result) else { return Ok(()) };
+        let Err(error) = outcome else { return Ok(()) };
         let target = under_way.target.clone();
         self.move_failed(error.to_string(), now);
         match error {
@@ -403,7 +405,7 @@ impl Store {
         under_way.stage = Stage::GivenUp;
         let slot = under_way.slot;
         self.partitions[slot as usize].log.claim(false);
-        if !under_way.is_asking {
+        if !under_way.is_asking() {
             self.remove_copy();
         }
         self.settle_lane(slot);

@@ -168,8 +168,8 @@ impl DiskScheduler {
             self.log_credit -= self.cost(&request.op) as i64;
             out.push(request);
         }
-        // Unlike the writes above, maintenance writes are not split. They only fill the page cache,
-        // so smaller writes would not shorten the wait of a commit.
+        // Unlike the writes above, maintenance writes are not split: those of a move are small, and
+        // the others only fill the page cache.
         while self.maintenance_credit > 0
             && let Some(request) = self.queues[WorkClass::Maintenance as usize].pop_front()
         {

@@ -1,6 +1,7 @@
 //! Moves between log directories, interrupted at each of their steps.
 
 use super::*;
+use crate::io::{BLOCK_BYTES, OpenMode};
 
 /// Upper bound for the disk requests of a complete copy.
 const STEPS_MAX: usize = 100;
@@ -16,7 +17,11 @@ struct Move {
 impl Move {
     /// A partition with a few records that is to move from the first log directory to the second.
     fn begun() -> Self {
-        let mut world = World::new_store();
+        Self::begun_on(false)
+    }
+
+    fn begun_on(has_two_devices: bool) -> Self {
+        let mut world = World { has_two_devices, ..World::new_store() };
         let id = Uuid::from_halves(0, 7);
         let target = LogDirectory { index: 1, id, path: FileName::new("b") };
         world.store.open(world.now, vec![LogDirectory::only("data"), target.clone()]);
@@ -31,6 +36,31 @@ impl Move {
         let id = world.store.partition(slot).id;
         world.store.want_move(id, Some(target.id));
         Self { world, slot, id, target, events: Vec::new() }
+    }
+
+    /// Like [`Move::begun`], with `batches` batches of 30 KiB in one segment.
+    fn of_large_segment(batches: i32, has_two_devices: bool) -> Self {
+        let mut it = Self::begun_on(has_two_devices);
+        it.world.store.want_move(it.id, None);
+        it.world.store.partition_mut(it.slot).settings.log.segment_bytes = 1 << 30;
+        for sequence in 3..batches {
+            it.world.append_with_patience(it.slot, sequence, 30 * KIB).unwrap();
+            it.world.settle();
+        }
+        it.world.store.want_move(it.id, Some(it.target.id));
+        it
+    }
+
+    /// Runs one turn, answers all other requests, and returns those of the copy.
+    fn take_turn(&mut self) -> Vec<DiskRequest> {
+        let mut requests = Vec::new();
+        self.world.store.tick(self.world.now);
+        self.world.store.end_turn(self.world.now);
+        self.world.store.take_requests(&mut requests);
+        let (of_copy, others): (_, Vec<_>) =
+            requests.into_iter().partition(|it| matches!(Owner::decode(it.owner), Owner::Move(_)));
+        others.into_iter().for_each(|request| self.world.answer(request));
+        of_copy
     }
 
     /// Completes `steps` of the copy's requests, then fails one with `error`, if given. Returns
@@ -180,31 +210,73 @@ fn a_new_rate_is_for_what_is_copied_from_then_on() {
 
 #[test]
 fn a_large_segment_is_synced_in_steps_while_it_is_copied() {
-    let mut it = Move::begun();
-    it.world.store.want_move(it.id, None);
-    it.world.store.partition_mut(it.slot).settings.log.segment_bytes = 1 << 30;
-    for sequence in 3..200 {
-        it.world.append_with_patience(it.slot, sequence, 30 * KIB).unwrap();
-        it.world.settle();
-    }
-    it.world.store.want_move(it.id, Some(it.target.id));
-    let (mut written, mut unsynced, mut requests) = (0, 0, Vec::new());
-    for _ in 0..1000 {
-        it.world.store.tick(it.world.now);
-        it.world.store.end_turn(it.world.now);
-        it.world.store.take_requests(&mut requests);
-        for request in requests.drain(..) {
-            match (Owner::decode(request.owner), &request.op) {
-                (Owner::Move(_), DiskOp::Write { bytes, .. }) => {
-                    (written, unsynced) = (written + bytes.len(), unsynced + bytes.len());
+    for has_two_devices in [false, true] {
+        let mut it = Move::of_large_segment(200, has_two_devices);
+        let (mut written, mut unsynced) = (0, 0);
+        for _ in 0..1000 {
+            for request in it.take_turn() {
+                match &request.op {
+                    DiskOp::Write { bytes, .. } => {
+                        (written, unsynced) = (written + bytes.len(), unsynced + bytes.len());
+                    }
+                    DiskOp::Sync { .. } => unsynced = 0,
+                    _ => {}
                 }
-                (Owner::Move(_), DiskOp::Sync { .. }) => unsynced = 0,
-                _ => {}
+                assert!(unsynced <= 1 << 20, "{unsynced}");
+                it.world.answer(request);
             }
-            assert!(unsynced <= 1 << 20, "{unsynced}");
-            it.world.answer(request);
+        }
+        assert!(written > 197 * 30 * KIB && unsynced == 0, "{written}, {unsynced}");
+        assert_eq!(it.world.store.undecided_move(), Some((it.id, it.target.id)));
+    }
+}
+
+#[test]
+fn a_copy_is_direct_and_reads_ahead_only_between_two_devices() {
+    for has_two_devices in [false, true] {
+        let mut it = Move::of_large_segment(50, has_two_devices);
+        let mut overlaps = 0;
+        for _ in 0..1000 {
+            let requests = it.take_turn();
+            assert!(requests.len() <= 1 + usize::from(has_two_devices), "{requests:?}");
+            overlaps += usize::from(is_write_and_read(&requests));
+            for request in requests {
+                if let DiskOp::Open { mode, .. } = request.op {
+                    assert_eq!(mode, OpenMode::Direct);
+                }
+                it.world.answer(request);
+            }
+        }
+        assert_eq!(overlaps >= 4, has_two_devices, "{overlaps}");
+        let length = |parent: &str| it.world.disk.lengths[&format!("{parent}/t-0/{:020}.log", 0)];
+        assert!(!length("data").is_multiple_of(BLOCK_BYTES as u64));
+        assert_eq!(length("b"), length("data"), "the padding of the last block is removed");
+    }
+}
+
+#[test]
+fn an_abandoned_copy_is_removed_after_both_of_its_requests() {
+    for first in 0..2 {
+        let mut it = Move::of_large_segment(50, true);
+        let found = (0..1000).find_map(|_| {
+            let requests = it.take_turn();
+            if is_write_and_read(&requests) {
+                return Some(requests);
+            }
+            requests.into_iter().for_each(|request| it.world.answer(request));
+            None
+        });
+        let mut requests = found.expect("a write and a read overlap");
+        it.world.store.want_move(it.id, None);
+        for (at, is_left) in [(first, true), (0, false)] {
+            it.world.answer(requests.remove(at));
+            it.world.settle();
+            assert_eq!(it.world.disk.lengths.keys().any(|path| path.starts_with("b/t-0")), is_left);
         }
     }
-    assert!(written > 197 * 30 * KIB && unsynced == 0, "{written}, {unsynced}");
-    assert_eq!(it.world.store.undecided_move(), Some((it.id, it.target.id)));
+}
+
+fn is_write_and_read(requests: &[DiskRequest]) -> bool {
+    matches!(requests, [one, other]
+        if matches!((&one.op, &other.op), (DiskOp::Write { .. }, DiskOp::Read { .. })))
 }
