@@ -18,6 +18,9 @@ const LOG_CREDIT_PER_BYTE: usize = 2;
 /// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
 /// each new byte twice and writes it at most once, so this lets it keep up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
+/// The most of that credit that outlasts a grant: what one large commit earns. Maintenance makes
+/// one request at a time, so it needs several grants to spend it.
+const EARNED_KEPT_BYTES_MAX: usize = 4 << 20;
 /// Appends to partitions that are neither compacted nor moving earn maintenance 1/4 of their bytes
 /// as credit, so that maintenance also progresses when commits are few and large.
 const MAINTENANCE_OTHER_BYTES_SHARE: usize = 4;
@@ -62,7 +65,9 @@ pub(super) struct DiskScheduler {
     /// The credit for maintenance that appends to compacted or moving partitions have earned since
     /// the last grant.
     earned_bytes: usize,
-    /// The same for appends to other partitions, which earn nothing while maintenance yields.
+    /// The part of `maintenance_credit` that was earned in that way, as of the last grant.
+    earned_credit: usize,
+    /// Like `earned_bytes`, for appends to other partitions, which earn nothing while maintenance yields.
     shared_bytes: usize,
     /// Until this instant, maintenance gets only [`MAINTENANCE_FLOOR`] and its `earned_bytes`.
     pub(super) yields_until: Instant,
@@ -86,6 +91,7 @@ impl DiskScheduler {
             log_credit: 0,
             maintenance_credit: 0,
             earned_bytes: 0,
+            earned_credit: 0,
             shared_bytes: 0,
             yields_until: Instant::new(0),
             last_grant: Instant::new(0),
@@ -124,8 +130,8 @@ impl DiskScheduler {
         }
     }
 
-    /// Grants new credit. Unused credit expires. If it accumulated, background requests could later
-    /// run in one large burst and delay a commit.
+    /// Grants new credit. Unused credit expires, except for [`EARNED_KEPT_BYTES_MAX`]. If it
+    /// accumulated, background requests could later run in one large burst and delay a commit.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
         let mut granted =
@@ -134,7 +140,10 @@ impl DiskScheduler {
             let nanos = now.since(self.last_grant).min(IDLE).as_nanos() as u64;
             granted = granted.min((nanos * MAINTENANCE_FLOOR / 1_000_000_000) as usize);
         }
-        let maintenance = granted + std::mem::take(&mut self.earned_bytes);
+        let unspent = usize::try_from(self.maintenance_credit).unwrap_or(0);
+        let kept = unspent.min(self.earned_credit).min(EARNED_KEPT_BYTES_MAX);
+        self.earned_credit = kept + std::mem::take(&mut self.earned_bytes);
+        let maintenance = granted + self.earned_credit;
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
         (self.last_grant, self.next_grant) = (now, now.after(GAP));
@@ -250,17 +259,22 @@ fn split(request: &mut DiskRequest, bytes_max: usize) -> Option<DiskRequest> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::{AnsweringDisk, DiskDone, FileName, OpenMode};
+    use crate::io::{AnsweringDisk, DiskDone, FileHandle, FileName, OpenMode};
 
     const MIB: usize = 1 << 20;
 
-    /// The megabytes that maintenance reads during 100 commits of 1 MiB in one second.
-    fn maintenance_reads(is_maintained: bool, yields: bool) -> usize {
+    fn opened() -> FileHandle {
         let open =
             DiskOp::Open { path: FileName::new("a"), mode: OpenMode::ReadOnly, create: false };
         let Ok(DiskDone::Opened { file, .. }) = AnsweringDisk::new(0).answer(open) else {
             panic!()
         };
+        file
+    }
+
+    /// The megabytes that maintenance reads during 100 commits of 1 MiB in one second.
+    fn maintenance_reads(is_maintained: bool, yields: bool) -> usize {
+        let file = opened();
         let (mut scheduler, mut released) = (DiskScheduler::new(MIB / 4), Vec::new());
         for token in 0..1000 {
             let op = DiskOp::Read { file: file.clone(), position: 0, len: MIB };
@@ -274,6 +288,38 @@ mod tests {
             scheduler.release(&mut released);
         }
         released.len()
+    }
+
+    /// A move has one small request at a time, so it spends the credit of a commit over many grants.
+    #[test]
+    fn a_move_that_yields_keeps_up_with_rare_and_large_commits_to_its_partition() {
+        let (mut scheduler, mut released) = (DiskScheduler::new(MIB / 4), Vec::new());
+        scheduler.yields_until = Instant::new(u64::MAX);
+        let file = opened();
+        for millisecond in 1..=1000 {
+            let now = Instant::new(millisecond * 1_000_000);
+            if millisecond % 50 == 1 {
+                scheduler.appended(MIB, true);
+                scheduler.committed(MIB, now);
+            }
+            if !scheduler.has_waiting() {
+                let op = DiskOp::Read { file: file.clone(), position: 0, len: MIB / 4 };
+                scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token: 0, op });
+            }
+            scheduler.tick(now, false, false);
+            scheduler.release(&mut released);
+        }
+        assert!((60..=65).contains(&(released.len() / 4)), "{} MiB", released.len() / 4);
+    }
+
+    #[test]
+    fn maintenance_saves_only_a_bounded_part_of_what_it_has_earned() {
+        let mut scheduler = DiskScheduler::new(MIB / 4);
+        for now in (1..=100).map(|commit| Instant::new(commit * 10_000_000)) {
+            scheduler.appended(MIB, true);
+            scheduler.committed(MIB, now);
+        }
+        assert!(scheduler.maintenance_credit < 8 * MIB as i64, "{}", scheduler.maintenance_credit);
     }
 
     #[test]
