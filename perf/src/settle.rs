@@ -1,7 +1,7 @@
 //! Waits until the previous turn no longer disturbs the disk.
 //!
 //! After gigabytes of cached files are removed, a virtual disk may stall in bursts about two seconds
-//! apart. The likely cause is that the machine hands the freed memory back to its host.
+//! apart. The machine then hands the freed memory back to its host (free page reporting).
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;

@@ -91,6 +91,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
         OpenMode::DirectSync => OFlags::RDWR | OFlags::DIRECT | DSYNC,
         OpenMode::Buffered => OFlags::RDWR,
         OpenMode::ReadOnly => OFlags::RDONLY,
+        OpenMode::DirectReadOnly => OFlags::RDONLY | OFlags::DIRECT,
     };
     let creating = if create { OFlags::CREATE } else { OFlags::empty() };
     let flags = access | creating | OFlags::CLOEXEC;

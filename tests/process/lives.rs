@@ -112,7 +112,7 @@ impl Running {
 }
 
 /// A way to end a run of the broker.
-trait End {
+pub trait End {
     /// The broker's data directory for the next run.
     fn directory(&self) -> PathBuf;
     /// Ends the run.
@@ -207,7 +207,7 @@ pub fn kills_lose_nothing(scratch: &Scratch) -> Result<String, String> {
 }
 
 /// The machine loses power, and the disk loses its unflushed writes.
-struct PowerCut {
+pub struct PowerCut {
     disk: Disk,
     mount: Option<Mount>,
     folder: PathBuf,
@@ -215,7 +215,7 @@ struct PowerCut {
 }
 
 impl PowerCut {
-    fn new(folder: &Path, kind: Kind) -> Result<Self, String> {
+    pub fn new(folder: &Path, kind: Kind) -> Result<Self, String> {
         crate::mount::separate()?;
         let disk = Disk::new(folder, DISK_BYTES)?;
         Mount::make(&disk.path(), kind)?;
@@ -224,7 +224,7 @@ impl PowerCut {
         Ok(Self { disk, mount, folder, kind })
     }
 
-    fn unmount(&mut self) -> Result<(), String> {
+    pub fn unmount(&mut self) -> Result<(), String> {
         self.mount.take().map_or(Ok(()), Mount::unmount)
     }
 }

@@ -84,6 +84,7 @@ const TESTS: &[(&str, Test)] = &[
         "a_file_system_without_direct_writes_serves",
         file_systems::a_file_system_without_direct_writes_serves,
     ),
+    ("partitions_move_between_file_systems", file_systems::partitions_move_between_file_systems),
     (
         "a_disk_that_is_mounted_later_is_noticed",
         file_systems::a_disk_that_is_mounted_later_is_noticed,

@@ -98,6 +98,8 @@ pub enum OpenMode {
     /// Read-only, through the page cache. Only for byte ranges that will never be written again,
     /// although direct writes may append to the file at the same time.
     ReadOnly,
+    /// Like `ReadOnly`, by direct I/O in whole aligned blocks.
+    DirectReadOnly,
 }
 
 /// A disk operation. Operations run concurrently and complete in any order. To order two

@@ -18,7 +18,8 @@ use crate::io::{
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
 
-/// Bytes per read and write. A commit on the same device may have to wait for one.
+/// Bytes per read and write. A commit on the same device may have to wait for one. Without direct
+/// I/O, the driver would do a smaller read on the shard's own thread.
 const PIECE_BYTES: usize = 256 << 10;
 /// The tokens of the two requests that may be in flight: a read, and a request of any other kind.
 const TOKEN_READ: u32 = 1;
@@ -185,13 +186,14 @@ impl Relocation {
             }
             return Some((RelocationRequest::Step, op));
         }
-        let mode = OpenMode::Direct;
         let Some(open) = &mut self.open else {
             let path = self.source.join(&self.files.front()?.name);
+            let mode = OpenMode::DirectReadOnly;
             return Some((RelocationRequest::Source, DiskOp::Open { path, mode, create: false }));
         };
         let Some(target) = open.target.clone() else {
             let path = self.parent.join(&self.name).join(&open.wanted.name);
+            let mode = OpenMode::Direct;
             return Some((RelocationRequest::Target, DiskOp::Open { path, mode, create: true }));
         };
         open.next_for_target(target)
@@ -208,7 +210,7 @@ impl Relocation {
     /// If no request with this token is in flight.
     pub fn completed(&mut self, token: u32, result: DiskResult) -> Result<(), RelocationError> {
         if token == TOKEN_READ {
-            return self.open.as_mut().expect("it is being read").was_read(result);
+            return self.open.as_mut().expect("a read needs an open file").was_read(result);
         }
         let asked = self.asked.take().expect("a request was in flight");
         let done = match result {
@@ -297,7 +299,7 @@ impl Open {
         Ok(())
     }
 
-    /// The next request for the target, which has none in flight. `None` until a read completes.
+    /// The next write, truncation or sync of the target. Returns `None` if a read must come first.
     fn next_for_target(&mut self, file: FileHandle) -> Option<(RelocationRequest, DiskOp)> {
         let position = self.written;
         if position - self.synced >= UNSYNCED_BYTES_MAX {

@@ -18,9 +18,8 @@ const WRITES_MAX: usize = 4;
 /// Size of a segment's first space reservation. Later ones double, up to the maximum.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
-/// Maximum bytes between syncs of a segment that is written through the page cache. One large sync
-/// at the end would stall write-ahead log commits on that device until the whole segment is
-/// flushed.
+/// Maximum bytes between syncs of a segment that compaction or a move writes. One large sync at the
+/// end would stall write-ahead log commits on that device until the whole segment is flushed.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]

@@ -286,11 +286,12 @@ impl SimDisk {
         data[start..start + usize::try_from(len).expect("small files")].to_vec()
     }
 
-    /// Asserts that a range read through [`OpenMode::ReadOnly`] has no unsynced or in-flight
-    /// writes.
+    /// Asserts that a range read in a read-only mode has no unsynced or in-flight writes.
     fn assert_unchanging(&self, file: &FileHandle, position: u64, len: u64) {
         let SimFile { inode, mode, .. } = file.downcast().expect("a simulated file");
-        if *mode != OpenMode::ReadOnly || self.inodes[inode].has_rotted {
+        if !matches!(mode, OpenMode::ReadOnly | OpenMode::DirectReadOnly)
+            || self.inodes[inode].has_rotted
+        {
             return;
         }
         let (first, end) = (position as usize / SECTOR_BYTES, position + len);

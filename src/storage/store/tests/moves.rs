@@ -241,8 +241,11 @@ fn a_copy_is_direct_and_reads_ahead_only_between_two_devices() {
             assert!(requests.len() <= 1 + usize::from(has_two_devices), "{requests:?}");
             overlaps += usize::from(is_write_and_read(&requests));
             for request in requests {
-                if let DiskOp::Open { mode, .. } = request.op {
-                    assert_eq!(mode, OpenMode::Direct);
+                if let DiskOp::Open { mode, create, .. } = request.op {
+                    assert_eq!(
+                        mode,
+                        if create { OpenMode::Direct } else { OpenMode::DirectReadOnly }
+                    );
                 }
                 it.world.answer(request);
             }
