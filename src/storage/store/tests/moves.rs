@@ -63,6 +63,18 @@ impl Move {
         of_copy
     }
 
+    /// Runs the copy until a write and a read are in flight together, and returns them.
+    fn run_until_overlap(&mut self) -> Vec<DiskRequest> {
+        for _ in 0..1000 {
+            let requests = self.take_turn();
+            if is_write_and_read(&requests) {
+                return requests;
+            }
+            requests.into_iter().for_each(|request| self.world.answer(request));
+        }
+        panic!("no write and read overlap");
+    }
+
     /// Completes `steps` of the copy's requests, then fails one with `error`, if given. Returns
     /// whether the copy made that many requests.
     fn go_on(&mut self, steps: usize, mut error: Option<DiskError>) -> bool {
@@ -261,21 +273,33 @@ fn a_copy_is_direct_and_reads_ahead_only_between_two_devices() {
 fn an_abandoned_copy_is_removed_after_both_of_its_requests() {
     for first in 0..2 {
         let mut it = Move::of_large_segment(50, true);
-        let found = (0..1000).find_map(|_| {
-            let requests = it.take_turn();
-            if is_write_and_read(&requests) {
-                return Some(requests);
-            }
-            requests.into_iter().for_each(|request| it.world.answer(request));
-            None
-        });
-        let mut requests = found.expect("a write and a read overlap");
+        let mut requests = it.run_until_overlap();
         it.world.store.want_move(it.id, None);
         for (at, is_left) in [(first, true), (0, false)] {
             it.world.answer(requests.remove(at));
             it.world.settle();
             assert_eq!(it.world.disk.lengths.keys().any(|path| path.starts_with("b/t-0")), is_left);
         }
+    }
+}
+
+#[test]
+fn a_full_target_or_unreadable_source_ends_a_copy_that_has_two_requests() {
+    for (failing, error) in [(0, DiskError::Full), (1, DiskError::Other(5))] {
+        let mut it = Move::of_large_segment(50, true);
+        let mut requests = it.run_until_overlap();
+        let DiskRequest { owner, token, .. } = requests.remove(failing);
+        it.world.store.completed(Owner::decode(owner), token, Err(error), it.world.now).unwrap();
+        it.world.answer(requests.remove(0));
+        it.go_on(STEPS_MAX, None);
+        assert!(it.has(|event| matches!(event, StoreEvent::Log(Event::NotMoved { .. }))));
+        assert!(!it.world.disk.lengths.keys().any(|path| path.starts_with("b/t-0")));
+        it.world.append_with_patience(it.slot, 50, KIB).unwrap();
+        it.world.now.instant = it.world.now.instant.after(Duration::from_secs(6));
+        for _ in 0..1000 {
+            it.take_turn().into_iter().for_each(|request| it.world.answer(request));
+        }
+        assert_eq!(it.world.store.undecided_move(), Some((it.id, it.target.id)), "it is retried");
     }
 }
 
