@@ -164,8 +164,8 @@ impl Relocation {
         self.asked.is_some() || self.open.as_ref().is_some_and(|open| open.is_reading)
     }
 
-    /// The next disk request and its token. Everything queued has been copied if there is none,
-    /// and none is in flight.
+    /// The next disk request and its token. If this returns `None` while no request is in flight,
+    /// all queued files are copied.
     pub fn ask(&mut self) -> Option<(u32, DiskOp)> {
         if self.asked.is_none()
             && let Some((asked, op)) = self.next_request()

@@ -18,8 +18,8 @@ const LOG_CREDIT_PER_BYTE: usize = 2;
 /// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
 /// each new byte twice and writes it at most once, so this lets it keep up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
-/// The most of that credit that outlasts a grant: what one large commit earns. Maintenance makes
-/// one request at a time, so it needs several grants to spend it.
+/// Maximum earned credit that is carried over to the next grant. Maintenance makes one request at a
+/// time, so it needs several grants to spend the credit of one large commit.
 const EARNED_KEPT_BYTES_MAX: usize = 4 << 20;
 /// Appends to partitions that are neither compacted nor moving earn maintenance 1/4 of their bytes
 /// as credit, so that maintenance also progresses when commits are few and large.
@@ -65,7 +65,7 @@ pub(super) struct DiskScheduler {
     /// The credit for maintenance that appends to compacted or moving partitions have earned since
     /// the last grant.
     earned_bytes: usize,
-    /// The part of `maintenance_credit` that was earned in that way, as of the last grant.
+    /// The part of `maintenance_credit` that came from `earned_bytes`, as of the last grant.
     earned_credit: usize,
     /// Like `earned_bytes`, for appends to other partitions, which earn nothing while maintenance yields.
     shared_bytes: usize,
