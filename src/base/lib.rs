@@ -12,6 +12,4 @@ pub mod record;
 pub mod spread;
 pub mod trace;
 
-#[cfg(feature = "simulation")]
-use millstream_wire::prng;
-use millstream_wire::types;
+use millstream_wire::{prng, types};

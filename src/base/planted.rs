@@ -1,5 +1,5 @@
 //! Deliberate bugs that tests switch on to prove that the simulator detects them. Without the
-//! `simulation` feature, [`planted`] is a constant `false`.
+//! `planted` feature, [`planted`] is a constant `false`.
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident),* $(,)?) => {
@@ -431,7 +431,7 @@ bugs! {
     ControllerSkipsBootstrap,
 }
 
-#[cfg(feature = "simulation")]
+#[cfg(feature = "planted")]
 mod switch {
     use core::cell::Cell;
 
@@ -452,11 +452,11 @@ mod switch {
     }
 }
 
-#[cfg(feature = "simulation")]
+#[cfg(feature = "planted")]
 pub use switch::{plant, planted};
 
 /// Always false, because this build has no planted bugs.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(feature = "planted"))]
 #[inline(always)]
 pub const fn planted(_bug: Bug) -> bool {
     false

@@ -1,7 +1,5 @@
 //! The deterministic simulator: runs the real shards on faulty disks and networks, driven by a
-//! seed. The crate is empty without the feature `simulation`. That feature also compiles deliberate
-//! bugs into all crates, for the simulator to find.
-#![cfg(feature = "simulation")]
+//! seed.
 
 mod balancing;
 mod broker;

@@ -5,8 +5,8 @@
 //! Everything else that could affect the counts is fixed: callgrind emulates its own CPU (with the
 //! host's vector instructions, see [`comparable`]) and uses the same addresses each time, the
 //! environment is empty, the program's path is relative, and hashes and the simulated world have
-//! fixed seeds. Counts depend on the compiler, so its version is stored with them. CI counts the
-//! test profile's build, because a release build of this test would take further minutes.
+//! fixed seeds. Counts depend on the compiler, so its version is stored with them. The baseline is
+//! that of the release build: `tests/run instructions`.
 
 #[expect(dead_code, reason = "other tests need more of it")]
 #[allow(unreachable_pub)]
@@ -35,26 +35,18 @@ const TOGETHER: usize = 8;
 const PERCENT_MAX: u64 = 3;
 /// This case has no baseline: it is compared with `produce` of the same run.
 const WITH_ACLS: &str = "produce-acls";
-const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions/kept.json");
+const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/kept.json");
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// Instructions per request, by case name.
 type Counts = BTreeMap<String, u64>;
-/// The build profile of this program. Counts differ by profile: `.ci/run` optimises a little more,
-/// and debug assertions add instructions.
-const PROFILE: &str = match option_env!("CARGO_PROFILE_DEV_LTO") {
-    Some(_) => "ci",
-    None if cfg!(debug_assertions) => "dev",
-    None => "release",
-};
 
-/// The baseline counts, by profile.
-#[derive(Default, Serialize, Deserialize)]
+/// The baseline.
+#[derive(Serialize, Deserialize)]
 struct Kept {
     /// The output of `rustc --version`.
     compiler: String,
-    #[serde(flatten)]
-    profiles: BTreeMap<String, Counts>,
+    counts: Counts,
 }
 
 const CASES: [(&str, fn()); 4] = [
@@ -170,6 +162,9 @@ fn run_case(name: &str) -> Result<()> {
 /// Checks that callgrind's CPU matches the baseline's. It has AVX2 only if the real CPU does, and
 /// libc and other libraries select their code accordingly.
 fn comparable() -> Result<()> {
+    if cfg!(debug_assertions) {
+        return Err("figures are of the release build".into());
+    }
     let processor = fs::read_to_string("/proc/cpuinfo")?;
     let has_it = processor.split_whitespace().any(|flag| flag == "avx2");
     has_it.then_some(()).ok_or_else(|| "figures are of x86-64 processors with AVX2".into())
@@ -214,24 +209,17 @@ fn compiler() -> Result<String> {
 fn check() -> Result<()> {
     let (kept, mut counts, compiler) = (kept()?, count()?, compiler()?);
     let with_acls = counts.remove(WITH_ACLS).ok_or("every case is counted")?;
-    let before = kept.profiles.get(PROFILE).ok_or("nothing was kept of this profile: --renew")?;
-    let (text, grew) = compare(before, &counts);
+    let (text, grew) = compare(&kept.counts, &counts);
     print!("{text}");
     println!("{WITH_ACLS}: {with_acls}");
     if with_acls * 100 > counts["produce"] * (100 + PERCENT_MAX) {
         return Err(format!("ACLs cost a produce more than {PERCENT_MAX} %").into());
     }
     if compiler != kept.compiler {
-        let text = format!(
-            "not judged: counts of {} are kept, and this is {compiler}; use --renew",
-            kept.compiler
-        );
-        // Outside of CI, a newcomer's other compiler is no fault of the code.
-        if PROFILE == "ci" {
-            return Err(text.into());
-        }
-        println!("{text}");
-    } else if grew {
+        let kept = kept.compiler;
+        return Err(format!("the counts of {kept} are kept, and this is {compiler}: use --renew").into());
+    }
+    if grew {
         let profiles = std::env::current_exe()?.with_file_name("instructions.CASE.out");
         let profiles = profiles.display();
         return Err(format!("more than before: `callgrind_annotate {profiles}` says where").into());
@@ -253,15 +241,10 @@ fn compare(kept: &Counts, counts: &Counts) -> (String, bool) {
     (text, grew)
 }
 
-/// Stores the current counts as this profile's baseline. Baselines of another compiler are
-/// discarded.
+/// Stores the current counts as the baseline.
 fn renew() -> Result<()> {
-    let compiler = compiler()?;
-    let mut kept = kept().ok().filter(|kept| kept.compiler == compiler).unwrap_or_default();
-    kept.compiler = compiler;
-    let mut counts = count()?;
-    counts.remove(WITH_ACLS);
-    kept.profiles.insert(PROFILE.to_owned(), counts);
+    let mut kept = Kept { compiler: compiler()?, counts: count()? };
+    kept.counts.remove(WITH_ACLS);
     let text = serde_json::to_string_pretty(&kept)? + "\n";
     print!("{text}");
     Ok(fs::write(Path::new(KEPT), text)?)

@@ -5,6 +5,7 @@ mod allocations;
 mod config;
 mod dead_letters;
 mod groups;
+mod manual;
 mod protocol;
 mod record;
 mod shard;

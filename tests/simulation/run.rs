@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use millstream_base::planted::{Bug, plant};
+use millstream_base::planted::Bug;
+#[cfg(feature = "planted")] use millstream_base::planted::plant;
+#[cfg(not(feature = "planted"))] fn plant(_: Option<Bug>) {}
 use millstream_sim::{self as sim, FIRST_CLUSTER_SEED, Narrator, RunReport, Violation};
 
 /// Faults planned per seed.

@@ -81,28 +81,13 @@ fn each_dependency_has_a_reason() {
 fn cargo_run_is_the_broker() {
     let mut cargo = std::process::Command::new(env!("CARGO"));
     cargo.args(["metadata", "--no-deps", "--format-version=1", "--locked"]);
-    let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    let output = cargo.current_dir(source::in_project("")).output().unwrap();
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let members = metadata["workspace_default_members"].as_array().unwrap();
     let packages = metadata["packages"].as_array().unwrap().iter();
     let run = packages.filter(|it| members.contains(&it["id"])).map(|it| &it["default_run"]);
     let run: Vec<_> = run.filter_map(|name| name.as_str()).collect();
     assert_eq!(run, ["millstream"]);
-}
-
-/// `MANUAL=write cargo test --workspace --all-features --locked --test tidy` regenerates the pages.
-#[test]
-fn the_manual_has_settings_and_apis_as_the_code_has_them() {
-    let writes = std::env::var_os("MANUAL").is_some_and(|value| value == "write");
-    for page in &manual::PAGES {
-        let (is, wanted) = page.versions();
-        if writes {
-            std::fs::write(page.path, wanted).unwrap();
-        } else {
-            let remedy = "MANUAL=write cargo test --workspace --all-features --locked --test tidy";
-            assert!(is == wanted, "{} is out of date: run\n  {remedy}\nand commit it", page.path);
-        }
-    }
 }
 
 #[test]
@@ -112,8 +97,8 @@ fn links_of_the_manual_lead_somewhere() {
 
 #[test]
 fn the_manual_has_an_example_of_each_command() {
-    let commands = std::fs::read_to_string("src/cli/interface.txt").unwrap();
-    let manual = std::fs::read_to_string("docs/commands.md").unwrap();
+    let commands = source::read("src/cli/interface.txt");
+    let manual = source::read("docs/commands.md");
     let commands = commands.lines().filter(|line| !line.contains(" -"));
     let missing: Vec<_> = commands.filter(|command| !manual.contains(command)).collect();
     assert!(missing.is_empty(), "docs/commands.md lacks {missing:?}");
@@ -122,10 +107,10 @@ fn the_manual_has_an_example_of_each_command() {
 /// When a figure is updated in only one of the two pages, this test reports the stale one.
 #[test]
 fn the_readme_has_figures_of_the_manual() {
-    let readme = std::fs::read_to_string("README.md").unwrap();
+    let readme = source::read("README.md");
     let (_, figures) = readme.split_once("\n## Figures\n").expect("it has headline figures");
     let (figures, _) = figures.split_once("\n## ").unwrap();
-    let manual = std::fs::read_to_string("docs/performance.md").unwrap();
+    let manual = source::read("docs/performance.md");
     assert_eq!(figures::faults(figures, &manual), [""; 0]);
 }
 

@@ -2,7 +2,23 @@
 
 use std::cell::LazyCell;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+/// Cargo starts the test in tests/tidy.
+static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+    let current = std::env::current_dir().unwrap();
+    let root = current.ancestors().find(|folder| folder.join("Cargo.lock").exists());
+    root.expect("the test runs within the project").to_owned()
+});
+
+pub fn in_project(path: &str) -> PathBuf {
+    ROOT.join(path)
+}
+
+pub fn read(path: &str) -> String {
+    fs::read_to_string(in_project(path)).unwrap()
+}
 
 /// One file with its path from the project's root and its syntax tree.
 pub struct Source {
@@ -43,7 +59,7 @@ impl Source {
             "simulator" => return Some("sim"),
             _ => {}
         }
-        let is_crate = Path::new("src").join(first).join("Cargo.toml").exists();
+        let is_crate = in_project("src").join(first).join("Cargo.toml").exists();
         Some(if is_crate { names.next()? } else { first }.trim_end_matches(".rs"))
     }
 
@@ -58,11 +74,11 @@ impl Source {
 pub fn all() -> Vec<Source> {
     let mut paths = Vec::new();
     for folder in ["src", "tests", "benches", "perf", "schema", "fuzz"] {
-        collect(Path::new(folder), &mut paths);
+        collect(&in_project(folder), &mut paths);
     }
     paths.sort();
-    assert!(paths.len() > 5, "run from the project's root");
-    paths.iter().map(|path| Source::from_text(path, &fs::read_to_string(path).unwrap())).collect()
+    assert!(paths.len() > 5, "the project's files are found");
+    paths.iter().map(|path| Source::from_text(path, &read(path))).collect()
 }
 
 fn collect(folder: &Path, paths: &mut Vec<String>) {
@@ -75,7 +91,7 @@ fn collect(folder: &Path, paths: &mut Vec<String>) {
                 collect(&path, paths);
             }
         } else if name.ends_with(".rs") {
-            paths.push(path.to_string_lossy().into_owned());
+            paths.push(path.strip_prefix(&*ROOT).unwrap().to_string_lossy().into_owned());
         }
     }
 }

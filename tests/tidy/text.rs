@@ -1,11 +1,10 @@
 //! Names, left-overs and dependencies.
 
 use std::fs;
-use std::path::Path;
 
 use syn::visit::{self, Visit};
 
-use crate::source::{Source, line};
+use crate::source::{Source, in_project, line};
 
 const VAGUE: &[&str] = &["manager", "helper", "util", "utils", "common", "misc"];
 
@@ -84,7 +83,7 @@ pub fn glob_imports_of_crates(source: &Source) -> Vec<String> {
 
 pub fn files_beside_their_folders(source: &Source) -> Vec<String> {
     let folder = source.path.trim_end_matches(".rs");
-    if !Path::new(folder).is_dir() {
+    if !in_project(folder).is_dir() {
         return Vec::new();
     }
     vec![format!("{}: move it to {folder}/mod.rs, or to main.rs for a binary", source.path)]
@@ -119,11 +118,10 @@ pub fn left_overs(source: &Source) -> Vec<String> {
 
 pub fn dependencies_without_reason() -> Vec<String> {
     let mut findings = Vec::new();
-    let crates = fs::read_dir("src").unwrap();
-    let crates = crates.map(|it| format!("{}/Cargo.toml", it.unwrap().path().display()));
-    let crates = crates.filter(|path| Path::new(path).exists());
-    for path in crates.chain(["Cargo.toml", "perf/Cargo.toml"].map(str::to_owned)) {
-        let text = fs::read_to_string(&path).unwrap();
+    let folders = ["", "src", "tests"].into_iter().flat_map(|it| fs::read_dir(in_project(it)).unwrap());
+    let manifests = folders.map(|it| it.unwrap().path().join("Cargo.toml")).filter(|it| it.exists());
+    for path in manifests.chain([in_project("Cargo.toml")]) {
+        let (text, path) = (fs::read_to_string(&path).unwrap(), path.display());
         let (mut dependencies, mut reason) = (false, false);
         for text in text.lines() {
             if text.starts_with('[') {
@@ -136,7 +134,7 @@ pub fn dependencies_without_reason() -> Vec<String> {
                 // An inherited dependency has its reason in the workspace's table.
                 if !reason
                     && !text.ends_with(".workspace = true")
-                    && !text.starts_with("millstream-")
+                    && !text.starts_with("millstream")
                 {
                     findings.push(format!("{path}: {text}"));
                 }

@@ -127,7 +127,6 @@ impl GroupSettings {
         check_sessions(&reader)?;
         let standby_replicas = reader.whole("streams.num.standby.replicas")?;
         let share = share(&reader)?;
-        #[cfg(feature = "simulation")]
         let share = ShareGroupSettings {
             record_lock: layers.record_lock.unwrap_or(share.record_lock),
             ..share

@@ -30,7 +30,6 @@ pub(super) struct Layers {
     /// them.
     provided: Provided,
     /// Replaces `share.record.lock.duration.ms` of every group.
-    #[cfg(feature = "simulation")]
     pub(super) record_lock: Option<core::time::Duration>,
 }
 
@@ -65,7 +64,6 @@ impl Layers {
     }
 
     /// Returns a copy with a different default for `name`.
-    #[cfg(feature = "simulation")]
     pub(super) fn with_default(&self, name: &'static str, text: String) -> Self {
         let mut layers = self.clone();
         layers.computed.insert(name, text);

@@ -12,9 +12,6 @@ pub use memory::{
     BLOCK_BYTES, Buffer, CONTIGUOUS_BYTES, MemoryRange, round_down_to_block, round_up_to_block,
 };
 
-#[cfg(feature = "simulation")]
 mod answering;
-#[cfg(feature = "simulation")]
 pub use answering::AnsweringDisk;
-#[cfg(feature = "simulation")]
 pub mod simulated;

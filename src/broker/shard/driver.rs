@@ -82,13 +82,11 @@ impl Shard {
     }
 
     /// The store, for a simulation that reads back the remaining data.
-    #[cfg(feature = "simulation")]
     pub fn store_mut(&mut self) -> &mut Store {
         &mut self.parts.store
     }
 
     /// Bytes of this shard's memory that other cores and threads hold.
-    #[cfg(feature = "simulation")]
     pub fn lent_bytes(&mut self) -> usize {
         self.parts.outbound.lent_bytes()
     }

@@ -2,7 +2,6 @@
 
 mod metadata_log;
 mod opening;
-#[cfg(feature = "simulation")]
 mod power_cuts;
 mod refusals;
 
@@ -10,9 +9,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use millstream_testing::broker::{Broker, Ended, free_address, serve_command};
+use millstream_testing::broker::{Broker, Ended, serve_command};
 use millstream_testing::command::{binary, finish, millstream};
 use millstream_testing::folder::{Folder, content};
+use millstream_testing::ports::free_address;
 
 const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/imported");
 const NEWEST: &str = "4.3.1";

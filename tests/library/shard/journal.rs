@@ -19,7 +19,6 @@ fn a_topic_does_not_exist_before_its_commit() {
     assert!(!is_created_early());
 }
 
-#[cfg(feature = "simulation")]
 #[test]
 fn a_decision_before_its_commit_would_be_noticed() {
     use millstream::planted::{Bug, plant};

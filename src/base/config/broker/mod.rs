@@ -187,7 +187,6 @@ impl BrokerSettings {
 
     /// Returns these settings with a segment size that may be below the minimum for users, so that
     /// a simulation fills many segments.
-    #[cfg(feature = "simulation")]
     #[must_use]
     pub fn with_segment_bytes(&self, bytes: u64) -> Self {
         let layers = self.layers.with_default("internal.segment.bytes", bytes.to_string());
@@ -196,7 +195,6 @@ impl BrokerSettings {
 
     /// Returns these settings with a record lock for all share groups that may be below the minimum
     /// for users, so that locks expire in a simulation.
-    #[cfg(feature = "simulation")]
     #[must_use]
     pub fn with_record_lock(&self, lock: core::time::Duration) -> Self {
         let mut layers = self.layers.clone();
@@ -205,7 +203,6 @@ impl BrokerSettings {
     }
 
     /// Returns these settings with all topics tiered by default, for a simulation.
-    #[cfg(feature = "simulation")]
     #[must_use]
     pub fn with_tiered_topics(&self) -> Self {
         let layers = self.layers.with_default(super::TIERED_TOPIC, "true".to_owned());

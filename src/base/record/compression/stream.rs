@@ -73,7 +73,7 @@ impl<'a> Decompressor<'a> {
     #[inline]
     pub fn consume(&mut self, count: usize) {
         self.at += count;
-        debug_assert!(self.at <= self.buffer.len());
+        assert!(self.at <= self.buffer.len());
     }
 
     fn load(&mut self) -> Result<(), DecompressError> {

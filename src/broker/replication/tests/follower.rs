@@ -197,7 +197,6 @@ fn a_log_start_within_a_batch_is_fetched_by_the_leaders_offset() {
     assert_eq!(log(10, 10, &epochs).appendable(&batch), Ok(&batch[..]));
 }
 
-#[cfg(feature = "simulation")]
 #[test]
 fn a_stale_response_that_is_accepted_would_be_noticed() {
     use crate::planted::{Bug, plant};

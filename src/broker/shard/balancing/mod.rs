@@ -277,7 +277,6 @@ impl Shard {
     }
 
     /// On the first shard: forces a transfer regardless of load.
-    #[cfg(feature = "simulation")]
     pub fn insist_on_transfer(&mut self, order: TransferOrder) {
         if let Some(planning) = &mut self.balancing.planning {
             planning.planner.insist(order);

@@ -27,6 +27,9 @@ use std::process::ExitCode;
 use millstream_sim::{Narrator, has_several_disks, has_share_groups, is_tiered};
 use run::{Arguments, Case};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     run::quiet_panics();
     let arguments = Arguments::of_process();

@@ -1,6 +1,9 @@
 //! Echo servers for small requests over loopback: one event loop for all connections, as in
 //! Millstream, or one task per connection on an async executor. Only the server thread is measured.
 
+#[cfg(feature = "glommio")]
+mod tasks;
+
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
@@ -8,14 +11,14 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use futures_lite::{AsyncReadExt as _, AsyncWriteExt as _};
-use glommio::{GlommioError, LocalExecutorBuilder, Placement};
 use millstream::runtime::{Completion, Ring};
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::Timespec;
 
+#[cfg(feature = "glommio")]
+pub(super) use self::tasks::by_glommio;
 use super::Used;
 use crate::Result;
 use crate::figures::Figures;
@@ -208,40 +211,7 @@ pub(super) fn by_ring(time: Duration, shape: Shape) -> Result<Figures> {
     })
 }
 
-/// Serves with one glommio task per connection.
-pub(super) fn by_glommio(time: Duration, shape: Shape) -> Result<Figures> {
-    measure(|| {
-        let executor = LocalExecutorBuilder::new(Placement::Unbound).make()?;
-        let served = executor.run(async {
-            let listener = glommio::net::TcpListener::bind("127.0.0.1:0")?;
-            let clients = ask(listener.local_addr()?, shape, time);
-            let mut tasks = Vec::new();
-            for _ in 0..shape.connections {
-                let socket = listener.accept().await?;
-                socket.set_nodelay(true)?;
-                tasks.push(glommio::spawn_local(answer(socket, shape)));
-            }
-            let mut requests = 0;
-            for task in tasks {
-                requests += task.await;
-            }
-            Ok::<_, GlommioError<()>>((requests, clients))
-        });
-        Ok(served?)
-    })
-}
-
-/// Serves a client until it disconnects. Returns the number of requests.
-async fn answer(mut socket: glommio::net::TcpStream, shape: Shape) -> u64 {
-    let (mut input, mut partial, mut count) = (vec![0; INPUT_BYTES], 0, 0);
-    let output = vec![7; RESPONSE_BYTES * usize::from(shape.in_flight)];
-    while let Ok(bytes @ 1..) = socket.read(&mut input).await {
-        let whole = (partial + bytes) / REQUEST_BYTES;
-        partial = (partial + bytes) % REQUEST_BYTES;
-        count += whole as u64;
-        if socket.write_all(&output[..whole * RESPONSE_BYTES]).await.is_err() {
-            break;
-        }
-    }
-    count
+#[cfg(not(feature = "glommio"))]
+pub(super) fn by_glommio(_time: Duration, _shape: Shape) -> Result<Figures> {
+    Err("limit:glommio needs the feature `glommio`, which `cargo perf` turns on".into())
 }
