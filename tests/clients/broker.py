@@ -13,17 +13,20 @@ import tempfile
 import time
 
 from logins import Login, login_at
+from ports import free_port
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 BINARY = pathlib.Path(os.environ.get("MILLSTREAM", TARGET / "install" / "bin" / "millstream"))
+# Brokers that run side by side would compete for the default admin port. No case here tests the retention timer.
+SETTINGS = ("admin.listen=", "log.retention.check.interval.ms=86400000")
 
 
 def command(directory, port, settings):
     """How the binary is started: the only place that knows its command line."""
     has_listeners = any(setting.startswith("listeners=") for setting in settings)
     listen = [] if has_listeners else ["--listen", f"127.0.0.1:{port}"]
-    options = [part for setting in settings for part in ("--set", setting)]
+    options = [part for setting in (*SETTINGS, *settings) for part in ("--set", setting)]
     return [BINARY, "serve", "--data", directory, *listen, "--cores", "2", *options]
 
 
@@ -34,12 +37,6 @@ def millstream(bootstrap, *arguments, text=None):
     if ran.returncode:
         raise RuntimeError(f"millstream {' '.join(arguments)}: {(ran.stdout + ran.stderr)[-1500:]}")
     return ran.stdout
-
-
-def free_port():
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return free.getsockname()[1]
 
 
 class Broker:

@@ -10,11 +10,20 @@ from logins import login_at
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = HERE.parent.parent / ".cache" / "clients"
 PYTHON = CACHE / "python" / "bin" / "python"
-# Kafka's classes, and ours behind them: the archive is for those who begin with Kafka's.
-JAVA = [
-    "java", "-Xmx512M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-    f"-XX:SharedArchiveFile={CACHE / 'java.jsa'}", "-cp", f"{CACHE / 'java'}/*:{CACHE / 'java-classes'}",
+ARCHIVE = CACHE / "java.jsa"
+# These JVMs run for seconds, so the options make the start cheap.
+JVM = [
+    "java", "-Xmx512M", "-Xmn32M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+    "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-XX:ArchiveRelocationMode=0",
+    "-XX:CompileThresholdScaling=5", "-Dlog4j2.disable.jmx=true",
 ]
+# Kafka's classes, and ours behind them: the archive is for those who begin with Kafka's.
+CLASSES = [f"-XX:SharedArchiveFile={ARCHIVE}", "-cp", f"{CACHE / 'java'}/*:{CACHE / 'java-classes'}"]
+# Without the optimizing compiler AES-GCM is very slow, so Kafka's nodes, Streams and Connect use ChaCha20.
+CIPHERS = ",".join(f"TLS_{key}CHACHA20_POLY1305_SHA256" for key in ("", "ECDHE_RSA_WITH_", "ECDHE_ECDSA_WITH_"))
+JAVA_SERVER = [*JVM, *(f"-Djdk.tls.{side}.cipherSuites={CIPHERS}" for side in ("client", "server")), *CLASSES]
+# Clients and tools print their errors without Log4j's core, which is slow to start.
+JAVA = [*JVM, "-Dlog4j.provider=org.apache.logging.log4j.simple.internal.SimpleProvider", *CLASSES]
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
 CLIENTS = {
@@ -38,10 +47,7 @@ def generations():
     for line in (HERE / "generations.txt").read_text().splitlines():
         name = line.replace(" ", "-")
         if line.startswith("kafka-clients "):
-            yield name, [
-                "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-                "-cp", f"{CACHE / name}/*:{CACHE / 'java-classes'}", "Client",
-            ]
+            yield name, [*JVM, "-cp", f"{CACHE / name}/*:{CACHE / 'java-classes'}", "Client"]
         else:
             program = HERE / "python" / "kafka_python.py"
             yield name, ["env", f"PYTHONPATH={CACHE / name}", PYTHON, program]

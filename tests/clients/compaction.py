@@ -1,7 +1,9 @@
 """A compacted topic of packages: what is left of it, whatever is killed when."""
 
 import base64
+import itertools
 import json
+import os
 import pathlib
 import time
 
@@ -17,19 +19,11 @@ TOPIC = [
 ]
 BROKER = ["log.cleaner.backoff.ms=50"]
 PATIENCE_SECONDS = 120
-# A segment is compacted when a checkpoint has it, which may be 5 s later.
-QUIET_SECONDS = 8
 
 
 def files(broker, topic):
-    """Names and sizes of the topic's files."""
-    listed = {}
-    for path in pathlib.Path(broker.directory).glob(f"{topic}-*/*"):
-        try:
-            listed[str(path)] = path.stat().st_size
-        except FileNotFoundError:
-            pass
-    return listed
+    folders = [f"{broker.directory}/{topic}-{partition}" for partition in range(PARTITIONS)]
+    return [f"{folder}/{name}" for folder in folders if os.path.isdir(folder) for name in os.listdir(folder)]
 
 
 def is_compacting(listed):
@@ -40,29 +34,38 @@ def kill_in_the_middle(broker, topic):
     """Kills the broker while it writes segments again, if that comes soon; answers whether."""
     end = time.monotonic() + 2
     while not (caught := is_compacting(files(broker, topic))) and time.monotonic() < end:
-        time.sleep(0.001)
+        time.sleep(0.005)
     broker.kill()
     broker.start()
     return caught
 
 
+def is_compacted(broker, topic, partition):
+    """Whether no key stands twice before the active segment."""
+    names = [pathlib.Path(name) for name in files(broker, topic) if f"/{topic}-{partition}/" in name]
+    active = max(int(name.stem) for name in names if name.suffix == ".log")
+    printed = broker.run("consume", topic, "--partition", str(partition), "--format", "%o %k\\n")
+    keys = [key for offset, key in map(str.split, printed.splitlines()) if int(offset) < active]
+    return len(keys) == len(set(keys))
+
+
 def wait(broker, topic):
-    """Until nothing changes any more."""
-    end, before, since = time.monotonic() + PATIENCE_SECONDS, None, 0
-    while time.monotonic() < end:
-        listed = files(broker, topic)
-        if listed != before or is_compacting(listed):
-            before, since = listed, time.monotonic()
-        if time.monotonic() - since > QUIET_SECONDS:
-            return
-        time.sleep(0.1)
-    raise Failed(f"compaction does not come to an end in {PATIENCE_SECONDS} s")
+    end = time.monotonic() + PATIENCE_SECONDS
+    for partition in range(PARTITIONS):
+        while not is_compacted(broker, topic, partition) or is_compacting(files(broker, topic)):
+            if time.monotonic() > end:
+                raise Failed(f"compaction does not come to an end in {PATIENCE_SECONDS} s")
+            time.sleep(1)
 
 
 def fill(broker, topic, path, stanzas):
-    """Every package in each round, with kills; how many of those met a compaction."""
-    met = 0
-    for number in range(ROUNDS):
+    """Every package in each round, with kills. The last round is repeated until a kill has met a compaction.
+    Answers the numbers of rounds and of such kills."""
+    met, end = 0, time.monotonic() + ROUNDS * PATIENCE_SECONDS
+    for rounds in itertools.count():
+        if rounds >= ROUNDS and (met or time.monotonic() > end):
+            return rounds, met
+        number = min(rounds, ROUNDS - 1)
         data = Data(path, [(key, b"Round: %d\n" % number + value) for key, value in stanzas])
         left = [data.count * (kill + 1) // (KILLS + 1) for kill in range(KILLS)]
 
@@ -75,7 +78,6 @@ def fill(broker, topic, path, stanzas):
         produce("confluent", broker.bootstrap, topic, "lz4", data.path, told)
         if left:
             raise Failed(f"{len(left)} of {KILLS} kills came too late")
-    return met
 
 
 def check_segments(broker, topic, names):
@@ -118,7 +120,7 @@ def check_consumed(broker, topic, count, expected, output):
 def lives(broker, topic, stanzas, scratch):
     """Kills, compaction, an orderly end, and what Kafka's tool and a consumer find."""
     broker.create_topic(topic, PARTITIONS, TOPIC)
-    met = fill(broker, topic, scratch / "round", stanzas)
+    rounds, met = fill(broker, topic, scratch / "round", stanzas)
     wait(broker, topic)
     broker.stop()
     last = {key: b"Round: %d\n" % (ROUNDS - 1) + value for key, value in stanzas}
@@ -127,5 +129,5 @@ def lives(broker, topic, stanzas, scratch):
     check_consumed(broker, topic, count, last, scratch / "read")
     if not met:
         raise Failed("no kill met a compaction")
-    kills = ROUNDS * KILLS
-    return f"{count} of {ROUNDS * len(stanzas)} records, {sealed} sealed, {met} of {kills} kills in it"
+    kills = rounds * KILLS
+    return f"{count} of {rounds * len(stanzas)} records, {sealed} sealed, {met} of {kills} kills in it"

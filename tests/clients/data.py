@@ -1,12 +1,14 @@
 """The data: Debian's package index, a record for each package, in the clients' line format."""
 
 import base64
+import functools
 import json
 import subprocess
 
 PARTITIONS = 3
 
 
+@functools.cache
 def murmur2(key):
     """The hash of Kafka's default partitioner."""
     mask, m = 0xFFFFFFFF, 0x5BD1E995

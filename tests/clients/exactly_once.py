@@ -9,14 +9,14 @@ import subprocess
 import threading
 import urllib.request
 
-from broker import free_port
 from clients import CACHE, JAVA, Failed
 from freezing import freeze
 from pipelines import TIMEOUT_SECONDS, Program, kcat, worker_login
+from ports import free_port
 
 # So that a killed application is missed soon.
 BROKER = (
-    "group.initial.rebalance.delay.ms=0",
+    "group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
     "group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000",
     "group.streams.min.heartbeat.interval.ms=1000", "group.streams.heartbeat.interval.ms=1000",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
@@ -51,7 +51,7 @@ class Programs(contextlib.ExitStack):
         self.directory, self.properties = directory, directory / "properties"
         self.properties.write_text(properties)
         self.options = [f"-Djava.io.tmpdir={directory}"]
-        self.options += ["-cp", f"{JAVA[-1]}:{CACHE / jars}:{CACHE / jars}/*"] if jars else []
+        self.options += ["-cp", f"{JAVA[-1]}:{CACHE / jars}/*"] if jars else []
 
     def start(self, name, *command):
         (self.directory / name).mkdir()

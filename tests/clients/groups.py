@@ -70,9 +70,12 @@ class Member:
 
 
 def wait_for(members, count, what):
-    end = time.monotonic() + TIMEOUT_SECONDS
+    end, seen, counts = time.monotonic() + TIMEOUT_SECONDS, set(), dict.fromkeys(members, 0)
     while time.monotonic() < end:
-        seen = {place for member in members for place in member.places()}
+        for member in members:
+            places = member.places()
+            seen.update(places[counts[member]:])
+            counts[member] = len(places)
         if len(seen) >= count:
             return
         time.sleep(0.2)

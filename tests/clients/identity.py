@@ -10,8 +10,8 @@ import threading
 import time
 import urllib.request
 
-from broker import free_port
 from clients import CACHE, HERE, JAVA, TIMEOUT_SECONDS, Failed
+from ports import free_port
 
 REALM = "MILL.TEST"
 STORE_PASSWORD = "store-secret"

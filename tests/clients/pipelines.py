@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 
-from clients import ENVIRONMENT, JAVA, Failed, environment_of, produce
+from clients import ENVIRONMENT, JAVA, JAVA_SERVER, Failed, environment_of, produce
 from data import PARTITIONS
 from logins import login_at
 
@@ -19,6 +19,7 @@ offset.flush.interval.ms=1000
 listeners=http://127.0.0.1:0
 key.converter=org.apache.kafka.connect.storage.StringConverter
 value.converter=org.apache.kafka.connect.storage.StringConverter
+plugin.discovery=service_load
 # Without it a retry may write twice, which Connect puts up with.
 producer.enable.idempotence=true
 """
@@ -41,15 +42,15 @@ class Program:
         self.errors = directory / "errors"
         with open(self.errors, "wb") as errors:
             self.process = subprocess.Popen(
-                [*JAVA, *command], stdin=subprocess.PIPE, stdout=errors, stderr=errors, env=environment
+                [*JAVA_SERVER, *command], stdin=subprocess.PIPE, stdout=errors, stderr=errors, env=environment
             )
 
-    def wait_until(self, done, what):
+    def wait_until(self, done, what, pause=0.25):
         end = time.monotonic() + TIMEOUT_SECONDS
         while not done():
             if self.process.poll() is not None or time.monotonic() > end:
                 raise Failed(f"{what} did not come: {self.errors.read_text()[-1500:]}")
-            time.sleep(0.1)
+            time.sleep(pause)
 
     def end(self):
         """An orderly end."""
@@ -91,7 +92,10 @@ def connect(broker, records, directory):
     """A file into a topic, and the topic into another file."""
     directory.mkdir()
     source, sink = directory / "from", directory / "to"
-    source.write_bytes(b"".join(value.replace(b"\n", b"\x1d") + b"\n" for _, value in records))
+    lines = [value.replace(b"\n", b"\x1d") + b"\n" for _, value in records]
+    # The last lines are written after the kill, which therefore cannot come too late.
+    early = len(lines) * 9 // 10
+    source.write_bytes(b"".join(lines[:early]))
     sink.touch()
     files = []
     broker.allow("application", "--producer --consumer --topic lines --group connect-sink")
@@ -100,10 +104,11 @@ def connect(broker, records, directory):
         files[-1].write_text(text.format(bootstrap=broker.bootstrap, directory=directory))
     program = Program(directory, "org.apache.kafka.connect.cli.ConnectStandalone", *files)
     try:
-        size = source.stat().st_size
-        program.wait_until(lambda: sink.stat().st_size > size // 10, "a tenth of the lines")
-        early = sink.stat().st_size < size
+        size = sum(map(len, lines))
+        program.wait_until(lambda: sink.stat().st_size > size // 10, "a tenth of the lines", pause=0.05)
         broker.kill()
+        with open(source, "ab") as file:
+            file.writelines(lines[early:])
         broker.start()
         program.wait_until(lambda: sink.stat().st_size >= size, "the last line")
         program.terminate()
@@ -111,8 +116,6 @@ def connect(broker, records, directory):
         program.kill()
     if source.read_bytes() != sink.read_bytes():
         raise Failed(f"the sink has other lines than the source: {size} and {sink.stat().st_size} bytes")
-    if not early:
-        raise Failed("the kill came too late")
     return f"{len(records)} lines"
 
 
@@ -188,7 +191,7 @@ def streams(broker, data, records, directory, protocol):
             last.pop(b"", None)
             return sum(last.values()) >= sum(twice.values())
 
-        program.wait_until(done, "the last word")
+        program.wait_until(done, "the last word", pause=1)
         if protocol == "streams":
             administer(broker, LIVING, directory)
         program.end()

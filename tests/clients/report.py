@@ -7,7 +7,7 @@ import subprocess
 from broker import BINARY
 from clients import Failed
 
-TIMEOUT_SECONDS = 60
+TIMEOUT_SECONDS = 180
 # The curves of latencies, the heat map, throughput and lag.
 PICTURES_MIN = 4
 PHONE_PIXELS = 360

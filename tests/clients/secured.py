@@ -8,8 +8,9 @@ import subprocess
 import tempfile
 import threading
 
-from broker import Broker, free_port, millstream
+from broker import Broker, millstream
 from logins import Endpoint, Login, jaas_module
+from ports import free_port
 
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 ROLES = ("producer", "consumer", "transactor", "application")

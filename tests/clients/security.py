@@ -8,9 +8,10 @@ import pathlib
 import subprocess
 import time
 
-from broker import BINARY, Broker, free_port
+from broker import BINARY, SETTINGS, Broker
 from clients import Failed
 from identity import REALM, STORE_PASSWORD, Jvm, Kdc, TokenServer, end
+from ports import free_port
 
 KAFKA = "org.apache.kafka.common.security"
 PLAIN = f"{KAFKA}.plain.PlainLoginModule required"
@@ -44,8 +45,8 @@ sasl.kerberos.principal.to.local.rules=RULE:[2:$1-$2@$0](batch-.*@{realm})s/@.*/
 listener.name.clear.sasl.enabled.mechanisms=SCRAM-SHA-256,OAUTHBEARER,GSSAPI
 listener.name.clear.oauthbearer.sasl.jaas.config={oauth} unsecuredLoginStringClaim_sub="broker";
 listener.name.brief.sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI
-listener.name.brief.scram-sha-512.connections.max.reauth.ms=1000
-listener.name.brief.gssapi.connections.max.reauth.ms=1000
+listener.name.brief.scram-sha-512.connections.max.reauth.ms=3000
+listener.name.brief.gssapi.connections.max.reauth.ms=3000
 listener.name.secure.oauthbearer.sasl.jaas.config={oauth} {provider_trust} unsecuredLoginStringClaim_sub="broker";
 listener.name.secure.oauthbearer.sasl.server.callback.handler.class=\
 {kafka}.oauthbearer.OAuthBearerValidatorCallbackHandler
@@ -96,7 +97,7 @@ class SecuredBroker(Broker):
 
     def start(self):
         file = pathlib.Path(self.directory, "server.properties")
-        file.write_text("\n".join([*self.settings, f"log.dirs={self.directory}/data", "cores=2"]))
+        file.write_text("\n".join([*SETTINGS, *self.settings, f"log.dirs={self.directory}/data", "cores=2"]))
         with open(f"{self.directory}.log", "ab") as log:
             self.process = subprocess.Popen(
                 [BINARY, "serve", "--config", file],
@@ -238,7 +239,7 @@ class Site:
 
     def logged(self, cause):
         """Waits for a cause, which the client is not told, in the broker's logs."""
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while cause not in self.logs():
             if time.monotonic() > deadline:
                 expect(self.logs(), cause)

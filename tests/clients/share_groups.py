@@ -124,6 +124,7 @@ class ShareGroup:
             if time.monotonic() > end:
                 raise Failed(f"{len(missing)} rejected records have no dead letter: {sorted(missing)[:20]}")
             letters = set(map(origin, self.broker.run("consume", f"dlq.{self.name}", "--format", "json").splitlines()))
+            time.sleep(0.2)
         if accepted := letters & (confirmed - rejected):
             raise Failed(f"{len(accepted)} accepted records have a dead letter: {sorted(accepted)[:20]}")
         return f", {len(letters)} dead letters"

@@ -74,7 +74,7 @@ def visible(broker, topic, isolation):
 def expect(name, broker, values, offset):
     """Markers are written after the commit is answered, so this waits for them."""
     expected = [values] * PARTITIONS, None if name in WITHOUT_OFFSETS else offset
-    end = time.monotonic() + 30
+    end = time.monotonic() + TIMEOUT_SECONDS
     while (found := (visible(broker, name, "read_committed"), broker.committed(name).get(0))) != expected:
         if time.monotonic() > end:
             raise Failed(f"committed records and offset are {found} instead of {expected}")

@@ -4,12 +4,12 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import chart
 import clusters
+import pool
 import queries
 import sandbox
 from kubernetes import MILLSTREAM
@@ -29,7 +29,6 @@ CASE_SECONDS_MAX = 300
 
 def passes(name, folder):
     folder.mkdir()
-    start = time.monotonic()
     script = [sys.executable, "-B", __file__, "--inside", name, folder]
     try:
         sandbox.shell("setpriv", "--pdeathsig=KILL", *sandbox.UNSHARE, *script, seconds=CASE_SECONDS_MAX)
@@ -37,7 +36,7 @@ def passes(name, folder):
         logs = [f"-- {log.parent.name}\n{log.read_text()[-2000:]}" for log in sorted(folder.glob("*/log"))]
         print("\n".join([*logs, f"FAILED {name}: {error}"]), flush=True)
         return False
-    print(f"ok {name} ({time.monotonic() - start:.0f} s)", flush=True)
+    print(f"ok {name}", flush=True)
     return True
 
 
@@ -52,14 +51,15 @@ def main():
     # Commands must not use the developer's address or login.
     for variable in [name for name in os.environ if name.startswith("MILLSTREAM_")]:
         del os.environ[variable]
-    with tempfile.TemporaryDirectory(prefix="packaging-", dir="/var/tmp") as root, ThreadPoolExecutor(8) as pool:
-        runs = {name: pool.submit(passes, name, Path(root, name)) for name in names - {"queries"}}
+    with tempfile.TemporaryDirectory(prefix="packaging-", dir="/var/tmp") as root:
+        cases = {name: partial(passes, name, Path(root, name)) for name in names}
+        failed = pool.run("packaging", {name: cases[name] for name in names - {"queries"}})
         if "queries" in names:
-            if not all(runs[name].result() for name in SCRAPED):
+            if set(SCRAPED).intersection(failed):
                 print("NOT RUN queries: a cluster has failed")
                 return 1
-            runs["queries"] = pool.submit(passes, "queries", Path(root, "queries"))
-        return 0 if all(run.result() for run in runs.values()) else 1
+            failed += pool.run("packaging", {"queries": cases["queries"]})
+        return pool.conclude(cases, failed)
 
 
 def inside(name, folder):

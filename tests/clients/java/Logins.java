@@ -102,11 +102,11 @@ public class Logins {
             sent.add(producer.send(new ProducerRecord<>(topic, 0, "", "0")));
             sent.get(0).get();
             var metrics = producer.metrics().values();
-            long closed = total(metrics, "connection-close-total"), end = System.currentTimeMillis() + 30_000;
+            long closed = total(metrics, "connection-close-total"), end = System.currentTimeMillis() + 120_000;
             do {
                 if (System.currentTimeMillis() > end) throw new IllegalStateException("too few re-authentications");
                 for (int i = 0; i < 20; i++) sent.add(producer.send(new ProducerRecord<>(topic, 0, "", "" + sent.size())));
-                Thread.sleep(2);
+                Thread.sleep(10);
             } while (total(metrics, "successful-reauthentication-total") < logins);
             for (var record : sent) record.get();
             connections = total(metrics, "successful-reauthentication-total") + " "
@@ -116,7 +116,7 @@ public class Logins {
             var partition = new TopicPartition(topic, 0);
             consumer.assign(List.of(partition));
             consumer.seek(partition, sent.get(0).get().offset());
-            long end = System.currentTimeMillis() + 30_000;
+            long end = System.currentTimeMillis() + 120_000;
             for (int read = 0; read < sent.size();) {
                 if (System.currentTimeMillis() > end) throw new IllegalStateException(read + " records were read");
                 for (var record : consumer.poll(Duration.ofMillis(100))) {

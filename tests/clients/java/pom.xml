@@ -37,6 +37,43 @@
     <plugins>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version>
+        <executions>
+          <execution>
+            <id>jars</id><phase>package</phase><goals><goal>copy-dependencies</goal></goals>
+            <configuration>
+              <outputDirectory>${cache}/java</outputDirectory>
+            </configuration>
+          </execution>
+          <execution>
+            <id>smoke</id><phase>package</phase><goals><goal>copy</goal></goals>
+            <configuration>
+              <outputDirectory>${cache}/streams-smoke</outputDirectory>
+              <artifactItems>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId>
+                  <version>${kafka.version}</version><classifier>test</classifier>
+                </artifactItem>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId>
+                  <version>${kafka.version}</version><classifier>test</classifier>
+                </artifactItem>
+              </artifactItems>
+            </configuration>
+          </execution>
+          <!-- StreamsEosTest is no longer in 4.3: that of 4.1 runs on today's library. -->
+          <execution>
+            <id>eos</id><phase>package</phase><goals><goal>copy</goal></goals>
+            <configuration>
+              <outputDirectory>${cache}/streams-eos</outputDirectory>
+              <artifactItems>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId>
+                  <version>4.1.1</version><classifier>test</classifier>
+                </artifactItem>
+              </artifactItems>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
     </plugins>
   </build>

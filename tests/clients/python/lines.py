@@ -1,16 +1,16 @@
 """The format that all clients read and write: one JSON object in a line, bytes as base64."""
 
 import base64
-import json
 import sys
 
 
 def read(path):
     """(partition, key, value) of each line of a file."""
-    with open(path, encoding="ascii") as lines:
+    with open(path, "rb") as lines:
         for line in lines:
-            record = json.loads(line)
-            yield record["p"], base64.b64decode(record["k"]), base64.b64decode(record["v"])
+            # {"p":0,"k":"...","v":"..."}: base64 needs no escapes.
+            parts = line.split(b'"')
+            yield int(parts[2][1:-1]), base64.b64decode(parts[5]), base64.b64decode(parts[9])
 
 
 def line(partition, offset, key, value):

@@ -12,14 +12,12 @@ OUTCOME = re.compile(r"^test (\S+) \.\.\. (ok|FAILED)$", re.M)
 class CrateTests:
     """The source is in the cache under this name."""
 
-    CAN_REPEAT = True
-
     def __init__(self, name, settings=(), **environment):
         self.name, self.settings, self.environment = name, lambda: settings, environment
 
     def run(self, _bootstrap, scratch, left_out, only):
         output = scratch / "output"
-        names = [only] if isinstance(only, str) else only or []
+        names = [only] if only else []
         command = ["cargo", "test", "--offline", "--no-fail-fast", "--tests", "--", *names]
         command += [f"--skip={check}" for check in left_out]
         with open(output, "w", encoding="utf-8") as out:

@@ -16,8 +16,6 @@ def pattern(names):
 class GoTests:
     """The compiled tests, and a link to their source, are in the cache under this name."""
 
-    CAN_REPEAT = True
-
     def __init__(self, name, tests=None, settings=tuple, prepare=lambda bootstrap: {}, **environment):
         self.name, self.tests, self.environment = name, tests, environment
         self.settings, self.preparation = settings, prepare
@@ -31,7 +29,7 @@ class GoTests:
         if left_out:
             command.append(f"-test.skip={pattern(left_out)}")
         if only := only or self.tests:
-            command.append(f"-test.run={only if isinstance(only, str) else pattern(only)}")
+            command.append(f"-test.run={only}")
         with open(output, "w", encoding="utf-8") as out:
             subprocess.run(
                 command, stdout=out, stderr=out, cwd=CACHE / f"{self.name}.source", check=False,

@@ -6,8 +6,8 @@ import subprocess
 import tempfile
 import time
 
-from broker import free_port
-from clients import JAVA
+from clients import JAVA_SERVER
+from ports import free_port
 
 LOG = """appender.c.type=Console
 appender.c.name=C
@@ -20,6 +20,7 @@ controller.quorum.bootstrap.servers=localhost:{controller}
 listeners=PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller}
 controller.listener.names=CONTROLLER
 log.dirs={directory}/data
+log.cleaner.dedupe.buffer.size=2097152
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=4
 transaction.state.log.replication.factor=1
@@ -45,13 +46,13 @@ class Kafka:
         settings = [line + more.get(line.partition("=")[0], "") for line in settings]
         file.write_text(text + "\n".join(settings) + "\n")
         (self.directory / "log4j2.properties").write_text(LOG)
-        java = [*JAVA, f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties"]
+        java = [*JAVA_SERVER, f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties"]
         storage = ["kafka.tools.StorageTool", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg"]
         subprocess.run([*java, *storage, "-c", file], check=True, stdout=subprocess.DEVNULL)
         self.log = open(self.directory / "log", "wb")
         self.process = subprocess.Popen([*java, "kafka.Kafka", file], stdout=self.log, stderr=self.log)
         end = time.monotonic() + 120
-        while "Kafka Server started" not in self.last_words():
+        while "Kafka Server started" not in (self.directory / "log").read_text(errors="replace"):
             if not self.runs() or time.monotonic() > end:
                 raise RuntimeError(f"Kafka does not start: {self.last_words()}")
             time.sleep(0.2)

@@ -6,7 +6,6 @@ import subprocess
 from clients import CACHE, ENVIRONMENT, HERE, PYTHON
 from suites import security
 
-CAN_REPEAT = True
 SOURCE = CACHE / "kafka_python.source"
 OUTCOME = re.compile(r"^(PASSED|FAILED|ERROR) test/integration/(\S+?)\.py::(\S+)", re.M)
 
@@ -21,10 +20,7 @@ def run(bootstrap, scratch, left_out, only):
         PYTHON, "-m", "pytest", "-q", "-rpfE", "--tb=short", "--show-capture=no", "--timeout=60",
         "--timeout-method=signal", "-p", "no:cacheprovider", "-p", "suites.tls_fixture",
     ]
-    if only and not isinstance(only, str):
-        command += [f"test/integration/{check.replace('::', '.py::', 1)}" for check in only]
-    else:
-        command += ["test/integration", *(["-k", only] if only else [])]
+    command += ["test/integration", *(["-k", only] if only else [])]
     command += [f"--deselect=test/integration/{check.replace('::', '.py::', 1)}" for check in left_out]
     environment = {"KAFKA_URI": f"kafka://{bootstrap}", "KAFKA_ROOT": str(SOURCE), "KAFKA_VERSION": "4.3.0"}
     environment |= {"PYTHONPATH": str(HERE), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}

@@ -8,7 +8,6 @@ import subprocess
 from clients import JAVA
 from suites import security
 
-CAN_REPEAT = False
 SECONDS_MAX = 60
 
 CONFIG = "kafka.admin.ConfigCommand"
