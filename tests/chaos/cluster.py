@@ -30,6 +30,9 @@ SETTINGS = {
     "group.initial.rebalance.delay.ms": 0,
     # Each replica compacts by itself, and could not be compared with the others afterwards.
     "log.cleaner.min.compaction.lag.ms": 10**12,
+    # These timers would fire only in a slow run. The cases that test them set their own intervals.
+    "leader.imbalance.check.interval.seconds": 86_400,
+    "log.retention.check.interval.ms": 86_400_000,
 }
 # For cases that depend on who leads: a slow machine must not cause elections.
 PATIENT = {
@@ -114,7 +117,10 @@ class Cluster(contextlib.ExitStack):
     def stop(self):
         say("stop all nodes")
         nodes.stop([node for node in self.live() if node.roles == "broker"])
-        nodes.stop(self.live())
+        nodes.stop([node for node in self.live() if type(node) is Node])
+        # The controlled shutdown of Kafka's last voters would wait five minutes for a controller.
+        for node in self.live():
+            node.kill()
 
     def live(self, role=""):
         return [node for node in self.nodes.values() if node.process and not node.is_apart and role in node.roles]

@@ -2,9 +2,10 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
-import time
+import urllib.request
 
 from broker import TARGET
 from clients import Failed
@@ -22,7 +23,7 @@ class Disk:
         shell("mkfs.ext4", "-q", "-F", "-m", 0, "-b", 4096, "-E", "nodiscard,lazy_journal_init=1", self.image)
         self.folder.mkdir()
         self.mount()
-        node.data = self.folder / "data"
+        self.node, node.data = node, self.folder / "data"
         cluster.callback(self.unmount)
 
     def mount(self):
@@ -43,12 +44,11 @@ class Disk:
 
     def is_zeroing(self):
         """Whether the node is preparing a file for a write-ahead log."""
-        def lengths():
-            return {path: path.stat().st_size for path in self.folder.glob("data/**/*.wal")}
-
-        before = lengths()
-        time.sleep(0.5)
-        return lengths() != before
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.node.host}:9644/metrics", timeout=60) as page:
+            prepared = re.findall(r'^millstream_wal_bytes\{.*kind="files".* (\d+)$', page.read().decode(), re.M)
+        lengths = [path.stat().st_size for folder in self.node.directories() for path in folder.glob("**/*.wal")]
+        return not all(lengths) or sum(lengths) != sum(map(int, prepared))
 
     def fill(self):
         # On a full disk the node removes a file that it is zeroing, which would make room again.

@@ -12,7 +12,7 @@ from broker import BINARY
 from clients import Failed
 from cluster import METADATA_TOPIC, say
 
-LIGHT = ("--rate", "300")
+LIGHT = ("--rate", "100")
 SHARED = (*LIGHT, "--share-consumers", "2")
 SHARED_SETTINGS = {
     "share.coordinator.state.topic.num.partitions": 3,
@@ -76,14 +76,13 @@ class Traffic:
         self.flows()
 
     def progress(self, verifiers):
-        acknowledged = [count for verifier in verifiers for count in verifier.acknowledged()]
-        ends = [admin.offset(self.cluster, it.topic, index) for it in verifiers for index in self.indexes]
-        return acknowledged + ends
+        yield from (count for verifier in verifiers for count in verifier.acknowledged())
+        yield from (admin.offset(self.cluster, it.topic, index) for it in verifiers for index in self.indexes)
 
     def flows(self, with_transactions=True):
         """Waits until each producer has new acknowledgements, and each partition a new high watermark."""
         verifiers = self.verifiers if with_transactions else self.verifiers[:1]
-        before = self.progress(verifiers)
+        before = list(self.progress(verifiers))
 
         def has_advanced():
             return all(now > then for now, then in zip(self.progress(verifiers), before))

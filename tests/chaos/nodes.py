@@ -1,6 +1,5 @@
 """One process of a cluster on a machine of its own: Millstream or Apache Kafka."""
 
-import contextlib
 import os
 import pathlib
 import re
@@ -9,7 +8,7 @@ import subprocess
 
 import sessions
 from broker import BINARY
-from clients import JAVA, Failed
+from clients import JAVA, JAVA_SERVER, JVM, Failed
 from freezing import freeze
 from logins import Endpoint, Login
 from protection import AUTHORIZER, protocol_of
@@ -18,7 +17,8 @@ from sandbox import HERE, Machine, shell
 CLIENT_PORT, CONTROLLER_PORT, INTERNAL_PORT = 9092, 9093, 9094
 # Common in Compose files, and not the exact base64url form of 16 bytes.
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
-STOP_SECONDS, STRANDED_SECONDS = 90, 15
+STOP_SECONDS = 90
+POLLED_APIS = {"Metadata", "DescribeQuorum", "ListOffsets", "FindCoordinator", "OffsetFetch", "DescribeLogDirs"}
 # Cases have no network, so their stage installs these with `earlier-kafka`.
 EARLIER_KAFKA = HERE.parents[1] / ".cache" / "kafka"
 
@@ -29,7 +29,7 @@ def java_of(release):
         return JAVA
     if not (EARLIER_KAFKA / release).is_dir():
         raise Failed(f"Kafka {release} is not installed: run tests/chaos/earlier-kafka {release}")
-    return [*JAVA[:4], "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{EARLIER_KAFKA / release}/*"]
+    return [*JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{EARLIER_KAFKA / release}/*"]
 
 
 def kafka_tool(name, *arguments, release=None):
@@ -59,6 +59,7 @@ class Node(Machine):
         self.routes = {}
         # The name in the certificate, for the ports whose certificate lacks the node's address.
         self.certified = {}
+        self.kept = sessions.Kept()
         self.binary, self.process, self.log_start = BINARY, None, 0
         # Set while a fault lasts: the node is not asked about the cluster.
         self.is_apart = False
@@ -123,6 +124,7 @@ class Node(Machine):
         return [self.binary, "serve", "--config", self.properties(), *self.options]
 
     def start(self):
+        self.kept = sessions.Kept()
         with open(self.log, "ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(
@@ -159,11 +161,13 @@ class Node(Machine):
 
     def call(self, api, version, port=CLIENT_PORT, login=None, **fields):
         port, own = self.routes.get(port, (port, Login()))
-        return self.call_at((port, login or own), api, version, **fields)
+        # A kept connection would outlast a short SASL session, and would not test another login.
+        is_kept = api in POLLED_APIS and self.protection and not self.protection.session_ms and not login
+        return self.call_at((port, login or own), api, version, self.kept.call if is_kept else sessions.call, **fields)
 
-    def call_at(self, route, api, version, **fields):
+    def call_at(self, route, api, version, call=sessions.call, **fields):
         port, login = route
-        return sessions.call((self.host, port, self.certified.get(port, self.host)), login, api, version, **fields)
+        return call((self.host, port, self.certified.get(port, self.host)), login, api, version, **fields)
 
     def directories(self):
         return [pathlib.Path(path) for path in str(self.settings.get("log.dirs", self.data)).split(",")]
@@ -187,7 +191,7 @@ class Node(Machine):
 class KafkaNode(Node):
     OWN_SETTINGS = {"log.cleaner.dedupe.buffer.size": 2 << 20}
     STOPPED = 128 + signal.SIGTERM
-    java = JAVA
+    java = JAVA_SERVER
 
     def command(self):
         java = java_of(self.release) if self.release else self.java
@@ -202,14 +206,6 @@ def stop(nodes):
         process.terminate()
     try:
         for node, process in processes.items():
-            if len(processes) > 1 and isinstance(node, KafkaNode) and "controller" in node.roles:
-                # Its controlled shutdown waits five minutes for a controller, and the other voters may be gone.
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.wait(STRANDED_SECONDS)
-                if process.poll() is None:
-                    process.kill()
-                    process.wait()
-                    continue
             if process.wait(STOP_SECONDS) != node.STOPPED:
                 raise Failed(f"{node} ended with {process.returncode} after SIGTERM")
     finally:

@@ -1,6 +1,7 @@
 """The test's own connections to secured listeners: TLS by Python's library, and the client side of SASL."""
 
 import base64
+import collections
 import contextlib
 import functools
 import hashlib
@@ -9,11 +10,14 @@ import os
 import socket
 import ssl
 import struct
+import time
 
 import wire
 from logins import Login
 
 SASL_HANDSHAKE = 17
+# Far less than connections.max.idle.ms.
+IDLE_SECONDS_MAX = 30
 
 
 class TokenLogin(Login):
@@ -28,6 +32,7 @@ def tls_context(authority, certificate, key):
     return context
 
 
+@functools.cache
 def salted(password, salt, iterations):
     return hashlib.pbkdf2_hmac("sha512", password.encode(), salt, iterations)
 
@@ -62,7 +67,7 @@ def log_in(stream, login):
         scram(stream, login)
 
 
-def call(address, login, api, version, seconds=10, **fields):
+def connect(address, login, seconds):
     """`address` is the host, the port, and the name that the certificate must have."""
     with contextlib.ExitStack() as stack:
         stream = stack.enter_context(socket.create_connection(address[:2], seconds))
@@ -72,4 +77,34 @@ def call(address, login, api, version, seconds=10, **fields):
             stream = stack.enter_context(context.wrap_socket(stream, server_hostname=address[2]))
         if login.mechanism:
             log_in(stream, login)
+        stack.pop_all()
+        return stream
+
+
+def call(address, login, api, version, seconds=10, **fields):
+    with connect(address, login, seconds) as stream:
         return wire.send(stream, api, version, **fields)()
+
+
+class Kept:
+    """Open connections to one run of a node, so that polling does not pay for a handshake each time."""
+
+    def __init__(self):
+        self.idle = collections.defaultdict(list)
+
+    def take(self, address, login, seconds):
+        with contextlib.suppress(IndexError):
+            stream, since = self.idle[address, login].pop()
+            if time.monotonic() - since < IDLE_SECONDS_MAX:
+                return stream
+            stream.close()
+        return connect(address, login, seconds)
+
+    def call(self, address, login, api, version, seconds=10, **fields):
+        with contextlib.ExitStack() as stack:
+            stream = stack.enter_context(self.take(address, login, seconds))
+            stream.settimeout(seconds)
+            response = wire.send(stream, api, version, **fields)()
+            stack.pop_all()
+        self.idle[address, login].append((stream, time.monotonic()))
+        return response

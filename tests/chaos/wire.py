@@ -74,10 +74,14 @@ class Codec:
     def __init__(self, definition, version):
         assert within(version, definition["flexibleVersions"]), f"{definition['name']} {version} is not flexible"
         self.definition, self.version = definition, version
+        self.known_fields = {}
         self.shared = {it["name"]: it for it in definition.get("commonStructs", [])}
 
     def fields(self, owner):
-        return {snake_case(it["name"]): it for it in owner["fields"] if within(self.version, it["versions"])}
+        if id(owner) not in self.known_fields:
+            present = (it for it in owner["fields"] if within(self.version, it["versions"]))
+            self.known_fields[id(owner)] = {snake_case(it["name"]): it for it in present}
+        return self.known_fields[id(owner)]
 
     def is_optional(self, field):
         return not field["type"].startswith("[]") and within(self.version, field.get("nullableVersions", "none"))

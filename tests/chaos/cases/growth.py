@@ -13,7 +13,7 @@ import wire
 from broker import BINARY, ROOT
 from cases import case
 from clients import Failed
-from cluster import WAIT_SECONDS, expect
+from cluster import PATIENT, WAIT_SECONDS, expect
 from judge import Traffic, compare_replicas
 from protection import ALL_SCRAM, BRIEF_PLAIN, MUTUAL_TLS
 from sandbox import shell
@@ -150,7 +150,7 @@ def reassignment(cluster):
 def throttle_and_cancel(cluster):
     """A throttle on either side bounds the bytes of a move; the move is cancelled, or ends without the throttle."""
     rate, size = 20_000, 8 << 20
-    cluster.found({"replica.fetch.max.bytes": 65536})
+    cluster.found(PATIENT | {"replica.fetch.max.bytes": 65536})
     admin.create(cluster, "bulk", [[1, 2]], {"min.insync.replicas": 1})
     cluster.run("produce", "bulk", "--batch-bytes", 16384, stdin=("x" * 1023 + "\n") * (size >> 10))
 

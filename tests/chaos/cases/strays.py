@@ -5,7 +5,7 @@ import shutil
 import admin
 import faults
 from cases import case
-from cluster import expect
+from cluster import PATIENT, expect
 
 METADATA_LOG = "__cluster_metadata-0"
 
@@ -68,6 +68,7 @@ def restored_controller(cluster):
 @case("chaos")
 def replaced_disk(cluster):
     """A new second disk is offline until it is marked. Then one start fills it, also where it had the leaders."""
+    cluster.settings |= PATIENT
     nodes = [cluster.add(number) for number in (1, 2, 3)]
     node = cluster[3]
     first, disk = node.folder / "first", node.data
@@ -100,6 +101,7 @@ def replaced_disk(cluster):
 @case("chaos")
 def given_up_last_replica(cluster):
     """The last in-sync replica is set aside. It does not lead again, so the other replica keeps its records."""
+    cluster.settings |= PATIENT
     controller = cluster.add(9, "controller", (9,))
     first, second = (cluster.add(number, "broker", (9,)) for number in (1, 2))
     cluster.start(controller, first, second)

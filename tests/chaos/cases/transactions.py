@@ -74,7 +74,7 @@ def all_disks_full(cluster):
 @case("chaos", BRIEF_PLAIN)
 def absent_coordinator(cluster):
     """A transaction whose coordinator is down does not count as hanging, so it cannot be torn by an abort."""
-    cluster.found({"transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1})
+    cluster.found(PATIENT | {"transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1})
     coordinator = cluster.wait("a coordinator", lambda: admin.coordinator(cluster, "open", 1))
     admin.create(cluster, "events", [[node.id for node in cluster.others(coordinator)]])
     producer = open_transaction(cluster, "events", "inside")

@@ -1,17 +1,20 @@
 """The cluster keeps its own health: latency objectives, and continuous balancing."""
 
-import concurrent.futures
 import contextlib
 import http.client
 import json
 import re
+import socket
 import time
 
 import admin
+import wire
 from cases import case
-from cluster import PATIENT, expect
+from cluster import PATIENT, WAIT_SECONDS, expect
 from disks import VolatileDisk
 from judge import Traffic, compare_replicas
+from nodes import CLIENT_PORT
+from sandbox import shell
 
 # A busy test machine must not be able to outweigh the fault.
 LIMIT_SECONDS, FAULT_SECONDS = 1, 2.5
@@ -22,14 +25,23 @@ def standing(cluster, topic):
     return json.loads(cluster.run("slo", "--topic", topic, "--json"))["objectives"][0]
 
 
-def delay(node, topic, begin, end):
-    """Produces while a fault lasts."""
-    with concurrent.futures.ThreadPoolExecutor(ROUNDS) as pool:
+def delay(cluster, node, topic, begin, end):
+    """Produces during a fault, which lasts for FAULT_SECONDS after the node has read the requests."""
+    with contextlib.ExitStack() as stack:
+        address, request = (node.host, CLIENT_PORT), admin.production(topic, "late", timeout_ms=1000 * WAIT_SECONDS)
+        streams = [stack.enter_context(socket.create_connection(address, WAIT_SECONDS)) for _ in range(ROUNDS)]
         begin()
-        offers = [pool.submit(admin.offer, node, topic, "late", timeout_ms=30_000) for _ in range(ROUNDS)]
+        responses = [wire.send(stream, "Produce", 11, **request) for stream in streams]
+        cluster.wait(f"{node} to read the requests", lambda: all(has_read(node, stream) for stream in streams))
         time.sleep(FAULT_SECONDS)
         end()
-        expect("the errors", [offer.result().error_code for offer in offers], [0] * ROUNDS)
+        expect("the errors", [wire.errors(receive()) for receive in responses], [[]] * ROUNDS)
+
+
+def has_read(node, stream):
+    """Whether the receive queue of the node's end of a connection is empty."""
+    listed = shell(*node.prefix, "ss", "-Htn", "dst", "{}:{}".format(*stream.getsockname()))
+    return listed.split()[1:2] == ["0"]
 
 
 def check_admin_port(node):
@@ -61,8 +73,8 @@ def objectives(cluster):
     admin.write(cluster, "met", "in time")
 
     stall = disk.stalled()
-    delay(second, "disk", stall.__enter__, lambda: stall.__exit__(None, None, None))
-    delay(first, "replication", second.freeze, second.thaw)
+    delay(cluster, second, "disk", stall.__enter__, lambda: stall.__exit__(None, None, None))
+    delay(cluster, first, "replication", second.freeze, second.thaw)
     cluster.wait("background work to yield", lambda: "work yields on node" in cluster.run("slo"))
     cluster.run("quotas", "set", "--default-client-id", "producer_byte_rate=10000")
     cluster.run("produce", "quota", "--batch-bytes", 30_000, stdin=f"{'x' * 25_000}\n" * 6)
