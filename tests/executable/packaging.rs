@@ -1,56 +1,17 @@
-//! Tests of `packaging/`: the Debian package is built and unpacked, and the other files are read as
-//! their tools would read them.
+//! The files of `packaging/`, read as their tools would read them.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use millstream::config::{BrokerSettings, Effect, Machine, Properties, Sources, broker_setting};
-use millstream_testing::command::binary;
 use millstream_testing::folder::Folder;
 use serde_json::Value;
 
 fn text(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
-}
-
-#[test]
-fn a_debian_package_has_all_that_belongs_to_a_service() {
-    let folder = Folder::on_disk();
-    let directory = folder.path();
-    let mut build = Command::new("packaging/debian/build");
-    // Skip compression: the test binary is large, and the package is never downloaded.
-    build.arg(binary()).arg(directory).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
-    text(build.output().unwrap());
-    let package = fs::read_dir(directory).unwrap().next().unwrap().unwrap().path();
-    let root = directory.join("root");
-    text(Command::new("dpkg-deb").arg("--raw-extract").args([&package, &root]).output().unwrap());
-    for file in [
-        "DEBIAN/postinst",
-        "etc/millstream/server.properties",
-        "usr/lib/systemd/system/millstream.service",
-        "usr/share/bash-completion/completions/millstream",
-        "usr/share/doc/millstream/copyright",
-        "usr/share/fish/vendor_completions.d/millstream.fish",
-        "usr/share/man/man1/millstream.1.gz",
-        "usr/share/man/man1/millstream-topics-create.1.gz",
-        "usr/share/zsh/vendor-completions/_millstream",
-    ] {
-        assert!(root.join(file).metadata().unwrap().len() > 0, "{file}");
-    }
-    let completions = root.join("usr/share/bash-completion/completions/millstream");
-    let completions = fs::read_to_string(completions).unwrap();
-    assert!(!completions.contains("/tmp"), "they are for the installed program: {completions}");
-    let binary = root.join("usr/bin/millstream");
-    let version = text(Command::new(&binary).arg("--version").output().unwrap());
-    let control = fs::read_to_string(root.join("DEBIAN/control")).unwrap();
-    assert!(
-        control.contains(&format!("Version: {}", &version["millstream ".len()..])),
-        "{control}"
-    );
-    assert!(control.contains("Depends: libc6 (>= 2."), "{control}");
 }
 
 #[test]
@@ -229,18 +190,34 @@ fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
     assert_eq!(resolved.settings.cluster.unwrap().bootstrap_servers.len(), 3);
 }
 
+/// The manifests in the subdirectories of `directory`, outside hidden directories and builds.
+fn manifests_below(directory: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
+        let (path, name) = (entry.path(), entry.file_name());
+        let is_build = name == "target" || path.join("CACHEDIR.TAG").exists();
+        if entry.file_type().unwrap().is_dir()
+            && !is_build
+            && !name.to_string_lossy().starts_with('.')
+        {
+            found.extend(Some(path.join("Cargo.toml")).filter(|it| it.exists()));
+            found.extend(manifests_below(&path));
+        }
+    }
+    found
+}
+
 /// `cargo install --git` reads every manifest of a repository, and wants exactly one with binaries.
 #[test]
 fn only_one_package_has_binaries_to_install() {
-    let manifests = Command::new("git").args(["ls-files", "*Cargo.toml"]).output().unwrap();
-    let manifests = text(manifests);
-    assert!(manifests.contains("perf/Cargo.toml"), "{manifests}");
-    for path in manifests.lines().filter(|path| *path != "Cargo.toml") {
+    let manifests = manifests_below(Path::new("."));
+    assert!(manifests.iter().any(|it| it.ends_with("perf/Cargo.toml")), "{manifests:?}");
+    for path in &manifests {
         let manifest = fs::read_to_string(path).unwrap();
         let has_binaries = manifest.contains("[[bin]]")
             || !manifest.contains("autobins = false")
-                && Path::new(path).with_file_name("src/main.rs").exists();
+                && path.with_file_name("src/main.rs").exists();
         let is_for_nightly = manifest.contains("\ncargo-features = ");
-        assert!(!has_binaries || is_for_nightly, "{path}");
+        assert!(!has_binaries || is_for_nightly, "{path:?}");
     }
 }

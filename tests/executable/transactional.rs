@@ -1,7 +1,6 @@
 //! A transactional producer that sends single requests.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use millstream::protocol::messages::{
     add_offsets_to_txn as offsets, add_partitions_to_txn as add, describe_transactions as describe,
@@ -12,23 +11,12 @@ use millstream::protocol::{Array, ErrorCode, Records};
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
 use millstream_testing::client::{ask, decode, exchange, frame};
+use millstream_testing::waiting::eventually;
 
 pub const OK: ErrorCode = ErrorCode::None;
 
 pub fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).unwrap()
-}
-
-/// Polls `ask` until it returns a result.
-pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(result) = ask() {
-            return result;
-        }
-        assert!(Instant::now() < until, "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// Repeats a request while it fails with an error that clients retry.
@@ -41,7 +29,7 @@ pub fn retried(mut ask: impl FnMut() -> i16) -> ErrorCode {
         ErrorCode::NotEnoughReplicas,
         ErrorCode::NotLeaderOrFollower,
     ];
-    wait_for("a final code", || Some(code(ask())).filter(|code| !transient.contains(code)))
+    eventually(|| code(ask()), |code| !transient.contains(code))
 }
 
 /// Sends FindCoordinator, which creates the coordinator's internal topic.
@@ -306,6 +294,6 @@ impl<'a> WireProducer<'a> {
     }
 
     pub fn await_state(&self, state: &str) {
-        wait_for(state, || (self.describe() == state).then_some(()));
+        eventually(|| self.describe(), |it| *it == state);
     }
 }

@@ -12,14 +12,13 @@ use millstream::protocol::{Array, ErrorCode};
 use millstream::record::Batches;
 use millstream::verification::Identity;
 use millstream_testing::client::{Broken, Client};
+use millstream_testing::waiting::PATIENCE;
 
 use crate::producer::Producer;
 
 const VERSION: i16 = 12;
 const BYTES_MAX: i32 = 8 << 20;
 const SECTION_BYTES_MAX: usize = 16 << 20;
-/// Time within which a recovering partition must become readable.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The records that a consumer has seen in a topic.
 #[derive(Debug)]
@@ -53,6 +52,13 @@ impl Consumer {
             }
         }
         Ok(())
+    }
+
+    /// Reads from the last record seen to the high watermarks.
+    pub fn read_new(&mut self, address: SocketAddr) -> Result<(), Broken> {
+        let last = |shown: &Vec<Identity>| shown.len().saturating_sub(1) as i64;
+        let mut positions: Vec<i64> = self.shown.iter().map(last).collect();
+        self.read_on(&mut Client::open(address)?, &mut positions)
     }
 
     fn read_on(&mut self, connection: &mut Client, positions: &mut [i64]) -> Result<(), Broken> {

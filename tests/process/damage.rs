@@ -3,13 +3,14 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use millstream::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::{Broken, Client};
 use millstream_testing::requests::ensure_topic;
+use millstream_testing::waiting::{PATIENCE, eventually};
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -18,7 +19,6 @@ use crate::producer::{Producer, Shape};
 const TOPIC: &str = "damage";
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES: usize = 60;
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn newest_snapshot(data: &Path) -> Result<PathBuf, String> {
     let entries = std::fs::read_dir(data.join("metadata")).map_err(text)?;
@@ -107,8 +107,8 @@ pub fn a_segment_that_cannot_be_read_is_told_of(scratch: &Scratch) -> Result<Str
         }
     };
     let expected = Some(ErrorCode::KafkaStorageError);
-    let words = broker.last_words();
-    if ErrorCode::from_code(code) != expected || !words.contains("00000000000000000000.log") {
+    let words = eventually(|| broker.last_words(), |it| it.contains("00000000000000000000.log"));
+    if ErrorCode::from_code(code) != expected {
         return Err(format!("a consumer gets {code}, and the log says: {words}"));
     }
     let metrics = broker.metrics()?;

@@ -2,7 +2,6 @@
 //! others keep working, and no record is missing once the disk is back.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use millstream::prng::Prng;
 use millstream::protocol::ErrorCode;
@@ -10,6 +9,7 @@ use millstream::protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::Client;
 use millstream_testing::requests::create_new_topic;
+use millstream_testing::waiting::eventually;
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -23,7 +23,6 @@ const ON_THE_DISK: usize = 2;
 const DISK_BYTES: u64 = 512 << 20;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 10_000 };
 const BATCHES: usize = 30;
-const PATIENCE: Duration = Duration::from_secs(20);
 /// More batches than the tails of two partitions can hold.
 const BATCHES_MAX: usize = 2_000;
 
@@ -66,17 +65,7 @@ fn told(broker: &Broker) -> Result<(i16, Vec<String>), String> {
 fn others_work(topics: &mut [Topic], gone: &[String], broker: &Broker) -> Result<u64, String> {
     let words = |why| format!("{why}: {}", broker.last_words());
     // The core that saw the failure refuses at once; the metadata follows a moment later.
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let (code, _) = told(broker)?;
-        if ErrorCode::from_code(code) == Some(ErrorCode::KafkaStorageError) {
-            break;
-        }
-        if Instant::now() > until {
-            return Err(words(format!("the directory that has failed is described with {code}")));
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    eventually(|| told(broker).unwrap().0, |code| *code == ErrorCode::KafkaStorageError.code());
     let others = topics.iter_mut().filter(|topic| !gone.contains(&topic.name));
     others.map(|topic| topic.work(broker)).sum::<Result<_, _>>().map_err(words)
 }

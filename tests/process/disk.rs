@@ -32,73 +32,49 @@ pub struct Counts {
 }
 
 struct State {
-    /// The content that survives a power cut.
-    durable: File,
     /// The content that reads see.
     present: File,
-    volatile: BTreeSet<u64>,
+    /// For each write since the last flush, oldest first: its first sector, and the previous content
+    /// of its sectors.
+    overwritten: Vec<(u64, Vec<u8>)>,
     powered: bool,
     counts: Counts,
 }
 
 impl State {
     fn write(&mut self, offset: u64, data: &[u8]) -> std::io::Result<()> {
+        let (first, end) =
+            (offset / SECTOR_BYTES, (offset + data.len() as u64).div_ceil(SECTOR_BYTES));
+        let mut previous = vec![0; ((end - first) * SECTOR_BYTES) as usize];
+        self.present.read_exact_at(&mut previous, first * SECTOR_BYTES)?;
+        self.overwritten.push((first, previous));
         self.present.write_all_at(data, offset)?;
-        let end = (offset + data.len() as u64).div_ceil(SECTOR_BYTES);
-        self.volatile.extend(offset / SECTOR_BYTES..end);
         self.counts.written_sectors += data.len() as u64 / SECTOR_BYTES;
         Ok(())
     }
 
-    fn flush(&mut self) -> std::io::Result<()> {
+    fn flush(&mut self) {
         self.counts.flushes += 1;
-        for (first, count) in runs(&std::mem::take(&mut self.volatile)) {
-            copy(&self.present, &self.durable, first, count)?;
-        }
-        Ok(())
+        self.overwritten.clear();
     }
 
     fn cut(&mut self, prng: &mut Prng) -> std::io::Result<()> {
         self.powered = false;
-        let volatile = std::mem::take(&mut self.volatile);
-        self.counts.volatile_sectors += volatile.len() as u64;
         // Sometimes nothing survives, sometimes nearly everything.
         let lost_percent = [100, 50, 50, 5][prng.below(4) as usize];
-        let (mut lost, mut kept) = (BTreeSet::new(), BTreeSet::new());
-        for sector in volatile {
-            if prng.percent(lost_percent) {
-                lost.insert(sector)
-            } else {
-                kept.insert(sector)
-            };
+        let mut volatile = BTreeSet::new();
+        for (first, previous) in std::mem::take(&mut self.overwritten) {
+            for (sector, flushed) in (first..).zip(previous.chunks(SECTOR_BYTES as usize)) {
+                // Only the oldest write of a sector has replaced its flushed content.
+                if volatile.insert(sector) && prng.percent(lost_percent) {
+                    self.present.write_all_at(flushed, sector * SECTOR_BYTES)?;
+                    self.counts.lost_sectors += 1;
+                }
+            }
         }
-        self.counts.lost_sectors += lost.len() as u64;
-        for (first, count) in runs(&kept) {
-            copy(&self.present, &self.durable, first, count)?;
-        }
-        for (first, count) in runs(&lost) {
-            copy(&self.durable, &self.present, first, count)?;
-        }
+        self.counts.volatile_sectors += volatile.len() as u64;
         Ok(())
     }
-}
-
-/// Merges adjacent sectors into ranges of at most one mebibyte.
-fn runs(sectors: &BTreeSet<u64>) -> Vec<(u64, u64)> {
-    let mut runs: Vec<(u64, u64)> = Vec::new();
-    for sector in sectors {
-        match runs.last_mut() {
-            Some((first, count)) if *first + *count == *sector && *count < 2048 => *count += 1,
-            _ => runs.push((*sector, 1)),
-        }
-    }
-    runs
-}
-
-fn copy(from: &File, to: &File, first: u64, count: u64) -> std::io::Result<()> {
-    let mut bytes = vec![0; (count * SECTOR_BYTES) as usize];
-    from.read_exact_at(&mut bytes, first * SECTOR_BYTES)?;
-    to.write_all_at(&bytes, first * SECTOR_BYTES)
 }
 
 /// The disk, mounted as a folder with one file.
@@ -111,18 +87,10 @@ pub struct Disk {
 impl Disk {
     /// Creates a zero-filled disk under `parent`.
     pub fn new(parent: &Path, bytes: u64) -> Result<Self, String> {
-        let open = |name: &str| {
-            let path = parent.join(name);
-            let file = File::options().read(true).write(true).create_new(true).open(path)?;
-            file.set_len(bytes).map(|()| file)
-        };
-        let state = State {
-            durable: open("durable").map_err(text)?,
-            present: open("present").map_err(text)?,
-            volatile: BTreeSet::new(),
-            powered: true,
-            counts: Counts::default(),
-        };
+        let present = File::create_new(parent.join("present")).map_err(text)?;
+        present.set_len(bytes).map_err(text)?;
+        let state =
+            State { present, overwritten: Vec::new(), powered: true, counts: Counts::default() };
         let state = Arc::new(Mutex::new(state));
         let folder = parent.join("fuse");
         std::fs::create_dir(&folder).map_err(text)?;
@@ -286,7 +254,8 @@ impl Filesystem for Service {
         reply: ReplyEmpty,
     ) {
         let mut state = lock(&self.state);
-        if state.powered && state.flush().is_ok() {
+        if state.powered {
+            state.flush();
             reply.ok();
         } else {
             reply.error(Errno::EIO);

@@ -4,7 +4,6 @@
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use millstream::protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterableConfig,
@@ -13,6 +12,7 @@ use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::{Broken, Client};
 use millstream_testing::requests::{create_new_topic, delete_topics};
+use millstream_testing::waiting::eventually;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
@@ -33,7 +33,6 @@ const BATCHES_BEFORE: usize = 100;
 /// Free space that the test leaves for appends when it fills the disk.
 const LEFT_BYTES: u64 = 24 << 20;
 const BATCHES_MAX: usize = 3_000;
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Options for a cluster of one node, which has a metadata log.
 const CONTROLLER: &[&str] = &["--controller-listen", "127.0.0.1:0"];
 /// A setting that accepts a value of 30 kB.
@@ -117,22 +116,10 @@ impl World {
         Ok(path)
     }
 
-    /// The size of the broker's reserve file.
-    fn reserve_bytes(&self) -> Result<u64, String> {
-        std::fs::metadata(self.directory().join("reserve.0")).map(|file| file.len()).map_err(text)
+    /// The size of the broker's reserve file; 0 until it is created.
+    fn reserve_bytes(&self) -> u64 {
+        std::fs::metadata(self.directory().join("reserve.0")).map_or(0, |file| file.len())
     }
-}
-
-/// Polls until `holds` returns true.
-fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool, String>) -> Result<(), String> {
-    let until = Instant::now() + PATIENCE;
-    while !holds()? {
-        if Instant::now() > until {
-            return Err(format!("in vain waited until {what}"));
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }
 
 pub fn a_full_disk_refuses_and_recovers(scratch: &Scratch) -> Result<String, String> {
@@ -176,8 +163,7 @@ fn configure_topic(
 
 /// On a disk without a free block, a killed broker starts, serves, and changes its metadata.
 fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
-    wait_until("a reserve is kept", || Ok(world.reserve_bytes()? > 0))?;
-    let reserve_bytes = world.reserve_bytes()?;
+    let reserve_bytes = eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
     world.producers[0].produce(broker.address, 7 * BATCHES_BEFORE)?;
     let succeeds = |broker: &Broker, what: &str, result: Result<i16, Broken>| match result {
         Ok(0) => Ok(()),
@@ -193,7 +179,7 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
         )?;
     }
     std::fs::remove_file(ballast).map_err(text)?;
-    wait_until("the reserve is back", || Ok(world.reserve_bytes()? == reserve_bytes))?;
+    eventually(|| world.reserve_bytes(), |bytes| *bytes == reserve_bytes);
     broker.kill()?;
     world.fill("ballast", 0)?;
     let broker = world.start()?;
@@ -204,7 +190,7 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
         "DeleteTopics",
         delete_topics(broker.address, &[TOPIC]).map(|codes| codes[0]),
     )?;
-    wait_until("the reserve is back", || Ok(world.reserve_bytes()? > 0))?;
+    eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
     create_new_topic(broker.address, "next", 1, &[])
         .map_err(|why| format!("{why}: {}", broker.last_words()))?;
     Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
@@ -232,8 +218,7 @@ pub fn a_full_disk_with_a_copied_log_refuses_and_recovers(
 }
 
 fn refuses_and_recovers(mut world: World, broker: Broker) -> Result<String, String> {
-    wait_until("a reserve is kept", || Ok(world.reserve_bytes()? > 0))?;
-    let reserve_bytes = world.reserve_bytes()?;
+    let reserve_bytes = eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
     let ballast = world.fill("ballast", LEFT_BYTES)?;
     let code = world.producers[0].produce_until_refused(broker.address, BATCHES_MAX)?;
     let words = || broker.last_words();
@@ -252,7 +237,7 @@ fn refuses_and_recovers(mut world: World, broker: Broker) -> Result<String, Stri
     world.producers[0].drain(broker.address).map_err(|why| format!("{why}: {}", words()))?;
     world.producers[0].produce(broker.address, BATCHES_BEFORE)?;
     checked += world.check(&broker, true)?;
-    wait_until("the reserve is back", || Ok(world.reserve_bytes()? == reserve_bytes))?;
+    eventually(|| world.reserve_bytes(), |bytes| *bytes == reserve_bytes);
     broker.stop()?;
     let broker = world.start()?;
     checked += world.check(&broker, true)?;

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use millstream_testing::broker::{Broker, free_address, text};
+use millstream_testing::broker::{Broker, text};
+use millstream_testing::ports::free_address;
 use millstream_testing::requests::ensure_topic;
 
 use crate::Scratch;

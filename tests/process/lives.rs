@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use millstream::prng::Prng;
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::Broken;
 use millstream_testing::requests::create_new_topic;
+use millstream_testing::waiting::eventually;
 use rustix::fs::{SeekFrom, seek};
 
 use crate::Scratch;
@@ -38,6 +39,7 @@ struct Clients {
 /// The running client threads.
 struct Running {
     stop: Arc<AtomicBool>,
+    progress: Vec<Arc<AtomicU64>>,
     producers: Vec<JoinHandle<(Producer, Result<(), String>)>>,
     consumer: JoinHandle<(Consumer, Result<(), String>)>,
 }
@@ -53,6 +55,7 @@ impl Clients {
 
     fn start(self, address: std::net::SocketAddr) -> Running {
         let stop = Arc::new(AtomicBool::new(false));
+        let progress = self.producers.iter().map(|it| Arc::clone(&it.progress)).collect();
         let produce = |mut producer: Producer| {
             let stop = Arc::clone(&stop);
             std::thread::spawn(move || {
@@ -66,7 +69,7 @@ impl Clients {
             let result = watch(&mut consumer, address, &stopped);
             (consumer, result)
         });
-        Running { stop, producers, consumer }
+        Running { stop, progress, producers, consumer }
     }
 
     fn acknowledged_records(&self) -> u64 {
@@ -79,23 +82,32 @@ impl Clients {
     }
 }
 
-/// Reads repeatedly while producers write: a record once seen must stay.
+/// Follows the producers: a record once seen must be there after the restart.
 fn watch(
     consumer: &mut Consumer,
     address: std::net::SocketAddr,
     stop: &AtomicBool,
 ) -> Result<(), String> {
     while !stop.load(Ordering::Relaxed) {
-        match consumer.read_all(address) {
+        match consumer.read_new(address) {
             Ok(()) | Err(Broken::Connection(_)) => {}
             Err(Broken::Wrong(why)) => return Err(why),
         }
-        std::thread::sleep(Duration::from_millis(30));
+        std::thread::sleep(Duration::from_millis(5));
     }
     Ok(())
 }
 
 impl Running {
+    /// Waits until `count` more batches are acknowledged, or a producer has failed.
+    fn await_batches(&self, count: u64) {
+        let batches = || self.progress.iter().map(|it| it.load(Ordering::Relaxed)).sum::<u64>();
+        let goal = batches() + count;
+        eventually(batches, |now| {
+            *now >= goal || self.producers.iter().any(JoinHandle::is_finished)
+        });
+    }
+
     fn end(self) -> Result<Clients, String> {
         self.stop.store(true, Ordering::Relaxed);
         let mut ended = Vec::new();
@@ -183,7 +195,7 @@ fn life(
         .check(broker.address, false)
         .map_err(|why| format!("{why}\nthe broker's last words: {}", broker.last_words()))?;
     let running = clients.start(broker.address);
-    std::thread::sleep(Duration::from_millis(50 + prng.below(500)));
+    running.await_batches(50 + prng.below(700));
     end.end(broker, prng)?;
     clients = running.end()?;
     Ok(clients)
@@ -283,7 +295,7 @@ fn cut_in_allocated_file(end: &mut PowerCut, log: &Path, seed: u64) -> Result<u6
     }
     let clients = Clients { producers: vec![producer], consumer: Consumer::new(TOPIC, PARTITIONS) };
     let running = clients.start(broker.address);
-    std::thread::sleep(Duration::from_millis(10));
+    running.await_batches(1);
     end.end(broker, &mut Prng::new(seed))?;
     let mut clients = running.end()?;
     let broker = Broker::start(&end.directory(), 1, log)?;

@@ -5,6 +5,7 @@
 //! cargo test --test process                      all tests
 //! cargo test --test process -- power_cuts        tests whose names contain the word
 //! cargo test --test process -- --seed 7 kills    with another seed
+//! cargo test --test process -- --test-threads 1  one test at a time
 //! ```
 //!
 //! `MILLSTREAM_BINARY` names another executable to test, and `SERVE_OPTIONS='--controller-listen
@@ -14,6 +15,7 @@
 
 mod consumer;
 mod damage;
+mod debian;
 mod descriptors;
 mod directories;
 mod disk;
@@ -22,13 +24,15 @@ mod full;
 mod history;
 mod lives;
 mod mount;
+mod names;
 mod producer;
 mod released;
 mod sandbox;
 mod sent;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use millstream_testing::broker;
@@ -54,9 +58,14 @@ impl Scratch {
 
 type Test = fn(&Scratch) -> Result<String, String>;
 
+/// Tests that run at the same time. They mostly wait for disks and for timers.
+const THREADS: usize = 4;
+
+/// The longest tests come first.
 const TESTS: &[(&str, Test)] = &[
     ("kills_lose_nothing", lives::kills_lose_nothing),
     ("power_cuts_lose_nothing", lives::power_cuts_lose_nothing),
+    ("every_released_format_is_opened", released::every_released_format_is_opened),
     ("commits_to_allocated_files_survive", lives::commits_to_allocated_files_survive),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),
     ("the_log_is_written_past_the_cache", descriptors::the_log_is_written_past_the_cache),
@@ -78,7 +87,6 @@ const TESTS: &[(&str, Test)] = &[
     ("a_start_on_a_full_disk_is_clear", full::a_start_on_a_full_disk_is_clear),
     ("a_damaged_snapshot_ends_the_start", damage::a_damaged_snapshot_ends_the_start),
     ("a_segment_that_cannot_be_read_is_told_of", damage::a_segment_that_cannot_be_read_is_told_of),
-    ("every_released_format_is_opened", released::every_released_format_is_opened),
     ("the_unit_allows_every_system_call", sandbox::the_unit_allows_every_system_call),
     (
         "a_file_system_without_direct_writes_serves",
@@ -92,14 +100,27 @@ const TESTS: &[(&str, Test)] = &[
     ("an_old_metadata_log_deletes_nothing", history::an_old_metadata_log_deletes_nothing),
     ("an_emptied_controller_deletes_nothing", history::an_emptied_controller_deletes_nothing),
     ("every_byte_sent_is_counted_once", sent::every_byte_sent_is_counted_once),
+    ("a_broker_is_reached_at_its_second_address", names::a_broker_is_reached_at_its_second_address),
+    (
+        "a_debian_package_has_all_that_belongs_to_a_service",
+        debian::a_debian_package_has_all_that_belongs_to_a_service,
+    ),
 ];
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
-    let (mut seed, mut wanted) = (1, Vec::new());
+    let (mut seed, mut threads, mut wanted) = (1, THREADS, Vec::new());
     while let Some(word) = words.next() {
         if word == "--seed" {
             seed = words.next().and_then(|text| text.parse().ok()).expect("--seed NUMBER");
+        } else if word == "--test-threads" {
+            threads = words
+                .next()
+                .and_then(|text| text.parse().ok())
+                .filter(|count| *count > 0)
+                .expect("--test-threads NUMBER");
+        } else if word == "--child" {
+            return run_here(&words.next().expect("--child TEST"), seed);
         } else if word == "--disk" {
             let folder = PathBuf::from(words.next().expect("--disk FOLDER"));
             disk::serve(&folder, seed).unwrap();
@@ -108,26 +129,49 @@ fn main() -> ExitCode {
             wanted.push(word);
         }
     }
-    let mut failed = 0;
-    for (name, test) in TESTS {
-        if !wanted.is_empty() && !wanted.iter().any(|word| name.contains(word)) {
-            continue;
+    let is_wanted =
+        |name: &&str| wanted.is_empty() || wanted.iter().any(|word| name.contains(word));
+    let names: Vec<&str> = TESTS.iter().map(|(name, _)| *name).filter(is_wanted).collect();
+    let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                while let Some(name) = names.get(next.fetch_add(1, Relaxed)) {
+                    failed.fetch_add(usize::from(!passes_in_child(name, seed)), Relaxed);
+                }
+            });
         }
-        let (scratch, start) = (Scratch::new(name, seed), Instant::now());
-        let result = test(&scratch);
-        let seconds = start.elapsed().as_secs();
-        match result {
-            Ok(counts) => {
-                println!("{name} ... ok in {seconds} s: {counts}");
-                // A failed cleanup only wastes space, so it does not fail the test.
-                let _ = std::fs::remove_dir_all(&scratch.folder);
-            }
-            Err(why) => {
-                failed += 1;
-                println!("{name} ... FAILED after {seconds} s: {why}");
-                println!("    what it left is in {}", scratch.folder.display());
-            }
+    });
+    let failed = failed.into_inner();
+    println!("{} passed, {failed} failed", names.len() - failed);
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Each test has its own process, and so its own mounts and its own count of received bytes.
+fn passes_in_child(name: &str, seed: u64) -> bool {
+    let start = Instant::now();
+    let mut child = Command::new("/proc/self/exe");
+    let output = child.args(["--seed", &seed.to_string(), "--child", name]).output().unwrap();
+    let verdict = if output.status.success() { "ok in" } else { "FAILED after" };
+    let said = [output.stderr, output.stdout].concat();
+    let (said, seconds) = (String::from_utf8_lossy(&said), start.elapsed().as_secs());
+    println!("{name} ... {verdict} {seconds} s: {}", said.trim());
+    output.status.success()
+}
+
+fn run_here(name: &str, seed: u64) -> ExitCode {
+    let (_, test) = TESTS.iter().find(|(known, _)| *known == name).expect("the name of a test");
+    let scratch = Scratch::new(name, seed);
+    match std::panic::catch_unwind(|| test(&scratch)).unwrap_or(Err("it panicked".to_owned())) {
+        Ok(counts) => {
+            println!("{counts}");
+            // A failed cleanup only wastes space, so it does not fail the test.
+            let _ = std::fs::remove_dir_all(&scratch.folder);
+            ExitCode::SUCCESS
+        }
+        Err(why) => {
+            println!("{why}\n    its files are in {}", scratch.folder.display());
+            ExitCode::FAILURE
         }
     }
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -3,11 +3,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use millstream_testing::broker::text;
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use millstream_testing::waiting::eventually;
 
 /// Moves this process into its own mount namespace, whose mounts disappear when the test's
 /// processes end.
@@ -84,17 +82,9 @@ impl Mount {
 
     /// Unmounts, retrying while the file system is busy.
     pub fn unmount(mut self) -> Result<(), String> {
-        let until = Instant::now() + PATIENCE;
-        loop {
-            match run(Command::new("umount").arg(&self.folder)) {
-                Ok(_) => {
-                    self.mounted = false;
-                    return Ok(());
-                }
-                Err(why) if Instant::now() > until => return Err(why),
-                Err(_) => std::thread::sleep(Duration::from_millis(5)),
-            }
-        }
+        eventually(|| run(Command::new("umount").arg(&self.folder)), Result::is_ok)?;
+        self.mounted = false;
+        Ok(())
     }
 }
 

@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use millstream::prng::Prng;
@@ -20,12 +21,11 @@ use millstream::record::{
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
 use millstream::verification::Identity;
 use millstream_testing::client::{Broken, Client};
+use millstream_testing::waiting::PATIENCE;
 
 const IN_FLIGHT_MAX: usize = 5;
 const VERSION: i16 = 9;
 const INIT_VERSION: i16 = 4;
-/// How long `produce` keeps retrying before it gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A batch with assigned sequence numbers.
 #[derive(Debug)]
@@ -71,6 +71,8 @@ pub struct Producer {
     producer_id: Option<i64>,
     compression: Compression,
     shape: Shape,
+    /// Number of acknowledged batches, for threads that watch a running producer.
+    pub progress: Arc<AtomicU64>,
     /// Number of resent batches.
     pub resent: u64,
     /// The codes of the retriable errors received.
@@ -95,6 +97,7 @@ impl Producer {
             producer_id: None,
             compression: Compression::new(codecs[client as usize % codecs.len()]),
             shape,
+            progress: Arc::default(),
             resent: 0,
             refusals: Vec::new(),
         }
@@ -275,6 +278,7 @@ impl Producer {
             lane.sent -= 1;
             let Batch { first, count, .. } = batch;
             lane.acknowledged.push(Acknowledged { base_offset, first, count });
+            self.progress.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
         if error.is_some_and(ErrorCode::is_retriable) {

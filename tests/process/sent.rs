@@ -4,6 +4,7 @@
 use millstream_testing::broker::{Broker, text};
 use millstream_testing::client::received_bytes;
 use millstream_testing::requests::create_new_topic;
+use millstream_testing::waiting::eventually;
 
 use crate::Scratch;
 use crate::consumer::Consumer;
@@ -43,10 +44,13 @@ pub fn every_byte_sent_is_counted_once(scratch: &Scratch) -> Result<String, Stri
         checked += consumer.verify(&producers, true)?;
     }
     let received = received_bytes() - before;
-    let metrics = broker.metrics()?;
+    let sent = || {
+        let metrics = broker.metrics().unwrap();
+        ["memory", "file"].map(|from| counted(&metrics, from).unwrap())
+    };
+    // A client can have its bytes before the broker has counted the send.
+    let [memory, files] = eventually(sent, |[memory, files]| memory + files >= received);
     broker.stop()?;
-    let memory = counted(&metrics, "memory")?;
-    let files = counted(&metrics, "file")?;
     if memory + files != received {
         return Err(format!("{memory} from memory + {files} from files, {received} received"));
     }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::waiting::PATIENCE;
 
 /// The whole response to a GET request, with its headers.
 pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {

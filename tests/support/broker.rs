@@ -2,22 +2,19 @@
 //! were started here are ever stopped or killed.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::admin;
-use crate::command::binary;
+use crate::command::{binary, wait};
+use crate::waiting::eventually;
 
-/// Timeout for any broker operation; generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The last line that a broker prints at startup.
 const LAST_LINE: &str = "Ctrl-C or SIGTERM stops it.\n";
 
@@ -38,9 +35,10 @@ pub fn serve_command(shell: Option<&str>, options: &[&str]) -> Command {
     command
 }
 
-/// Adds a free port and one core, unless `options` choose others.
+/// Adds a free port and one core, unless `options` choose others. Turns off retention by time,
+/// which would delete records with old timestamps 30 s after the start.
 pub fn with_defaults<'a>(options: &[&'a str]) -> Vec<&'a str> {
-    let mut all = options.to_vec();
+    let mut all = [&["--set", "log.retention.hours=-1"], options].concat();
     if !options.iter().any(|it| *it == "--listen" || it.starts_with("listeners=")) {
         all.extend(["--listen", "127.0.0.1:0"]);
     }
@@ -48,27 +46,6 @@ pub fn with_defaults<'a>(options: &[&'a str]) -> Vec<&'a str> {
         all.extend(["--cores", "1"]);
     }
     all
-}
-
-/// The first of `count` consecutive free ports that no other call in this process returns. They are
-/// below the kernel's ephemeral range, so no outgoing connection takes one while its broker is down.
-pub fn free_ports(count: u16) -> u16 {
-    const FIRST: u32 = 20_000;
-    const PORTS: u32 = 12_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let count = u32::from(count);
-    // Processes that run at the same time start far from each other.
-    let start = std::process::id() % PORTS * 1009;
-    let is_free = |at: u32| TcpListener::bind((Ipv4Addr::LOCALHOST, (FIRST + at) as u16)).is_ok();
-    let mut candidates =
-        (0..PORTS / count).map(|_| (start + NEXT.fetch_add(count, Ordering::Relaxed)) % PORTS);
-    let found = candidates.find(|&at| at + count <= PORTS && (at..at + count).all(is_free));
-    (FIRST + found.expect("free ports")) as u16
-}
-
-/// A loopback address with a port of [`free_ports`].
-pub fn free_address() -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, free_ports(1)).into()
 }
 
 /// Converts an error to the `String` that failures have in these tests.
@@ -162,34 +139,16 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Calls `look` until it has a result. `failure` describes a timeout.
-    fn poll<T>(
-        &mut self,
-        failure: &str,
-        mut look: impl FnMut(&mut Self) -> Option<T>,
-    ) -> Result<T, String> {
-        let until = Instant::now() + PATIENCE;
-        loop {
-            match look(self) {
-                Some(found) => return Ok(found),
-                None if Instant::now() > until => {
-                    return Err(format!("the broker {failure}: {}", self.last_words()));
-                }
-                None => thread::sleep(Duration::from_millis(3)),
-            }
-        }
-    }
-
     /// Waits for the greeting. It sends no request, so the broker's counters stay at zero.
     pub fn wait_until_serving(&mut self) -> Result<(), String> {
-        let exit = self.poll("does not serve", |broker| {
-            let exit = broker.child.try_wait().unwrap();
-            (exit.is_some() || broker.output.read().contains(LAST_LINE)).then_some(exit)
-        })?;
+        let (exit, output) = eventually(
+            || (self.child.try_wait().unwrap(), self.output.read()),
+            |(exit, output)| exit.is_some() || output.contains(LAST_LINE),
+        );
         if let Some(status) = exit {
             return Err(format!("the broker ended with {status}: {}", self.last_words()));
         }
-        self.greeting = self.output.read();
+        self.greeting = output;
         self.address = self.greeted_address("clients connect to ").unwrap_or(self.address);
         Ok(())
     }
@@ -198,7 +157,6 @@ impl Broker {
     pub fn greeted(mut self) -> Result<Self, Ended> {
         match self.wait_until_serving() {
             Ok(()) => Ok(self),
-            Err(why) if self.child.try_wait().unwrap().is_none() => panic!("{why}"),
             Err(_) => Err(self.ended()),
         }
     }
@@ -227,11 +185,8 @@ impl Broker {
 
     /// Waits for the line of standard error with this index.
     pub fn error_line(&mut self, index: usize) -> String {
-        let line = self.poll("logs no further line", |broker| {
-            let errors = broker.errors.read();
-            errors.split_inclusive('\n').nth(index)?.strip_suffix('\n').map(str::to_owned)
-        });
-        line.unwrap()
+        let errors = eventually(|| self.errors.read(), |it| it.matches('\n').count() > index);
+        errors.lines().nth(index).unwrap().to_owned()
     }
 
     /// The last lines of standard error.
@@ -251,7 +206,8 @@ impl Broker {
 
     /// Waits for the broker to exit. Returns the exit code, or `None` if a signal ended it.
     pub fn wait(&mut self) -> Result<Option<i32>, String> {
-        Ok(self.poll("does not end", |broker| broker.child.try_wait().unwrap())?.code())
+        wait(&mut self.child);
+        Ok(self.child.wait().map_err(text)?.code())
     }
 
     fn ended(mut self) -> Ended {

@@ -3,15 +3,21 @@
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use millstream_wire::protocol::{Request, Response, ResponseHeader, Writer, write_request};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::waiting::PATIENCE;
 
 /// The client id in every request.
 pub const CLIENT_ID: &str = "test";
-/// Default timeout for a read or a write.
-const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A timeout for outcomes that the broker's own timers would fake: it evicts slow senders after 20 s,
+/// and closes half-closed connections after 30 s.
+pub const BEFORE_BROKER_TIMERS: Duration = Duration::from_secs(20);
 
 static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -60,6 +66,15 @@ pub fn together(address: SocketAddr, requests: &[Vec<u8>]) -> Client {
     client
 }
 
+/// Tests open more connections than the usual soft limit of 1,024 descriptors allows.
+fn raise_descriptor_limit() {
+    static RAISED: Once = Once::new();
+    RAISED.call_once(|| {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    });
+}
+
 /// The result of reading from a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Heard {
@@ -67,6 +82,7 @@ pub enum Heard {
     Closed,
 }
 
+#[derive(Debug)]
 pub struct Client {
     pub stream: TcpStream,
     next_correlation: i32,
@@ -76,6 +92,7 @@ pub struct Client {
 
 impl Client {
     pub fn open(address: SocketAddr) -> io::Result<Self> {
+        raise_descriptor_limit();
         let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
         stream.set_nodelay(true)?;
         let client = Self { stream, next_correlation: 0, received: Vec::new() };
@@ -102,7 +119,9 @@ impl Client {
         }
     }
 
+    /// Half-closes the connection. Later reads time out before the broker would give it up.
     pub fn end_sending(&self) {
+        self.set_timeout(BEFORE_BROKER_TIMERS).unwrap();
         // The broker may have closed the connection already.
         let _ = self.stream.shutdown(Shutdown::Write);
     }

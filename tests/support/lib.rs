@@ -13,7 +13,9 @@ pub mod client;
 pub mod command;
 pub mod folder;
 pub mod node;
+pub mod ports;
 pub mod requests;
+pub mod waiting;
 
 use std::path::PathBuf;
 

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use crate::admin::{page, samples};
-use crate::broker::{Broker, free_address, serve_command, with_defaults};
+use crate::broker::{Broker, serve_command, with_defaults};
 use crate::command::{failure, finish, millstream};
 use crate::folder::Folder;
+use crate::ports::free_address;
+use crate::waiting::eventually;
 
 pub struct Node {
     /// Declared before `folder`, so that the process ends before its files are removed.
@@ -104,6 +106,14 @@ impl Node {
     pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (_, page) = self.page("/metrics");
         samples(&page).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// Waits until a metric has grown by `amount`. An absent metric counts as 0.
+    #[track_caller]
+    pub fn await_growth(&self, metric: &str, amount: u32) {
+        let read = || self.metrics().remove(metric).unwrap_or(0.0);
+        let goal = read() + f64::from(amount);
+        eventually(read, |value| *value >= goal);
     }
 
     /// A command for this broker, not yet started.

@@ -20,6 +20,9 @@ use millstream_wire::types::Uuid;
 
 use crate::broker::text;
 use crate::client::{Broken, Client, ask, decode};
+use crate::waiting::PATIENCE;
+
+const TIMEOUT_MS: i32 = PATIENCE.as_millis() as i32;
 
 /// The number of partitions of a new topic, or the error code and message.
 pub type Created = Result<i32, (i16, String)>;
@@ -50,7 +53,7 @@ impl Client {
             ..Default::default()
         }];
         let topics = Array::new(&topics);
-        let request = CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() };
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
         let topic = self.call(7, &request)?.topics.iter().next().unwrap();
         Ok(match topic.error_code {
             0 => Ok(topic.num_partitions),
@@ -120,7 +123,7 @@ pub fn with_produce<T>(
         ..Default::default()
     }];
     let topic_data = Array::new(&topics);
-    then(&ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data, ..Default::default() })
+    then(&ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() })
 }
 
 /// Builds a Fetch request for partition 0 of a topic, without a session.
@@ -166,7 +169,7 @@ pub fn ensure_topic(
 /// Deletes topics and returns the error codes.
 pub fn delete_topics(address: SocketAddr, names: &[&str]) -> Result<Vec<i16>, Broken> {
     let topic_names = Array::new(names);
-    let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
     let mut client = Client::open(address)?;
     Ok(client.call(5, &request)?.responses.iter().map(|deleted| deleted.error_code).collect())
 }

@@ -10,7 +10,7 @@ use millstream_testing::client::{Client, Heard, request};
 use millstream_testing::requests::{with_fetch, with_produce};
 
 use super::batches::Plain;
-use super::target::{Target, eventually};
+use super::target::Target;
 
 /// The default of `socket.request.max.bytes`.
 const REQUEST_BYTES_MAX: i32 = 100 << 20;
@@ -113,7 +113,7 @@ fn a_frame_that_never_ends_ends_with_its_connection() {
         assert_eq!(client.hear(), Heard::Closed, "{end} bytes");
     }
     broker.is_well();
-    eventually("sockets are closed", || broker.sockets() <= before);
+    broker.await_sockets_at_most(before);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn half_closed_connections_are_given_up() {
     }
     drop(clients);
     broker.is_well();
-    eventually("sockets are closed", || broker.sockets() <= before);
+    broker.await_sockets_at_most(before);
 }
 
 #[test]
@@ -152,5 +152,5 @@ fn clients_that_vanish_in_a_wait_leave_nothing() {
         client.send(&with_fetch("empty", 0, 600_000, |fetch| request(1, 11, fetch)));
     }
     broker.is_well();
-    eventually("sockets are closed", || broker.sockets() <= before);
+    broker.await_sockets_at_most(before);
 }

@@ -6,10 +6,11 @@ use millstream::protocol::messages::metadata::MetadataRequest;
 use millstream::protocol::messages::produce::ProduceRequest;
 use millstream_testing::client::{Client, Heard, request};
 use millstream_testing::requests::{with_fetch, with_produce};
+use millstream_testing::waiting::eventually;
 use rustix::net::sockopt::set_socket_linger;
 
 use super::batches::Plain;
-use super::target::{Target, eventually};
+use super::target::Target;
 
 /// More requests than one connection may have pending.
 const MANY: usize = 300;
@@ -24,11 +25,11 @@ fn clients_that_reset_what_is_not_read_from_are_let_go() {
     for _ in 0..20 {
         let mut client = broker.connect();
         client.send(&wait.repeat(MANY));
-        // Wait until the broker has stopped reading.
+        // The broker stops reading meanwhile. Too short a time only weakens the test.
         std::thread::sleep(Duration::from_millis(20));
         set_socket_linger(&client.stream, Some(Duration::ZERO)).unwrap();
     }
-    eventually("sockets are closed", || broker.sockets() <= before);
+    broker.await_sockets_at_most(before);
     broker.is_well();
 }
 
@@ -45,7 +46,7 @@ fn what_a_producer_sent_without_wanting_an_answer_is_kept_when_it_leaves() {
     drop(client);
     let mut reader = broker.connect();
     let last = 10 * MANY as i64 - 1;
-    eventually("all are there", || reader.high_watermark("unanswered") == last + 1);
+    eventually(|| reader.high_watermark("unanswered"), |it| *it == last + 1);
 }
 
 #[test]

@@ -14,8 +14,10 @@ use millstream::protocol::{Array, ErrorCode};
 use millstream::record::{Codec, Compression, compress};
 use millstream_testing::client::{Client, Heard, request};
 use millstream_testing::requests::{with_fetch, with_produce};
+use millstream_testing::waiting::eventually;
+use rustix::io::ioctl_fionread;
 
-use super::batches::{MAX_TIMESTAMP, Plain, record, record_later};
+use super::batches::{MAX_TIMESTAMP, Plain, record_later, varint};
 use super::target::Target;
 
 const MIB: u64 = 1 << 20;
@@ -88,7 +90,6 @@ fn whoever_sends_drop_by_drop_makes_way() {
         slow
     });
     let mut client = broker.connect();
-    client.set_timeout(Duration::from_secs(60)).unwrap();
     client.ensure_topic("large", 1, &[("max.message.bytes", "30000000")]).unwrap();
     let batch = Plain::of(&[&vec![b'x'; 20_000_000]]).bytes();
     assert_eq!(client.produce("large", Some(&batch)).code, 0);
@@ -206,7 +207,15 @@ const FIRST: i64 = 1_700_000_000_000;
 /// A batch of at most about a megabyte that decompresses to `bytes`: one record of that size, and a
 /// small one five milliseconds later.
 fn bomb(codec: Codec, bytes: usize) -> Vec<u8> {
-    let records = [record(0, &vec![0; bytes]), record_later(5, 1, b"last")].concat();
+    // Attributes, both deltas, a null key, and the length of the value.
+    let fields = [0, 0, 0, -1, bytes as i64].map(varint).concat();
+    // The value is followed by a count of zero headers.
+    let head = [varint((fields.len() + bytes + 1) as i64), fields].concat();
+    let (last, end) = (record_later(5, 1, b"last"), head.len() + bytes + 1);
+    // The zeros are never written, so they take no memory.
+    let mut records = vec![0; end + last.len()];
+    records[..head.len()].copy_from_slice(&head);
+    records[end..].copy_from_slice(&last);
     let mut section = Vec::new();
     compress(Compression::new(codec), &records, &mut section);
     let batch = Plain::around(2, &section).compressed_by(codec as u8);
@@ -214,7 +223,7 @@ fn bomb(codec: Codec, bytes: usize) -> Vec<u8> {
 }
 
 /// For each codec, the largest bomb that the limits on compressed and uncompressed size allow, with
-/// its uncompressed MiB. Two tests share them, since they take seconds to compress.
+/// its uncompressed MiB. The tests share them, since they take seconds to compress.
 static BOMBS: LazyLock<[(Codec, usize, Vec<u8>); 4]> = LazyLock::new(|| {
     [(Codec::Gzip, 900), (Codec::Lz4, 200), (Codec::Zstd, 900), (Codec::Snappy, 15)]
         .map(|(codec, mib)| (codec, mib, bomb(codec, mib << 20)))
@@ -323,17 +332,22 @@ fn a_flood_of_decompression_bombs_keeps_nobody_from_the_disk() {
     let broker = Target::start();
     let mut client = broker.connect();
     client.ensure_topic("flood", 1, &[]).unwrap();
-    assert_eq!(client.produce("flood", Some(&bomb(Codec::Gzip, 60 << 20))).code, 0);
+    assert_eq!(client.produce("flood", Some(&BOMBS[0].2)).code, 0);
     let partitions = [ListOffsetsPartition { timestamp: 1_600_000_000_000, ..Default::default() }];
     let topics = [ListOffsetsTopic { name: "flood", partitions: Array::new(&partitions) }];
     let topics = Array::new(&topics);
     let list = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    client.send(&request(1, 5, &list));
+    let response_bytes = 4 + client.frame().len() as u64;
     let list = request(1, 5, &list).repeat(128);
     let mut clients: Vec<Client> = (0..20).map(|_| broker.connect()).collect();
     clients.iter_mut().for_each(|client| client.send(&list));
-    std::thread::sleep(Duration::from_millis(100));
-    let start = std::time::Instant::now();
+    let answered = || {
+        clients.iter().map(|it| ioctl_fionread(&it.stream).unwrap()).sum::<u64>() / response_bytes
+    };
+    eventually(answered, |count| *count > 0);
     // This much data makes the write-ahead log create new files.
     fill(&broker, "beside", 200);
-    assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
+    let searches = answered();
+    assert!(searches < 20 * 128 / 2, "the producer has waited for {searches} searches");
 }

@@ -2,22 +2,18 @@
 //! broker, to compare its responses; process statistics are then zero.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use millstream::protocol::messages::api_versions::ApiVersionsRequest;
-use millstream_testing::client::Client;
+use millstream_testing::client::{BEFORE_BROKER_TIMERS, Client};
+use millstream_testing::command::while_frozen;
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually_within;
 
 use super::batches::Plain;
 
 /// A quarter of this memory is for incomplete requests.
 const MEMORY: &str = "memory.bytes=2147483648";
-/// The tests' records have a timestamp of 2023, and retention first runs 30 s after the start.
-const KEEP_RECORDS: &str = "log.retention.ms=-1";
-/// Timeout for any single wait. It is shorter than the 30 s after which a broker closes any
-/// half-closed connection.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 pub struct Target {
     node: Option<Node>,
@@ -44,20 +40,19 @@ impl Target {
             return Self { node: None, address: address.parse().unwrap() };
         }
         let options: Vec<&str> =
-            [MEMORY, KEEP_RECORDS].iter().chain(settings).flat_map(|it| ["--set", it]).collect();
+            [MEMORY].iter().chain(settings).flat_map(|it| ["--set", it]).collect();
         let node = Node::start_after(shell, Folder::temporary(), &options);
         Self { address: node.address, node: Some(node) }
     }
 
     pub fn connect(&self) -> Client {
-        let client = Client::connect(self.address);
-        client.set_timeout(PATIENCE).unwrap();
-        client
+        Client::connect(self.address)
     }
 
     /// Asserts that a new client is served: ApiVersions, topic creation, a produce and a fetch.
     pub fn is_well(&self) {
         let mut client = self.connect();
+        client.set_timeout(BEFORE_BROKER_TIMERS).unwrap();
         let versions = ApiVersionsRequest::default();
         let served = client.ask(0, &versions, |answer| (answer.error_code, answer.api_keys.len()));
         assert_eq!(served.0, 0);
@@ -98,6 +93,19 @@ impl Target {
         fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
     }
 
+    /// Runs `work` while the broker is stopped.
+    pub fn while_frozen(&self, work: impl FnOnce()) {
+        match &self.node {
+            Some(node) => while_frozen(node.pid(), work),
+            None => work(),
+        }
+    }
+
+    #[track_caller]
+    pub fn await_sockets_at_most(&self, count: usize) {
+        eventually_within(BEFORE_BROKER_TIMERS, || self.sockets(), |open| *open <= count);
+    }
+
     /// Sockets that the process has open.
     pub fn sockets(&self) -> usize {
         let Some(node) = &self.node else { return 0 };
@@ -105,14 +113,5 @@ impl Target {
         let descriptors = std::fs::read_dir(path).expect("the broker runs");
         let targets = descriptors.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
         targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
-    }
-}
-
-/// Waits until `holds` returns true.
-pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -11,9 +11,10 @@ use millstream::protocol::messages::init_producer_id::InitProducerIdResponse;
 use millstream::protocol::{ApiKey, ErrorCode};
 use millstream_testing::client::{Heard, decode, exchange, together};
 use millstream_testing::requests::{delete_topics, metadata};
+use millstream_testing::waiting::eventually;
 
 use super::target::Target;
-use crate::transactional::{OK, WireProducer, code, listed, produced, wait_for};
+use crate::transactional::{OK, WireProducer, code, listed, produced};
 
 /// A well-formed request of a transaction API; `None` for other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
@@ -33,7 +34,7 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
 fn started<'a>(broker: &Target, name: &'a str) -> WireProducer<'a> {
     broker.connect().ensure_topic(name, 2, &[]).unwrap();
     // A Kafka broker learns of a new topic only after the response.
-    wait_for(name, || metadata(broker.address).topics.remove(name));
+    eventually(|| metadata(broker.address).topics, |topics| topics.contains_key(name));
     WireProducer::started(broker.address, name, name)
 }
 

@@ -1,22 +1,12 @@
 //! Partitions and connections move between cores while clients keep working, which saves messages
 //! between cores.
 
-use std::process::{Child, Command};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
 
-use millstream_testing::command::{PATIENCE, wait};
+use millstream_testing::command::Load;
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
-
-/// A client process that is killed when the test ends.
-pub struct Load(pub Child);
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
+use millstream_testing::waiting::eventually;
 
 /// The samples of a metric, one for each core or label.
 fn samples(broker: &Node, name: &str) -> Vec<f64> {
@@ -33,19 +23,16 @@ fn messages_per_request(broker: &Node) -> f64 {
         };
         (sum("millstream_core_messages_total"), sum("millstream_requests_total{api=\"Produce\""))
     };
-    let (before, start) = (counts(), Instant::now());
-    loop {
-        let now = counts();
-        if now.1 >= before.1 + 1000.0 {
-            return (now.0 - before.0) / (now.1 - before.1);
-        }
-        assert!(start.elapsed() < PATIENCE, "the producers have stopped");
-        thread::sleep(Duration::from_millis(100));
-    }
+    let before = counts();
+    let now = eventually(counts, |now| now.1 >= before.1 + 1000.0);
+    (now.0 - before.0) / (now.1 - before.1)
 }
 
 /// Runs `look` while four producers send single records round-robin to 16 partitions.
 fn beside_light_load(options: &[&str], look: impl FnOnce(&Node)) {
+    // The rings of 32 cores take up to half of the memory that an ordinary user may lock.
+    static MANY_CORES: Mutex<()> = Mutex::new(());
+    let _alone = MANY_CORES.lock().unwrap_or_else(PoisonError::into_inner);
     let broker = Node::start_in(Folder::in_memory(), options);
     let load = "bench --rate 400 --linger 0 --groups 0 --producers 4 --keys round-robin:1000";
     let mut load = broker.command(&load.split(' ').collect::<Vec<_>>());
@@ -56,12 +43,12 @@ fn beside_light_load(options: &[&str], look: impl FnOnce(&Node)) {
 #[test]
 fn a_light_load_on_32_cores_comes_to_need_almost_no_messages() {
     beside_light_load(&["--cores", "32"], |broker| {
-        let start = Instant::now();
         let partitions = || samples(broker, "millstream_core_partitions");
         // The busy core still reports its load to the first core, which responds.
-        while messages_per_request(broker) > 0.2 || !partitions().contains(&16.0) {
-            assert!(start.elapsed() < PATIENCE, "{:?}", partitions());
-        }
+        eventually(
+            || (messages_per_request(broker), partitions()),
+            |(messages, partitions)| *messages <= 0.2 && partitions.contains(&16.0),
+        );
     });
 }
 
@@ -82,20 +69,14 @@ fn transactions_lose_nothing_when_the_broker_is_killed_or_stopped_after_transfer
     let options = ["--cores", "4", "--set", "group.initial.rebalance.delay.ms=0"];
     let mut broker = Node::start_in(Folder::in_memory(), &options);
     let load = ["verify", "--transactions", "--rate", "600", "--duration", "600"];
-    let mut verify = Load(broker.command(&load).spawn().unwrap());
+    let verify = Load::start(broker.command(&load));
     for is_killed in [true, false, true] {
-        let start = Instant::now();
-        while samples(&broker, "millstream_partition_transfers_total").iter().all(|it| *it == 0.0) {
-            assert!(start.elapsed() < PATIENCE, "no partition is transferred");
-            thread::sleep(Duration::from_millis(20));
-        }
+        let transfers = || samples(&broker, "millstream_partition_transfers_total");
+        eventually(transfers, |all| all.iter().any(|count| *count > 0.0));
         if !is_killed {
             broker.stop();
         }
         broker.restart();
     }
-    // On SIGINT, `verify` stops writing and reads everything once more.
-    Command::new("kill").args(["-INT", &verify.0.id().to_string()]).status().unwrap();
-    wait(&mut verify.0);
-    assert!(verify.0.wait().unwrap().success());
+    verify.interrupt();
 }

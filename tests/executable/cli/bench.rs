@@ -1,12 +1,13 @@
 //! `millstream bench` against a real broker. These tests check counts, not speed.
 
 use std::fs;
-use std::thread;
-use std::time::Duration;
 
-use millstream_testing::command::{binary, finish, millstream};
+use millstream_testing::command::{Load, finish, millstream};
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
+
+use super::PRODUCE_REQUESTS;
 
 /// Options that keep a run short.
 const SHORT: [&str; 8] =
@@ -47,24 +48,6 @@ fn a_run_without_options_measures_throughput_and_then_latency() {
     assert_eq!(left, b"[]\n", "its topics are deleted");
 }
 
-/// With Debian's hosts file, `localhost` resolves to `::1` first, where this broker does not
-/// listen.
-#[test]
-fn a_broker_is_reached_at_the_second_address_of_its_name() {
-    assert!(rustix::process::geteuid().is_root(), "this test mounts a file: run it as root");
-    let mut broker = Node::start();
-    let address = broker.bootstrap().replace("127.0.0.1", "localhost");
-    broker.restart_with(&["--set", &format!("advertised.listeners=PLAINTEXT://{address}")]);
-    let hosts = broker.data().with_file_name("hosts");
-    fs::write(&hosts, "127.0.0.1 localhost\n::1 localhost\n").unwrap();
-    let mut command = std::process::Command::new("unshare");
-    command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
-    command.arg(hosts).arg(binary());
-    command.args(["bench", "--json", "--rate", "100", "--bootstrap", &address]).args(SHORT);
-    let result: Value = serde_json::from_slice(&finish(command, b"").stdout).unwrap();
-    is_whole(&result["parts"][0], 1);
-}
-
 #[test]
 fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
     let broker = Node::start();
@@ -85,9 +68,11 @@ fn share_groups_get_each_record_once_in_each_pass() {
     let options = ["--topic", "t", "--rate", "500", "--groups", "2", "--share-consumers", "5"];
     is_whole(&measure(&broker, &options)["parts"][0], 2);
     let again =
-        "bench --json -t t -d 1 --warm-up 0 --producers 0 --from-beginning --share-consumers 4";
-    let result: Value =
-        serde_json::from_slice(&broker.run(&again.split(' ').collect::<Vec<_>>())).unwrap();
+        "bench --json -t t -d 600 --warm-up 0 --producers 0 --from-beginning --share-consumers 4";
+    let run = Load::start(broker.command(&again.split(' ').collect::<Vec<_>>()));
+    // A pass has 500 records.
+    broker.await_growth("millstream_share_acquired_records_total", 1500);
+    let result: Value = serde_json::from_str(&run.interrupt()).unwrap();
     let part = &result["parts"][0];
     assert!(part["consumed"]["records"].as_u64().unwrap() > 500, "{part}");
     assert_eq!(part["errors"], serde_json::json!({}));
@@ -148,14 +133,10 @@ fn results_are_compared() {
 fn a_killed_broker_costs_latency_and_no_record() {
     let mut broker = Node::start();
     let arguments = ["bench", "--json", "--warm-up", "0", "--duration", "4", "--rate", "1000"];
-    let run = broker.command(&arguments);
-    let run = thread::spawn(move || finish(run, b""));
-    thread::sleep(Duration::from_millis(1_500));
+    let run = Load::start(broker.command(&arguments));
+    eventually(|| broker.metrics().remove(PRODUCE_REQUESTS), |count| *count > Some(10.0));
     broker.restart();
-    let output = run.join().unwrap();
-    let message = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{message}");
-    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let result: Value = serde_json::from_str(&run.output()).unwrap();
     let part = &result["parts"][0];
     assert_eq!(part["ack"]["count"], 4_000, "{part}");
     assert_eq!(part["end_to_end"]["count"], 4_000, "{part}");

@@ -4,13 +4,13 @@
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use millstream_testing::broker::free_ports;
-use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream, wait};
+use millstream_testing::command::{Load, binary, failure, finish, millstream, signal};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
+use millstream_testing::ports::free_ports;
+use millstream_testing::waiting::eventually;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 const SMALL: &str = "--set offsets.topic.num.partitions=3 --set group.initial.rebalance.delay.ms=0";
@@ -28,27 +28,10 @@ pub(super) fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
-/// Polls `look` until `holds` accepts its result, since nodes learn of a change at different times.
-#[track_caller]
-pub(super) fn until<T: std::fmt::Debug>(
-    mut look: impl FnMut() -> T,
-    holds: impl Fn(&T) -> bool,
-) -> T {
-    let begun = Instant::now();
-    loop {
-        let seen = look();
-        if holds(&seen) {
-            return seen;
-        }
-        assert!(begun.elapsed() < PATIENCE, "{seen:?}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[track_caller]
 pub(super) fn status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
     let output = || finish(node.command(&words("cluster status --json")), b"").stdout;
-    until(|| serde_json::from_slice(&output()).unwrap_or_default(), holds)
+    eventually(|| serde_json::from_slice(&output()).unwrap_or_default(), holds)
 }
 
 pub(super) fn column(status: &Value, field: &str) -> Value {
@@ -58,7 +41,7 @@ pub(super) fn column(status: &Value, field: &str) -> Value {
 #[track_caller]
 fn await_sum(nodes: &[Node], metric: &str, expected: u32) {
     let sum = || nodes.iter().filter_map(|node| node.metrics().remove(metric)).sum::<f64>();
-    until(sum, |sum| *sum == f64::from(expected));
+    eventually(sum, |sum| *sum == f64::from(expected));
 }
 
 #[test]
@@ -125,7 +108,7 @@ fn watch(nodes: &[Node; 3]) {
         await_sum(nodes, metric, expected);
     }
     let is_age = |name: &String| name.starts_with("millstream_group_partition_lag_seconds");
-    until(
+    eventually(
         || nodes.iter().flat_map(|it| it.metrics().into_keys()).filter(is_age).count(),
         |n| *n == 6,
     );
@@ -162,7 +145,7 @@ fn throttle_and_cancel(node: &Node) {
     has(&run(node, "topics alter big -r 2 --throttle 1GiB"), "moved 1 partition");
     run(node, "topics alter big -r 1");
     for resource in ["--topic big", "--broker 2"] {
-        until(
+        eventually(
             || run(node, &format!("configs describe {resource}")),
             |it| !it.contains("throttled"),
         );
@@ -203,7 +186,7 @@ fn gate_a_restart(nodes: &mut [Node; 3]) {
     node.produce(&["slow"], format!("{:0999}\n", 0).repeat(8000).as_bytes());
     third.restart();
     assert_eq!([third.page("/ready").0, third.page("/in-sync").0], [200, 503]);
-    until(|| third.page("/in-sync").1, |it| it.starts_with("1 replica(s)"));
+    eventually(|| third.page("/in-sync").1, |it| it.starts_with("1 replica(s)"));
     let (code, verdict) = health(node, "--wait 1");
     assert_eq!((code, &verdict["healthy"]), (Some(3), &json!(false)), "{verdict}");
     has(&verdict["problems"].to_string(), "(in slow)");
@@ -211,7 +194,7 @@ fn gate_a_restart(nodes: &mut [Node; 3]) {
     assert_eq!(node.page("/in-sync").0, 200);
     run(node, "configs delete --all-brokers follower.replication.throttled.rate");
     assert_eq!(health(node, "--wait 1min").1["problems"], json!([]));
-    assert_eq!(third.page("/in-sync"), (200, "in sync\n".to_owned()));
+    eventually(|| third.page("/in-sync"), |it| *it == (200, "in sync\n".to_owned()));
     run(node, "topics delete slow");
     run(node, "cluster elect-leaders");
 }
@@ -219,11 +202,11 @@ fn gate_a_restart(nodes: &mut [Node; 3]) {
 /// The node that dies is the controller, and the only bootstrap address that the running command
 /// has.
 fn fail_over(nodes: &mut [Node; 3]) {
-    let mut verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 80 --json"));
-    let mut verify = verify.stdout(Stdio::piped()).spawn().unwrap();
+    let verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 600 --json"));
+    let verify = Load::start(verify);
     let written =
         |node: &Node| node.metrics().remove("millstream_topic_high_watermarks{topic=\"v\"}");
-    until(|| written(&nodes[1]), |records| *records > Some(20.0));
+    eventually(|| written(&nodes[1]), |records| *records > Some(20.0));
     nodes[0].kill();
     let down = status(&nodes[1], |it| {
         it["partitions"]["under_replicated"] == 12 && it["nodes"][0]["fenced"] == true
@@ -234,11 +217,9 @@ fn fail_over(nodes: &mut [Node; 3]) {
     has(&String::from_utf8_lossy(&shown.stdout), "node 1 is down");
     await_sum(&nodes[1..], "millstream_under_replicated_partitions", 12);
     has(&run(&nodes[1], "groups list --lag"), "600");
-    Command::new("kill").arg(verify.id().to_string()).status().unwrap();
-    wait(&mut verify);
-    let output = verify.wait_with_output().unwrap();
-    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(output.status.success() && result["longest_gap_seconds"].is_number(), "{result}");
+    signal(&verify.0, Signal::TERM);
+    let result: Value = serde_json::from_str(&verify.output()).unwrap();
+    assert!(result["longest_gap_seconds"].is_number(), "{result}");
     status(&nodes[1], |it| {
         it["quorum"]["voters"][0]["last_fetch_seconds"].as_f64().is_none_or(|it| it > 3.0)
     });
@@ -271,7 +252,7 @@ fn shrink([node, _, third]: &mut [Node; 3]) {
     status(node, |it| column(it, "replicas") == json!([12, 12]));
     // The node registers again without its cordon.
     third.restart();
-    until(
+    eventually(
         || finish(node.command(&words("topics create wide -r 3")), b""),
         |it| it.status.success(),
     );
@@ -286,7 +267,7 @@ fn stay_cordoned(node: &Node, third: &mut Node) {
     has(&run(third, "cluster status"), "cluster uncordon 3");
     has(&third.refuse(&words("topics create wide -r 3")), "1 of them cordoned");
     run(node, "cluster uncordon 3");
-    until(
+    eventually(
         || finish(node.command(&words("topics create wide -r 3")), b""),
         |it| it.status.success(),
     );
@@ -305,8 +286,8 @@ fn lose_the_majority([node, second, _]: &mut [Node; 3]) {
         status(node, |it| it["nodes"][1]["leaders"].as_u64() > Some(0))["nodes"][1]["leaders"]
             .clone();
     second.kill();
-    until(|| node.page("/in-sync"), |it| *it == (503, "there is no controller\n".to_owned()));
-    let (code, verdict) = health(node, "--timeout 1");
+    eventually(|| node.page("/in-sync"), |it| *it == (503, "there is no controller\n".to_owned()));
+    let (code, verdict) = health(node, "--timeout 3");
     assert_eq!((code, &verdict["partitions"]["offline"]), (Some(3), &led), "{verdict}");
     has(&verdict["problems"].to_string(), "there is no controller");
 }
@@ -327,9 +308,9 @@ fn a_development_cluster_starts_and_ends_with_one_signal() {
     let status: Value = serde_json::from_slice(&ask("cluster status --json").stdout).unwrap();
     assert_eq!(column(&status, "replicas"), json!([1, 1, 1]));
     has(&failure(millstream(&words(&line))), "choose other ports with --port");
-    Command::new("kill").arg(dev.id().to_string()).status().unwrap();
+    signal(&dev, Signal::TERM);
     assert!(dev.wait().unwrap().success());
     for node in 0..3 {
-        until(|| TcpStream::connect(("127.0.0.1", port + 100 * node)).ok(), Option::is_none);
+        eventually(|| TcpStream::connect(("127.0.0.1", port + 100 * node)).ok(), Option::is_none);
     }
 }

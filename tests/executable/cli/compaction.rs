@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use millstream::record::Batches;
-use millstream_testing::command::PATIENCE;
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 
 use super::inspect::inspect;
 
@@ -69,30 +67,19 @@ fn fill(broker: &Node, settings: &[&str]) {
 }
 
 fn wait_until_compacted(broker: &Node) {
-    let start = Instant::now();
-    loop {
-        let keys = sealed_keys(broker);
-        if !keys.is_empty() && keys.values().all(|count| *count == 1) {
-            break;
-        }
-        let most = keys.values().max();
-        assert!(start.elapsed() < PATIENCE, "{} keys, {most:?} times", keys.len());
-        thread::sleep(Duration::from_millis(200));
-    }
+    eventually(|| sealed_keys(broker).into_values().max(), |most| *most == Some(1));
 }
 
 /// Waits until compaction has finished, and checks that the metrics report it. The files change
 /// before the broker counts their bytes as clean.
 fn wait_until_told(broker: &Node) {
-    let start = Instant::now();
-    let mut metrics = broker.metrics();
-    while metrics["millstream_compaction_seconds_count"] == 0.0
-        || metrics["millstream_topic_dirty_ratio{topic=\"packages\"}"] != 0.0
-    {
-        assert!(start.elapsed() < PATIENCE, "no compaction ends");
-        thread::sleep(Duration::from_millis(50));
-        metrics = broker.metrics();
-    }
+    let metrics = eventually(
+        || broker.metrics(),
+        |it| {
+            it["millstream_compaction_seconds_count"] > 0.0
+                && it["millstream_topic_dirty_ratio{topic=\"packages\"}"] == 0.0
+        },
+    );
     let of_topic = |name: &str| metrics[&format!("millstream_topic_{name}{{topic=\"packages\"}}")];
     assert!(of_topic("compacted_bytes_total") > 0.0);
     assert!(metrics["millstream_compaction_last_timestamp_seconds"] > 1e9);

@@ -1,16 +1,18 @@
 //! Group offsets, lag and members: `groups` and `consume --group`.
 
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use millstream::client::Cluster;
 use millstream::client::groups::commit;
 use millstream::types::Offset;
-use millstream_testing::command::{PATIENCE, finish, wait};
+use millstream_testing::command::{finish, signal, wait};
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
+use rustix::process::Signal;
 use serde_json::Value;
 
 fn json(bytes: &[u8]) -> Value {
@@ -177,7 +179,7 @@ impl Follower {
     }
 
     fn stop(mut self) {
-        Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
+        signal(&self.child, Signal::TERM);
         wait(&mut self.child);
         assert!(self.child.wait().unwrap().success());
     }
@@ -187,14 +189,6 @@ impl Drop for Follower {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "{what}");
-        thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -219,30 +213,27 @@ fn members_share_a_topic_and_outlive_each_other_and_the_broker() {
         produced.clone()
     };
     let one = Follower::new(&broker);
-    eventually("one member reads all", || owners(&broker).len() == 2);
+    eventually(|| owners(&broker), |it| it.len() == 2);
     let all = produce(&broker, "alone");
-    eventually("it reads", || one.lines().len() == all.len());
+    eventually(|| one.lines(), |it| it.len() == all.len());
     let other = Follower::new(&broker);
-    eventually("each has a partition", || {
-        let owners = owners(&broker);
-        owners.len() == 2 && owners[0] != owners[1]
-    });
+    eventually(|| owners(&broker), |owners| owners.len() == 2 && owners[0] != owners[1]);
     let all = produce(&broker, "shared");
-    eventually("both read", || one.lines().len() + other.lines().len() == all.len());
+    let both = || [one.lines(), other.lines()].concat();
+    eventually(both, |lines| lines.len() == all.len());
     assert_eq!((one.lines().len(), other.lines().len()), (3, 1));
 
     broker.restart();
     let all = produce(&broker, "restarted");
     // Records that were uncommitted when the broker was killed are delivered again.
-    let seen = |record: &String| one.lines().contains(record) || other.lines().contains(record);
-    eventually("both go on", || all.iter().all(seen));
+    eventually(both, |lines| all.iter().all(|record| lines.contains(record)));
     let before = one.lines();
     one.stop();
     let all = produce(&broker, "left");
-    eventually("the one that stayed reads all", || {
-        let lines = other.lines();
-        all.iter().all(|record| lines.contains(record) || before.contains(record))
-    });
+    eventually(
+        || other.lines(),
+        |lines| all.iter().all(|record| lines.contains(record) || before.contains(record)),
+    );
     other.stop();
     assert_eq!(broker.run(&["consume", "t", "--group", "g"]), b"", "all is committed");
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use millstream_testing::command::{failure, finish, millstream};
 use millstream_testing::folder::content;
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
 
 pub fn inspect(data: &Path, options: &[&str]) -> (Value, String) {
@@ -86,7 +87,7 @@ fn a_rotten_commit_that_a_checkpoint_relies_on_is_named() {
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         report["partitions"][0]["recovery"].clone()
     };
-    assert!((0..5000).any(|_| recovery()["checkpoint_end_offset"] == 1));
+    eventually(recovery, |it| it["checkpoint_end_offset"] == 1);
     broker.kill();
     assert!(recovery()["fault"].is_null());
     for (path, mut bytes) in content(&data.join("wal")) {

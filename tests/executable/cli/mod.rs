@@ -18,3 +18,5 @@ mod transactions;
 mod upkeep;
 mod verify;
 mod watching;
+
+const PRODUCE_REQUESTS: &str = "millstream_requests_total{api=\"Produce\"}";

@@ -2,13 +2,17 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::Stdio;
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
 use millstream::record::murmur2;
 use millstream_testing::command::{binary, finish, wait};
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
+
+use super::PRODUCE_REQUESTS;
 
 /// Lines of varying length that contain every byte except newline.
 fn lines(count: usize) -> Vec<u8> {
@@ -43,14 +47,9 @@ fn what_is_produced_is_consumed_byte_for_byte() {
     assert!(broker.run(&["consume", "acks-1"]) == input);
     broker.produce(&["acks-0", "--acks", "0"], &input);
     // With acks=0 the producer did not wait, so the broker may still be reading.
-    let mut consumed = broker.run(&["consume", "acks-0"]);
-    for _ in 0..100 {
-        if consumed.len() < input.len() {
-            thread::sleep(Duration::from_millis(100));
-            consumed = broker.run(&["consume", "acks-0"]);
-        }
-    }
-    assert!(consumed == input);
+    let consumed = || broker.run(&["consume", "acks-0"]);
+    eventually(|| consumed().len(), |bytes| *bytes >= input.len());
+    assert!(consumed() == input);
     let file = broker.folder.path().join("input");
     std::fs::write(&file, &input).unwrap();
     broker.produce(&["file", "--file", file.to_str().unwrap()], b"");
@@ -274,20 +273,20 @@ fn a_killed_broker_costs_no_record_and_doubles_none() {
     let mut child = command.spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let expected: String = (0..RECORDS).map(|number| format!("record number {number}\n")).collect();
-    let input = expected.clone();
-    let feeding = thread::spawn(move || {
-        // Slowly enough that batches are sent before, while and after the broker is down.
-        for part in input.as_bytes().chunks(input.len() / 40) {
-            stdin.write_all(part).unwrap();
-            thread::sleep(Duration::from_millis(20));
-        }
-    });
+    let (parts, queued) = channel::<Vec<u8>>();
+    let feeding =
+        thread::spawn(move || queued.iter().for_each(|part| stdin.write_all(&part).unwrap()));
+    let mut input = expected.as_bytes().chunks(expected.len().div_ceil(7));
+    let mut feed = move || parts.send(input.next().unwrap().to_vec()).unwrap();
+    // Batches are sent before, while and after the broker is down.
     for _ in 0..3 {
-        thread::sleep(Duration::from_millis(100));
-        broker.kill();
-        thread::sleep(Duration::from_millis(100));
+        feed();
+        eventually(|| broker.metrics().remove(PRODUCE_REQUESTS), |count| *count > Some(0.0));
+        feed();
         broker.restart();
     }
+    feed();
+    drop(feed);
     feeding.join().unwrap();
     let output = child.wait_with_output().unwrap();
     let summary = String::from_utf8(output.stderr).unwrap();

@@ -1,12 +1,9 @@
 //! How records leave the broker: from memory without a copy, and from disk at a pace that yields to commits.
 
-use std::time::Instant;
-
-use millstream_testing::command::PATIENCE;
+use millstream_testing::command::Load;
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
-
-use super::balancing::Load;
+use millstream_testing::waiting::eventually;
 
 const RECORDS: usize = 2000;
 
@@ -46,12 +43,8 @@ fn sends_without_a_copy_can_be_turned_off() {
 /// Reads `large` from the device beside a producer. Returns how often reads have yielded since the start.
 fn read_cold(broker: &Node, lines: &[u8]) -> f64 {
     let load = ["bench", "--rate", "2k", "--linger", "0", "--groups", "0", "--duration", "600"];
-    let commits = || broker.metrics()["millstream_wal_commit_seconds_count"];
-    let (before, start) = (commits(), Instant::now());
     let _load = Load(broker.command(&load).spawn().unwrap());
-    while commits() < before + 100.0 {
-        assert!(start.elapsed() < PATIENCE, "the producers do not begin");
-    }
+    broker.await_growth("millstream_wal_commit_seconds_count", 100);
     let segment = broker.data().join("large-0/00000000000000000000.log");
     let segment = std::fs::File::open(segment).unwrap();
     rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed).unwrap();
@@ -66,8 +59,13 @@ fn reads_from_the_device_yield_to_commits_unless_that_is_turned_off() {
     broker.stop();
     broker.restart();
     // Whether one pass meets commits without credit depends on the disk.
-    let passes = (0..20).position(|_| read_cold(&broker, &lines) > 0.0).expect("no read yields");
+    let mut passes = 0;
+    let pass = || {
+        passes += 1;
+        read_cold(&broker, &lines)
+    };
+    eventually(pass, |paced| *paced > 0.0);
     broker.stop();
     broker.restart_with(&["--set", "fetch.cold.pacing.enable=false"]);
-    assert!((0..passes + 2).all(|_| read_cold(&broker, &lines) == 0.0));
+    assert!((0..=passes).all(|_| read_cold(&broker, &lines) == 0.0));
 }

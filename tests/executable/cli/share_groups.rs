@@ -1,11 +1,11 @@
 //! `consume --share-group`, and the commands that show and change share groups.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millstream::client::{Cluster, ShareConsumer, SharePoll};
 use millstream::load::AcknowledgeType;
-use millstream_testing::command::PATIENCE;
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::{Value, json};
 
 use super::inspect::inspect;
@@ -79,11 +79,10 @@ fn a_queue_is_consumed_described_reset_and_deleted() {
 fn hold_two_records(broker: &Node) {
     let mut cluster = Cluster::new(&broker.bootstrap()).unwrap();
     let topics = vec![cluster.topic("t", false).unwrap()];
-    let (mut consumer, begun) = (ShareConsumer::new("g", cluster, topics), Instant::now());
+    let mut consumer = ShareConsumer::new("g", cluster, topics);
     let wait = Duration::from_millis(100);
-    while consumer.poll(wait, Some(2), |_, _| AcknowledgeType::Accept).unwrap() != SharePoll::Busy {
-        assert!(begun.elapsed() < PATIENCE);
-    }
+    let poll = || consumer.poll(wait, Some(2), |_, _| AcknowledgeType::Accept).unwrap();
+    eventually(poll, |it| *it == SharePoll::Busy);
     let figures = described(broker, "start_offset lag waiting in_flight members");
     assert_eq!(figures, json!([3, 5, 3, 2, 1]));
     assert!(described(broker, "lag_seconds")[0].as_f64().unwrap() > 0.0);

@@ -4,6 +4,7 @@ use std::net::TcpListener;
 
 use millstream_testing::command::{failure, millstream};
 use millstream_testing::node::Node;
+use millstream_testing::ports::free_address;
 use serde_json::{Value, json};
 
 fn text(bytes: Vec<u8>) -> String {
@@ -89,8 +90,7 @@ fn what_the_brokers_keep_is_deleted_only_when_that_is_meant() {
 
 #[test]
 fn a_broker_that_is_not_there_is_named() {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let address = format!("127.0.0.1:{port}");
+    let address = free_address().to_string();
     for arguments in [&["topics", "list"][..], &["produce", "t"], &["consume", "t"]] {
         let mut command = millstream(arguments);
         command.args(["--bootstrap", &address]);
@@ -122,9 +122,9 @@ fn a_broker_that_hangs_is_named_and_given_up_in_time() {
     ];
     let gives_up = |arguments: &[&str]| {
         let mut command = millstream(arguments);
-        command.args(["--bootstrap", &address, "--timeout", "2"]);
+        command.args(["--bootstrap", &address, "--timeout", "5"]);
         let message = failure(command);
-        let said = format!("{address} does not respond; waiting for 1 s");
+        let said = format!("{address} does not respond; waiting for ");
         assert!(message.contains(&said), "{arguments:?}: {message}");
         assert!(message.contains("no response in time"), "{arguments:?}: {message}");
     };

@@ -1,9 +1,8 @@
 //! Transactions, through all commands that write, read, show or end them.
 
+use std::fs;
 use std::io::Write as _;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::process::{Child, Stdio};
 
 use millstream::client::Connection;
 use millstream::protocol::messages::produce::{
@@ -12,8 +11,10 @@ use millstream::protocol::messages::produce::{
 use millstream::protocol::{Array, Records};
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
-use millstream_testing::command::{PATIENCE, finish, millstream, wait};
+use millstream_testing::command::{Load, finish, millstream, signal, wait};
 use millstream_testing::node::Node;
+use millstream_testing::waiting::{PATIENCE, eventually};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::inspect::inspect;
@@ -36,22 +37,14 @@ fn ask(broker: &Node, line: &str) -> Value {
     serde_json::from_slice(&broker.run(&words(&format!("{line} --json")))).unwrap()
 }
 
-#[track_caller]
-fn eventually(mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "it does not happen");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 fn end(broker: &Node, isolation: &str) -> Value {
     ask(broker, &format!("offsets list t --isolation {isolation}"))[0]["end"].clone()
 }
 
 /// The committed values, read once all markers are written.
 fn committed(broker: &Node) -> String {
-    eventually(|| end(broker, "read_committed") == end(broker, "read_uncommitted"));
+    let ends = || ["read_committed", "read_uncommitted"].map(|isolation| end(broker, isolation));
+    eventually(ends, |[stable, last]| stable == last);
     String::from_utf8(broker.run(&words("consume t --isolation read_committed"))).unwrap()
 }
 
@@ -61,7 +54,7 @@ fn open(broker: &Node, options: &str, value: &str) -> Child {
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let line = format!("{value}\n");
     child.stdin.as_mut().unwrap().write_all(line.as_bytes()).unwrap();
-    eventually(|| broker.run(&["consume", "t"]).ends_with(line.as_bytes()));
+    eventually(|| broker.run(&["consume", "t"]), |it| it.ends_with(line.as_bytes()));
     child
 }
 
@@ -112,7 +105,7 @@ fn an_open_transaction_is_shown_and_holds_readers_back_across_a_kill() {
 fn a_producer_that_does_not_reach_its_commit_leaves_no_records() {
     let broker = start("");
     let mut producer = open(&broker, "a", "interrupted");
-    Command::new("kill").args(["-INT", &producer.id().to_string()]).status().unwrap();
+    signal(&producer, Signal::INT);
     wait(&mut producer);
     assert!(close(producer, 1).contains("interrupted; the transaction was aborted"));
 
@@ -256,21 +249,25 @@ fn inspect_compares_the_transaction_index_with_the_markers() {
     }
 }
 
-/// Runs a command that writes to the topic, and calls `disturb` three times, each after the command
-/// has made progress.
-fn disturbed(broker: &mut Node, line: &str, disturb: fn(&mut Node)) -> Value {
-    let command = broker.command(&words(line));
-    let running = thread::spawn(move || finish(command, b""));
-    for _ in 0..3 {
-        let before = end(broker, "read_committed").as_i64().unwrap();
-        eventually(|| {
-            running.is_finished() || end(broker, "read_committed").as_i64() > Some(before + 100)
-        });
-        disturb(broker);
+/// Starts a command that writes to the topic, and calls `disturb` three times. The command makes
+/// progress before and after each, unless it has ended.
+fn disturbed(broker: &mut Node, line: &str, disturb: fn(&mut Node)) -> Load {
+    let mut running = Load::start(broker.command(&words(line)));
+    for round in 0..=3 {
+        if round > 0 {
+            disturb(broker);
+        }
+        let before = end(broker, "read_uncommitted").as_i64().unwrap();
+        eventually(
+            || (running.0.try_wait().unwrap(), end(broker, "read_committed").as_i64()),
+            |(exit, end)| exit.is_some() || *end > Some(before + 100),
+        );
     }
-    let output = running.join().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    serde_json::from_slice(&output.stdout).unwrap()
+    running
+}
+
+fn parse(report: &str) -> Value {
+    serde_json::from_str(report).unwrap()
 }
 
 /// Fences all producers by taking over their transactional ids.
@@ -285,8 +282,8 @@ fn fence_all(broker: &mut Node) {
 fn verify_finds_transactions_whole_after_kills() {
     let mut broker = start("");
     broker.run(&words("topics alter t --partitions 3"));
-    let line = "verify --transactions --topic t --duration 4 --producers 4 -s 100 --json";
-    let result = disturbed(&mut broker, line, Node::restart);
+    let line = "verify --transactions --topic t --duration 600 --producers 4 -s 100 --json";
+    let result = parse(&disturbed(&mut broker, line, Node::restart).interrupt());
     let acknowledged = result["acknowledged"].as_u64().unwrap();
     assert!(acknowledged > 0);
     assert_eq!(result["verdicts"][2]["records"], acknowledged);
@@ -297,15 +294,13 @@ fn verify_checks_a_run_that_died_with_its_broker() {
     let mut broker = start("");
     broker.run(&words("topics alter t --partitions 3"));
     let journal = broker.folder.path().join("journal").display().to_string();
-    let line = format!("verify --transactions -t t -d 60 --members 0 -s 100 --journal {journal}");
-    let mut verify = broker.command(&words(&line)).spawn().unwrap();
-    eventually(|| {
-        let noted = serde_json::from_slice::<Value>(&fs::read(&journal).unwrap_or_default());
-        noted.is_ok_and(|noted| noted["producers"]["0"]["acknowledged"].as_u64() > Some(0))
-    });
+    let line = format!("verify --transactions -t t -d 600 --members 0 -s 100 --journal {journal}");
+    let verify = Load::start(broker.command(&words(&line)));
+    let noted =
+        || serde_json::from_slice(&fs::read(&journal).unwrap_or_default()).unwrap_or(Value::Null);
+    eventually(noted, |noted| noted["producers"]["0"]["acknowledged"].as_u64() > Some(0));
     broker.kill();
-    verify.kill().unwrap();
-    verify.wait().unwrap();
+    drop(verify);
     broker.restart();
     broker.run(&["verify", "--again", &journal]);
 }
@@ -318,10 +313,10 @@ fn bench_commits_every_record_in_both_protocols_while_the_broker_is_killed() {
              --transaction-version {version}"
         );
         let mut broker = start("");
-        let part = &disturbed(&mut broker, &line, Node::restart)["parts"][0];
+        let part = &parse(&disturbed(&mut broker, &line, Node::restart).output())["parts"][0];
         assert_eq!(part["ack"]["count"], 1500, "{}", part["errors"]);
         // Each producer has 37 full transactions and a last one of ten records.
-        eventually(|| end(&broker, "read_committed").as_i64() >= Some(1500 + 2 * 38));
+        eventually(|| end(&broker, "read_committed").as_i64(), |it| *it >= Some(1500 + 2 * 38));
         let offsets = broker.run(&words("consume t --isolation read_committed --format %p"));
         assert_eq!(offsets.len(), 1500);
     }
@@ -331,8 +326,8 @@ fn bench_commits_every_record_in_both_protocols_while_the_broker_is_killed() {
 fn bench_goes_on_when_its_producers_are_fenced() {
     let mut broker = start("");
     let line =
-        "bench --json -t t --warm-up 0 -d 4 --flat-out --producers 2 --transaction-records 20";
-    let part = &disturbed(&mut broker, line, fence_all)["parts"][0];
+        "bench --json -t t --warm-up 0 -d 600 --flat-out --producers 2 --transaction-records 20";
+    let part = &parse(&disturbed(&mut broker, line, fence_all).interrupt())["parts"][0];
     assert!(part["errors"]["transaction aborted"].as_u64() > Some(0), "{}", part["errors"]);
     assert!(part["errors"]["records given up"].is_null(), "{}", part["errors"]);
     assert!(part["transactions"]["commit"]["count"].as_u64() > Some(0));

@@ -3,14 +3,14 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use millstream_testing::broker::free_ports;
-use millstream_testing::command::{finish, wait};
+use millstream_testing::command::{Load, finish, wait};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
+use millstream_testing::ports::free_ports;
+use millstream_testing::waiting::eventually;
 use serde_json::{Value, json};
 
-use super::balancing::Load;
-use super::cluster::{column, has, run, status, until, words};
+use super::cluster::{column, has, run, status, words};
 
 /// The exit code of `cluster doctor`, and its findings as `check: finding`. The machine's disk may
 /// be nearly full and its cores busy, so those findings are left out.
@@ -27,7 +27,7 @@ pub(super) fn doctor(node: &Node, options: &str) -> (Option<i32>, Vec<String>) {
 #[track_caller]
 fn await_findings(node: &Node, expected: &[&str]) {
     let starts = |(found, start): (&String, &&str)| found.starts_with(start);
-    until(
+    eventually(
         || doctor(node, "").1,
         |all| all.len() == expected.len() && all.iter().zip(expected).all(starts),
     );
@@ -82,7 +82,10 @@ fn rest([node, second, _]: &mut [Node; 3]) {
     has(&run(node, "cluster maintenance 2 on"), "leads no partition");
     await_findings(node, &["nodes: node 2 is in maintenance"]);
     second.stop();
-    until(|| doctor(node, ""), |(code, all)| *code == Some(3) && all[0].contains("node 2 is down"));
+    eventually(
+        || doctor(node, ""),
+        |(code, all)| *code == Some(3) && all[0].contains("node 2 is down"),
+    );
     second.restart();
     run(node, "cluster health --wait 1min");
     has(&run(node, "cluster elect-leaders"), "no partition needs an election");
@@ -147,10 +150,12 @@ fn balance(node: &Node) {
 
     run(node, "topics create busy --partitions 3 --replication-factor 1");
     run(node, "topics reassign busy --replicas 1 --execute");
-    let mut writer = node.command(&words("verify -t busy --rate 300 --duration 80"));
+    let mut writer = node.command(&words("verify -t busy --rate 300 --duration 600"));
     let writer = Load(writer.stdout(Stdio::null()).spawn().unwrap());
-    let plan =
-        until(|| run(node, "topics reassign w busy --by load"), |it| it.contains("would move"));
+    let plan = eventually(
+        || run(node, "topics reassign w busy --by load"),
+        |it| it.contains("would move"),
+    );
     assert!(plan.contains("would move 2 partitions") && !plan.contains("\nw "), "{plan}");
     drop(writer);
     run(node, "topics delete busy");

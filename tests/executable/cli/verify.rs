@@ -1,15 +1,15 @@
 //! `millstream verify` against a real broker that is killed, and one that has lost records.
 
-use std::thread;
-use std::time::Duration;
-
-use millstream_testing::command::finish;
+use millstream_testing::command::{Load, finish};
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
 
-/// Options that keep a run short.
-const SHORT: [&str; 8] =
-    ["--duration", "1", "--producers", "3", "--partitions", "2", "--record-size", "300"];
+use super::PRODUCE_REQUESTS;
+
+/// Options for a small run that lasts until it is interrupted.
+const SMALL: [&str; 8] =
+    ["--duration", "600", "--producers", "3", "--partitions", "2", "--record-size", "300"];
 
 #[test]
 fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
@@ -17,17 +17,16 @@ fn nothing_is_lost_by_a_broker_that_is_killed_again_and_again() {
     let mut broker =
         Node::start_with(&["--set", "group.initial.rebalance.delay.ms=0", "--set", few]);
     let mut verify =
-        broker.command(&["verify", "--json", "--duration", "5", "--record-size", "300"]);
+        broker.command(&["verify", "--json", "--duration", "600", "--record-size", "300"]);
     verify.args(["--share-consumers", "2"]);
-    let verify = thread::spawn(move || finish(verify, b""));
+    let verify = Load::start(verify);
     for _ in 0..4 {
-        thread::sleep(Duration::from_millis(700));
+        broker.await_growth(PRODUCE_REQUESTS, 100);
+        broker.await_growth("millstream_share_acquired_records_total", 1);
         broker.restart();
     }
-    let output = verify.join().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}{}", String::from_utf8_lossy(&output.stdout));
-    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    broker.await_growth(PRODUCE_REQUESTS, 100);
+    let result: Value = serde_json::from_str(&verify.interrupt()).unwrap();
     let acknowledged = result["acknowledged"].as_u64().unwrap();
     assert!(acknowledged > 100, "{result}");
     let verdicts = result["verdicts"].as_array().unwrap();
@@ -43,7 +42,13 @@ fn what_is_lost_later_is_named() {
     let journal = broker.folder.path().join("journal");
     let journal = journal.to_str().unwrap();
     let write = ["verify", "--members", "0", "--topic", "kept", "--journal", journal];
-    broker.run(&[&write[..], &SHORT].concat());
+    let verify = Load::start(broker.command(&[&write[..], &SMALL].concat()));
+    let end = || {
+        let listed = finish(broker.command(&["offsets", "list", "kept", "--json"]), b"").stdout;
+        serde_json::from_slice::<Value>(&listed).unwrap_or_default()[1]["end"].as_u64()
+    };
+    eventually(end, |end| *end > Some(100));
+    verify.interrupt();
     let again = ["verify", "--again", journal];
     let told = String::from_utf8(broker.run(&again)).unwrap();
     assert!(told.ends_with("records read, no errors\n"), "{told}");
@@ -63,7 +68,7 @@ fn a_journal_takes_the_place_of_nothing() {
     // A rename would replace a link to a device just like the device itself.
     let journal = broker.folder.path().join("null");
     std::os::unix::fs::symlink("/dev/null", &journal).unwrap();
-    let arguments = [&["verify", "--journal", journal.to_str().unwrap()], &SHORT[..]].concat();
+    let arguments = [&["verify", "--journal", journal.to_str().unwrap()], &SMALL[..]].concat();
     assert!(broker.refuse(&arguments).contains("exists already"));
     assert!(journal.is_symlink());
     assert_eq!(broker.run(&["topics", "list", "--json"]), b"[]\n", "nothing was begun");

@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use millstream_testing::command::{binary, failure, finish, millstream, wait};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
+use millstream_testing::ports::free_address;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
 
 fn text(bytes: Vec<u8>) -> String {
@@ -38,15 +40,29 @@ fn the_slowest_requests_say_what_they_waited_for() {
 
 #[test]
 fn requests_that_waited_during_a_checkpoint_say_so() {
-    let named = |interval: &str| {
+    let start = |interval: &str| {
         let broker = Node::start_with(&["--set", &format!("checkpoint.interval.ms={interval}")]);
-        let checkpoints = || broker.metrics()["millstream_checkpoint_seconds_count"];
-        let has_started = (0..3000).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(10));
-            checkpoints() > 0.0
-        });
-        assert!(has_started, "the start ends with a checkpoint");
-        broker.run(&["bench", "--rate", "500", "--groups", "0", "--warm-up", "0", "-d", "1"]);
+        // The start ends with a checkpoint.
+        eventually(
+            || broker.metrics()["millstream_checkpoint_seconds_count"],
+            |count| *count > 0.0,
+        );
+        broker
+    };
+    let named = |broker: &Node, rate: &str| {
+        broker.run(&[
+            "bench",
+            "-t",
+            "t",
+            "--rate",
+            rate,
+            "--groups",
+            "0",
+            "--warm-up",
+            "0",
+            "-d",
+            "1",
+        ]);
         let json = broker.watch(&["slowlog", "--api", "produce", "--json"]);
         let table = broker.watch(&["slowlog", "--api", "produce"]);
         let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
@@ -54,8 +70,10 @@ fn requests_that_waited_during_a_checkpoint_say_so() {
         assert_eq!(table.matches("(checkpoint)").count(), count, "{table}");
         count
     };
-    assert!((0..5).any(|_| named("600000") == 0));
-    assert!((0..5).any(|_| named("10") > 0));
+    // So few bytes trigger no checkpoint.
+    assert_eq!(named(&start("600000"), "10"), 0);
+    let broker = start("10");
+    eventually(|| named(&broker, "500"), |count| *count > 0);
 }
 
 #[test]
@@ -107,7 +125,7 @@ fn a_silent_admin_port_is_reported_before_the_timeout() {
 
 #[test]
 fn who_asks_nobody_learns_where_to_ask() {
-    let message = failure(millstream(&["top", "--admin", "127.0.0.1:1"]));
+    let message = failure(millstream(&["top", "--admin", &free_address().to_string()]));
     assert!(message.contains("Is a broker running?") && message.contains("--admin"), "{message}");
     assert!(!message.contains("  ") && !message.contains('\\'), "{message}");
     let broker = Node::start();

@@ -33,6 +33,7 @@ use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
 use millstream_testing::client::{Client, ask, decode};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::{create_topic, delete_topics, metadata, setting};
+use millstream_testing::waiting::eventually;
 
 use super::starting::started;
 
@@ -254,11 +255,7 @@ fn the_cleaner_s_settings_take_effect_while_it_waits() {
     }
     assert!(stored_bytes(address) > 3_000_000);
     set(address, (BROKER, ""), "log.cleaner.backoff.ms", "100");
-    let begun = std::time::Instant::now();
-    while stored_bytes(address) > 1_500_000 {
-        assert!(begun.elapsed().as_secs() < 60, "{} bytes", stored_bytes(address));
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
+    eventually(|| stored_bytes(address), |bytes| *bytes <= 1_500_000);
     broker.stop_cleanly();
 }
 

@@ -2,9 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use millstream_testing::node::Node;
+use millstream_testing::waiting::PATIENCE;
 use serde_json::{Value, json};
 
 const OWN: &str = "host: localhost\r\nx-millstream-session:";
@@ -12,7 +12,7 @@ const SEARCH: &str = r#"{"topic":"orders","from":"beginning"}"#;
 
 fn call(node: &Node, path: &str, headers: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(node.admin_address()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let length = body.len();
     let head = format!("{headers}\r\ncontent-length: {length}\r\nconnection: close");
     stream

@@ -1,9 +1,8 @@
 //! Groups of the consumer protocol over the wire, after a kill, and as the command line shows them.
 
 use std::net::SocketAddr;
-use std::thread;
-use std::time::Duration;
 
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use millstream::protocol::messages::consumer_group_describe::{
@@ -198,10 +197,7 @@ fn odd_requests_get_the_codes_that_clients_act_on() {
         member_epoch: 2,
         ..Default::default()
     };
-    let told = (0..300).find_map(|_| {
-        thread::sleep(Duration::from_millis(100));
-        beat(address, 1, &member).1.2
-    });
+    let told = eventually(|| beat(address, 1, &member).1.2, Option::is_some);
     assert_eq!(told, Some(0));
     broker.stop_cleanly();
 }

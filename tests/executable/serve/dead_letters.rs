@@ -1,9 +1,6 @@
 //! Dead letters of a real broker: across a kill, under each rule for their topic, and to a leader on
 //! another broker.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
 use millstream::protocol::Array;
 use millstream::protocol::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, ShareAcknowledgeRequest,
@@ -11,11 +8,12 @@ use millstream::protocol::messages::share_acknowledge::{
 use millstream::protocol::messages::share_fetch::{FetchPartition, FetchTopic, ShareFetchRequest};
 use millstream::protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use millstream::types::Uuid;
-use millstream_testing::broker::free_address;
 use millstream_testing::client::Client;
-use millstream_testing::command::{PATIENCE, finish};
+use millstream_testing::command::finish;
 use millstream_testing::node::Node;
+use millstream_testing::ports::free_address;
 use millstream_testing::requests::metadata;
+use millstream_testing::waiting::eventually;
 
 const SMALL: &str = "--cores 2 --set offsets.topic.num.partitions=1 \
                      --set share.coordinator.state.topic.num.partitions=1";
@@ -31,15 +29,6 @@ fn words(line: &str) -> Vec<&str> {
 
 fn run(node: &Node, line: &str) -> String {
     String::from_utf8(node.run(&words(line))).unwrap()
-}
-
-#[track_caller]
-fn until(mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE);
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn metric(node: &Node, name: &str) -> f64 {
@@ -66,7 +55,10 @@ impl Worker {
             subscribed_topic_names: Some(Array::new(&["jobs"])),
             ..Default::default()
         };
-        until(|| self.client.ask(1, &request, |response| response.error_code == 0));
+        eventually(
+            || self.client.ask(1, &request, |response| response.error_code),
+            |code| *code == 0,
+        );
     }
 
     /// Returns the first offset that it acquires.
@@ -94,7 +86,7 @@ impl Worker {
 
     /// Acquires the record at `offset`, which must be the next one, and acknowledges it.
     fn settle(&mut self, offset: i64, kind: i8) {
-        until(|| self.fetch().inspect(|first| assert_eq!(*first, offset)).is_some());
+        assert_eq!(eventually(|| self.fetch(), Option::is_some), Some(offset));
         let kinds = [kind];
         let batches = [AcknowledgementBatch {
             first_offset: offset,
@@ -167,15 +159,16 @@ fn survive_a_kill(node: &mut Node, mut worker: Worker) {
     worker.produce_and_settle(node, 1, REJECT);
     worker.produce_and_settle(node, 2, RELEASE);
     worker.settle(2, RELEASE);
-    until(|| metric(node, "dead_letter_failures") > 1.0);
+    eventually(|| metric(node, "dead_letter_failures"), |it| *it > 1.0);
     node.restart();
     run(node, "configs set --topic dlq.a min.insync.replicas=1");
     assert_eq!(letters(node, "dlq.a"), "");
     let mut worker = Worker::new(node);
-    until(|| {
+    let written = || {
         assert_eq!(worker.fetch(), None);
-        metric(node, "dead_letters") == 2.0
-    });
+        metric(node, "dead_letters")
+    };
+    eventually(written, |count| *count == 2.0);
     assert_eq!(letters(node, "dlq.a"), letter(1, REJECTED) + &letter(2, EXHAUSTED));
 }
 
@@ -186,12 +179,12 @@ fn follow_the_rules(node: &Node) {
     for (dropped, topic) in (1..).zip(["dlq.closed", "unprefixed", "dlq.new"]) {
         run(node, &format!("configs set --group g errors.deadletterqueue.topic.name={topic}"));
         worker.produce_and_settle(node, i64::from(2 + dropped), REJECT);
-        until(|| metric(node, "dead_letters_dropped") == f64::from(dropped));
+        eventually(|| metric(node, "dead_letters_dropped"), |it| *it == f64::from(dropped));
     }
     assert_eq!(letters(node, "dlq.closed unprefixed"), "");
     run(node, "configs set --all-brokers errors.deadletterqueue.auto.create.topics.enable=true");
     worker.produce_and_settle(node, 6, REJECT);
-    until(|| metric(node, "dead_letters") == 3.0);
+    eventually(|| metric(node, "dead_letters"), |it| *it == 3.0);
     assert_eq!(letters(node, "dlq.new"), letter(6, REJECTED));
 }
 
@@ -207,8 +200,8 @@ fn reach_another_broker(node: &mut Node) {
         "topics create dlq.far --partitions 1 --set errors.deadletterqueue.group.enable=true",
     );
     let reassign = words("topics reassign dlq.far --to 2 --execute");
-    until(|| finish(node.command(&reassign), b"").status.success());
+    eventually(|| finish(node.command(&reassign), b""), |it| it.status.success());
     Worker::new(node).produce_and_settle(node, 7, REJECT);
-    until(|| letters(node, "dlq.far").contains(&letter(7, REJECTED)));
+    eventually(|| letters(node, "dlq.far"), |it| it.contains(&letter(7, REJECTED)));
     assert_eq!(metric(node, "dead_letters_dropped"), 0.0);
 }

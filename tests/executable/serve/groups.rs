@@ -1,8 +1,8 @@
 //! Groups in every version of their APIs, on every core, and after a kill.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use millstream::protocol::messages::find_coordinator::{
@@ -36,19 +36,10 @@ use super::starting::started;
 
 const AT_ONCE: [&str; 4] = ["--cores", "2", "--set", "group.initial.rebalance.delay.ms=0"];
 const TOPIC: &str = "t";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Retries while the coordinator is loading.
-pub fn loaded<T>(mut ask: impl FnMut() -> (i16, T)) -> (i16, T) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let answer = ask();
-        if answer.0 != ErrorCode::CoordinatorLoadInProgress.code() {
-            return answer;
-        }
-        assert!(Instant::now() < until, "the groups are never loaded");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+pub fn loaded<T: std::fmt::Debug>(ask: impl FnMut() -> (i16, T)) -> (i16, T) {
+    eventually(ask, |(code, _)| *code != ErrorCode::CoordinatorLoadInProgress.code())
 }
 
 pub fn find_coordinator(address: SocketAddr, group: &str) {
@@ -64,8 +55,8 @@ fn join(address: SocketAddr, version: i16, group: &str, member_id: &str) -> (i16
     let protocols = [JoinGroupRequestProtocol { name: "range", metadata: b"wanted" }];
     let request = JoinGroupRequest {
         group_id: group,
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
+        session_timeout_ms: 120_000,
+        rebalance_timeout_ms: 120_000,
         member_id,
         protocol_type: "other",
         protocols: Array::new(&protocols),

@@ -9,6 +9,7 @@ use millstream_testing::client::Client;
 use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::create_topic;
+use millstream_testing::waiting::eventually;
 
 use super::administration::produce;
 use super::starting::{refused, started};
@@ -48,11 +49,7 @@ impl TwoDisks {
     /// Returns once a checkpoint has replaced the earlier lanes.
     fn start_and_drain(&self) -> Broker {
         let (earlier, broker) = (self.lanes(), self.start(&[]));
-        let are_removed = (0..3000).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(10));
-            !earlier.iter().any(|lane| lane.exists())
-        });
-        assert!(are_removed, "{earlier:?}");
+        eventually(|| earlier.iter().find(|lane| lane.exists()), Option::is_none);
         broker
     }
 

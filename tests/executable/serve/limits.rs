@@ -3,7 +3,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millstream::protocol::messages::create_topics::{
     CreatableTopic, CreateTopicsRequest, CreateTopicsResponse,
@@ -19,6 +19,7 @@ use millstream_testing::admin::{page, samples};
 use millstream_testing::client::{CLIENT_ID, Client, ask, decode};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::create_topic;
+use millstream_testing::waiting::{PATIENCE, eventually};
 use opentelemetry_proto::tonic::metrics::v1::{
     Gauge, Metric, MetricsData, NumberDataPoint, ResourceMetrics, ScopeMetrics, metric,
     number_data_point,
@@ -32,7 +33,6 @@ const ALL_BROKERS: (i8, &str) = (4, "");
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 /// How long to wait before concluding that no response comes. Too short a time only weakens a test.
 const MOMENT: Duration = Duration::from_millis(300);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Connects and sends a request, without reading the response.
 fn asking(address: SocketAddr) -> Client {
@@ -67,29 +67,29 @@ fn is_refused(client: &Client) -> bool {
 /// Connects until a connection is served; the broker may not have noticed yet that others have
 /// closed.
 fn served(address: SocketAddr) -> Client {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let mut client = asking(address);
-        if !is_refused(&client) {
-            assert!(is_answered(&mut client));
-            return client;
-        }
-        assert!(Instant::now() < until, "nobody is served");
-    }
+    let mut client = eventually(|| asking(address), |client| !is_refused(client));
+    assert!(is_answered(&mut client));
+    client
 }
 
 /// Removes and returns the connection that is served next. With two cores, that need not be the
 /// oldest.
 fn next_served(waiting: &mut Vec<Client>) -> Client {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        assert!(Instant::now() < until, "nobody is served");
-        if let Some(at) = waiting.iter().position(|client| !waits(client)) {
-            let mut client = waiting.remove(at);
-            assert!(is_answered(&mut client));
-            return client;
-        }
-    }
+    let at = eventually(|| waiting.iter().position(|client| !waits(client)), Option::is_some);
+    let mut client = waiting.remove(at.unwrap());
+    assert!(is_answered(&mut client));
+    client
+}
+
+/// Changes a setting of all brokers over an open connection, since a new one might be refused.
+fn set_through(client: &mut Client, name: &str, value: &str) {
+    let configs = [AlterableConfig { name, config_operation: 0, value: Some(value) }];
+    let (resource_type, resource_name) = ALL_BROKERS;
+    let configs = Array::new(&configs);
+    let resources = [AlterConfigsResource { resource_type, resource_name, configs }];
+    let resources = Array::new(&resources);
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    assert_eq!(client.call(1, &request).unwrap().responses.iter().next().unwrap().error_code, 0);
 }
 
 #[test]
@@ -101,9 +101,11 @@ fn who_connects_to_a_full_broker_waits_for_a_place() {
     let mut waiting: Vec<Client> = (0..3).map(|_| asking(address)).collect();
     assert!(waiting.iter().all(waits));
     let name = "millstream_connections_waiting";
-    let text = page(broker.admin_address(), "/metrics").1;
-    let waiting_of = |core: u8| samples(&text)[format!("{name}{{core=\"{core}\"}}").as_str()];
-    assert_eq!(waiting_of(0) + waiting_of(1), 3.0);
+    let counted = || {
+        let text = page(broker.admin_address(), "/metrics").1;
+        [0, 1].map(|core| samples(&text)[format!("{name}{{core=\"{core}\"}}").as_str()])
+    };
+    eventually(counted, |[first, second]| first + second == 3.0);
     drop(open.pop());
     open.push(next_served(&mut waiting));
     assert!(waiting.iter().all(waits));
@@ -133,11 +135,8 @@ fn an_address_has_as_many_connections_as_it_may() {
     first.submit(12, &MetadataRequest::default()).unwrap();
     assert!(is_answered(&mut first));
     drop((first, second));
-    drop(served(address));
     let exception = "127.0.0.1:0,10.0.0.1:5";
-    // Wait until the closed connections no longer count, so that `set` can connect.
-    while is_refused(&asking(address)) {}
-    set(address, ALL_BROKERS, "max.connections.per.ip.overrides", exception);
+    set_through(&mut served(address), "max.connections.per.ip.overrides", exception);
     assert!(is_refused(&asking(address)));
     let refused = samples(&page(broker.admin_address(), "/metrics").1)["millstream_connections_refused_total"];
     assert!(refused >= 2.0);
@@ -155,14 +154,7 @@ fn connections_are_served_as_fast_as_they_may_be() {
     // The rate is measured over ten seconds: ten connections pass at once, and the rest wait.
     let mut crowd: Vec<Client> = (0..25).map(|_| asking(address)).collect();
     assert!(crowd.iter().any(waits));
-    let (name, value) = ("max.connection.creation.rate", Some("1000"));
-    let configs = [AlterableConfig { name, config_operation: 0, value }];
-    let (resource_type, resource_name) = ALL_BROKERS;
-    let configs = Array::new(&configs);
-    let resources = [AlterConfigsResource { resource_type, resource_name, configs }];
-    let resources = Array::new(&resources);
-    control.submit(1, &IncrementalAlterConfigsRequest { resources, ..Default::default() }).unwrap();
-    control.frame();
+    set_through(&mut control, "max.connection.creation.rate", "1000");
     assert!(crowd.iter_mut().all(is_answered));
     broker.stop_cleanly();
 }
@@ -231,8 +223,8 @@ fn what_clients_tell_of_themselves_is_among_the_metrics() {
     );
     let seen = || samples(&page(broker.admin_address(), "/metrics").1).get(name.as_str()).copied();
     push(false);
-    while seen() != Some(0.5) {}
+    eventually(seen, |value| *value == Some(0.5));
     push(true);
-    while seen().is_some() {}
+    eventually(seen, Option::is_none);
     broker.stop_cleanly();
 }

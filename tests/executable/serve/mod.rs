@@ -235,7 +235,7 @@ fn the_command_line_wins_over_the_file() {
 #[test]
 fn settings_of_topics_are_checked_and_described() {
     let folder = Folder::on_disk();
-    let broker = started(&folder, &[]);
+    let broker = serve(&folder, &["--listen", "127.0.0.1:0", "--cores", "1"]).unwrap();
     let address = broker.address;
     let create = |name: &str, setting: (&str, &str)| create_topic(address, name, 1, &[setting]);
     let (code, message) = create("a", ("segment.bytes", "5")).unwrap_err();

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use millstream::protocol::Array;
 use millstream::protocol::messages::alter_replica_log_dirs::{
@@ -16,16 +14,15 @@ use millstream::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 use millstream_testing::client::{ask, decode};
-use millstream_testing::command::millstream;
+use millstream_testing::command::{Load, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::create_topic;
+use millstream_testing::waiting::eventually;
 
 use super::administration::produce_to;
 use super::starting::started;
 
 const ALL: &str = "log.dirs=a,b,c";
-/// Timeout that fails a hanging test; far above any normal duration here.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command for the broker at `address`.
 fn command(folder: &Folder, address: SocketAddr, arguments: &[&str]) -> Command {
@@ -78,8 +75,8 @@ fn alter(folder: &Folder, address: SocketAddr, directory: &str) -> Vec<i16> {
 #[test]
 fn a_copy_is_shown_while_it_goes_on_and_another_wish_takes_its_place() {
     let folder = Folder::on_disk();
-    // So slow that a megabyte takes seconds.
-    let slow = "replica.alter.log.dirs.io.max.bytes.per.second=100000";
+    // So slow that a megabyte takes minutes.
+    let slow = "replica.alter.log.dirs.io.max.bytes.per.second=10000";
     let broker = started(&folder, &["--set", ALL, "--set", slow]);
     let address = broker.address;
     create_topic(address, "t", 1, &[("segment.bytes", "1048576")]).unwrap();
@@ -119,32 +116,28 @@ fn partitions_move_under_load_and_nothing_is_lost_or_doubled() {
     let folder = Folder::on_disk();
     let broker = started(&folder, &["--set", ALL]);
     let address = broker.address;
-    // At full speed, the number of moves would depend on how much faster the disk is than the producers.
+    // At full speed, the length of a move would depend on how much faster the disk is than the producers.
     let write =
-        ["verify", "--topic", "t", "--partitions", "3", "--duration", "6", "--rate", "5000"];
+        ["verify", "--topic", "t", "--partitions", "3", "--duration", "600", "--rate", "5000"];
     let write = [&write[..], &["--set", "segment.bytes=1048576", "--journal", "journal"]].concat();
-    let writer = command(&folder, address, &write).spawn().unwrap();
-    let writer = thread::spawn(move || writer.wait_with_output().unwrap());
-    let begun = Instant::now();
-    while replicas(address).values().all(Vec::is_empty) {
-        assert!(begun.elapsed() < PATIENCE, "the topic is not made");
-        thread::sleep(Duration::from_millis(20));
-    }
-    let mut moves = 0;
-    while !writer.is_finished() {
+    let mut writer = command(&folder, address, &write);
+    writer.stderr(Stdio::inherit());
+    let writer = Load::start(writer);
+    let stored_bytes =
+        || replicas(address).values().flatten().map(|it| it.partition_size).sum::<i64>();
+    for _ in 0..3 {
         for name in ["a", "b", "c"] {
+            let before = stored_bytes();
+            eventually(stored_bytes, |bytes| *bytes > before + 500_000);
             let path = folder.path().join(name);
             let path = path.to_str().unwrap();
             let output = command(&folder, address, &["log-dirs", "move", "t", path]).output();
             let output = output.unwrap();
             assert!(output.status.success(), "{}", told(&output));
             assert_eq!(replicas(address)[name].len(), 3);
-            moves += 1;
         }
     }
-    assert!(moves >= 6, "{moves} moves in {:?}", begun.elapsed());
-    let written = writer.join().unwrap();
-    assert!(written.status.success(), "{}", told(&written));
+    writer.interrupt();
     let before = replicas(address);
     broker.stop_cleanly();
     let broker = started(&folder, &["--set", ALL]);

@@ -8,10 +8,11 @@ use std::process::Command;
 use millstream_testing::command::{failure, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
 use serde_json::{Value, json};
 
 use super::starting::refused;
-use super::tiering::{MEBIBYTE, Tiered, eventually, options, start_in};
+use super::tiering::{MEBIBYTE, Tiered, options, start_in};
 
 struct Restore {
     folder: Folder,
@@ -59,10 +60,10 @@ fn a_lost_broker_is_restored_from_its_bucket() {
     it.node.run(&["quotas", "set", "--client-id", "batch", "producer_byte_rate=4321"]);
     it.node.run(&["topics", "create", "plain", "--partitions", "2", "--set", "retention.ms=777"]);
     let restore = Restore::of(&it);
-    eventually("a backup", || {
-        let plan = restore.report(&[]);
-        plan["lowered_offsets"] == 1 && plan["partitions"][0]["topic"] == "plain"
-    });
+    eventually(
+        || restore.report(&[]),
+        |plan| plan["lowered_offsets"] == 1 && plan["partitions"][0]["topic"] == "plain",
+    );
     // The cluster's interval decides how long the command watches.
     let hasty = ["--execute", "--set", "remote.log.manager.task.interval.ms=86400000"];
     let refusal = restore.command(&hasty).output().unwrap();
@@ -101,7 +102,7 @@ fn the_retention_of_a_lost_file_of_settings_comes_back() {
     it.node.restart_with(&lasting.iter().map(String::as_str).collect::<Vec<_>>());
     it.node.run(&["topics", "create", "later"]);
     let restore = Restore::of(&it);
-    eventually("a backup", || restore.report(&[])["partitions"][0]["topic"] == "later");
+    eventually(|| restore.report(&[]), |it| it["partitions"][0]["topic"] == "later");
     it.node.stop();
     let described = restore.execute(&[]).1.run(&["topics", "describe", "t", "--json"]);
     assert!(String::from_utf8(described).unwrap().contains("31536000000"));
@@ -113,7 +114,7 @@ fn an_earlier_backup_deletes_no_record_and_repeats_no_producer_id() {
     it.set(&["retention.ms=1"]);
     it.node.run(&["topics", "create", "later"]);
     let restore = Restore::of(&it);
-    eventually("a backup", || restore.report(&[])["partitions"][0]["topic"] == "later");
+    eventually(|| restore.report(&[]), |it| it["partitions"][0]["topic"] == "later");
     let early = restore.report(&[])["backup"].to_string();
     it.set(&["retention.ms=-1"]);
     // Each producer is the first of its broker, and writes one batch with the same sequence.
@@ -132,7 +133,7 @@ fn an_earlier_backup_deletes_no_record_and_repeats_no_producer_id() {
 fn a_broker_that_returns_after_a_restore_harms_nothing() {
     let mut it = uploaded(MEBIBYTE);
     let restore = Restore::of(&it);
-    eventually("a backup", || restore.report(&[])["partitions"][0]["end_offset"] == 1024);
+    eventually(|| restore.report(&[]), |it| it["partitions"][0]["end_offset"] == 1024);
     it.node.stop();
     let mut lost = core::mem::replace(&mut it.node, restore.execute(&[]).1);
     lost.restart();
@@ -140,7 +141,7 @@ fn a_broker_that_returns_after_a_restore_harms_nothing() {
     lost.run(&["topics", "delete", "t", "--yes"]);
     for work in ["deleted topics", "metadata and offsets"] {
         let words = format!("{work}: `millstream restore` has replaced this cluster");
-        eventually(&words, || lost.last_words().contains(&words));
+        eventually(|| lost.last_words(), |it| it.contains(&words));
     }
     it.assert_reads_from(0, &[]);
     assert_eq!(Restore::of(&it).report(&[])["partitions"][0]["topic"], "t");
@@ -150,10 +151,10 @@ fn a_broker_that_returns_after_a_restore_harms_nothing() {
 fn backups_go_on_after_the_last_tiered_topic() {
     let it = uploaded(1024);
     let restore = Restore::of(&it);
-    eventually("a backup", || restore.report(&[])["partitions"][0]["topic"] == "t");
+    eventually(|| restore.report(&[]), |it| it["partitions"][0]["topic"] == "t");
     it.node.run(&["topics", "delete", "t", "--yes"]);
     it.node.run(&["topics", "create", "u"]);
-    eventually("the next", || restore.report(&[])["partitions"][0]["topic"] == "u");
+    eventually(|| restore.report(&[]), |it| it["partitions"][0]["topic"] == "u");
 }
 
 #[test]
@@ -161,10 +162,7 @@ fn missing_objects_and_an_interruption_are_named() {
     let mut it = uploaded(1024);
     it.node.run(&["consume", "t", "--group", "g", "--from", "beginning", "-n", "1"]);
     let restore = Restore::of(&it);
-    eventually("a backup", || {
-        let plan = restore.report(&[]);
-        plan["groups"] == 1 && plan["warnings"] == json!([])
-    });
+    eventually(|| restore.report(&[]), |plan| plan["groups"] == 1 && plan["warnings"] == json!([]));
     it.node.stop();
     let [manifest, offsets, segment] =
         ["manifest", "/0", ".log"].map(|end| it.objects(end).remove(0));

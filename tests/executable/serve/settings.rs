@@ -1,12 +1,11 @@
 //! Users' existing `server.properties` files: values that are read from elsewhere, and security
 //! settings that are refused because they would not protect anything.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
-use millstream_testing::broker::{Broker, free_address};
+use millstream_testing::broker::Broker;
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
 use millstream_testing::requests::{create_topic, metadata, setting};
+use millstream_testing::waiting::eventually;
 
 use super::administration::{produce, set};
 use super::starting::{begun, refused, serve, started};
@@ -160,10 +159,8 @@ fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
     let options = recommended(&first, "2");
     let second = started(&folder, &options.iter().map(String::as_str).collect::<Vec<_>>());
     // One of these addresses belongs to INSIDE, and the other to OUTSIDE.
-    let until = Instant::now() + Duration::from_secs(60);
-    while [&first, &second].iter().any(|node| metadata(node.address).brokers.len() < 2) {
-        assert!(Instant::now() < until, "a listener lacks a broker: {}", second.greeting);
-        thread::sleep(Duration::from_millis(20));
+    for node in [&first, &second] {
+        eventually(|| metadata(node.address).brokers, |brokers| brokers.len() >= 2);
     }
     assert!(second.greeting.contains("--set inter.broker.listener.name=INSIDE"));
 }

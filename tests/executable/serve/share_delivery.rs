@@ -15,10 +15,11 @@ use millstream_testing::broker::Broker;
 use millstream_testing::client::Client;
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::{create_topic, metadata};
+use millstream_testing::waiting::eventually;
 
 use super::administration::set;
 use super::starting::started;
-use crate::transactional::{OK, WireProducer, code, retried, wait_for};
+use crate::transactional::{OK, WireProducer, code, retried};
 
 const TOPIC: &str = "t";
 const GROUP_RESOURCE: i8 = 32;
@@ -272,7 +273,7 @@ fn members_share_a_partition_and_only_unfinished_records_return_after_a_kill() {
     let mut c = queue.member("g", "c");
     assert_eq!(c.fetch(&[]).acquired, [(1, 1, 3), (5, 9, 1), (14, 14, 2), (15, 19, 1)]);
     assert_eq!(c.acknowledge(&[(1, 1, &[ACCEPT]), (5, 9, &[ACCEPT]), (14, 19, &[ACCEPT])]), OK);
-    wait_for("the start offset", || (queue.stored_start("g") == 20).then_some(()));
+    eventually(|| queue.stored_start("g"), |it| *it == 20);
 
     // The group is empty, so its offsets may be altered.
     assert_eq!(c.close(&[]), OK);
@@ -374,7 +375,7 @@ fn read_committed_waits_for_transactions_and_skips_aborted_ones() {
     // Offset 6 is the marker, which a consumer acknowledges as a gap.
     assert_eq!((fetched.acquired, fetched.batches), (vec![(4, 6, 1)], vec![4, 6]));
     assert_eq!(a.close(&[(4, 6, &[ACCEPT, ACCEPT, GAP])]), OK);
-    wait_for("the start offset", || (queue.stored_start("g") == 7).then_some(()));
+    eventually(|| queue.stored_start("g"), |it| *it == 7);
     queue.broker.stop().unwrap();
 }
 
@@ -489,7 +490,7 @@ fn thousands_of_groups_and_sessions_take_little_memory_and_end_at_the_limit() {
     assert!(grown < f64::from(64 << 20), "{grown} bytes");
 
     drop(member);
-    wait_for("the end of the sessions", || (queue.metric("sessions") == 0.0).then_some(()));
+    eventually(|| queue.metric("sessions"), |it| *it == 0.0);
     assert_eq!(queue.member("group-7", "b").fetch(&[]).acquired, [(0, 1, 2)]);
     queue.broker.stop().unwrap();
 }

@@ -2,8 +2,8 @@
 //! and all of that survives a kill.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use millstream::protocol::messages::alter_share_group_offsets::{
@@ -146,11 +146,7 @@ fn a_share_group_keeps_its_members_and_offsets_until_it_is_deleted() {
     assert_eq!(describe(address, "").0, ErrorCode::InvalidGroupId.code());
     assert_eq!(alter(address), (0, vec![0, UNKNOWN, UNKNOWN, UNKNOWN]));
     assert_eq!(offsets(address, None), [(2, 3)]);
-    let until = Instant::now() + Duration::from_secs(60);
-    while beat(address, "m", 0) != (0, 2) {
-        assert!(Instant::now() < until, "the second partition is never assigned");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    eventually(|| beat(address, "m", 0), |it| *it == (0, 2));
 
     broker.end_by(Signal::KILL);
     let broker = started(&folder, &AT_ONCE);

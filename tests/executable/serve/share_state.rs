@@ -1,7 +1,6 @@
 //! The share coordinator, as another broker calls it.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use millstream::protocol::messages::create_topics::{
     CreatableTopic, CreateTopicsRequest, CreateTopicsResponse,
@@ -21,6 +20,7 @@ use millstream::protocol::{Array, ErrorCode};
 use millstream::types::Uuid;
 use millstream_testing::client::{ask, decode};
 use millstream_testing::folder::Folder;
+use millstream_testing::waiting::eventually;
 
 use super::starting::started;
 
@@ -145,15 +145,6 @@ fn log_start(address: SocketAddr) -> i64 {
     response.topics.iter().flat_map(|topic| topic.partitions).next().unwrap().offset
 }
 
-#[track_caller]
-fn until(is_done: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_done() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "not within 30 s");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 #[test]
 fn share_state_outlasts_pruning_and_a_restart() {
     let folder = Folder::on_disk();
@@ -165,7 +156,7 @@ fn share_state_outlasts_pruning_and_a_restart() {
     assert_eq!(find(address, 5, &key), Some(ErrorCode::InvalidRequest));
     assert_eq!(find(address, 6, "g"), Some(ErrorCode::InvalidRequest));
     assert_eq!(find(address, 6, &key), Some(ErrorCode::None));
-    until(|| partition.summary() == Ok((0, 0, -1, -1)));
+    eventually(|| partition.summary(), |it| *it == Ok((0, 0, -1, -1))).unwrap();
     assert_eq!(partition.read(3), Err(ErrorCode::InvalidRequest));
     assert_eq!(partition.initialize(7), Ok(()));
     assert_eq!(partition.read(3), Ok((0, vec![])));
@@ -174,12 +165,15 @@ fn share_state_outlasts_pruning_and_a_restart() {
     }
     assert_eq!(partition.write(3, 21, 5), Err(ErrorCode::InvalidRequest));
     // Of the 23 records, every fifth is a snapshot.
-    until(|| log_start(address) == 20);
+    eventually(|| log_start(address), |it| *it == 20);
     broker.stop_cleanly();
 
     let broker = started(&folder, &ARGUMENTS);
     let partition = SharePartition { address: broker.address, ..partition };
-    until(|| partition.summary() != Err(ErrorCode::CoordinatorLoadInProgress));
+    eventually(
+        || partition.summary().err(),
+        |code| *code != Some(ErrorCode::CoordinatorLoadInProgress),
+    );
     assert_eq!(partition.summary(), Ok((7, 3, 20, 11)));
     assert_eq!(partition.write(2, 21, 2), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(partition.initialize(6), Err(ErrorCode::FencedStateEpoch));

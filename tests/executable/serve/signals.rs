@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use millstream_testing::command::while_frozen;
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::metadata;
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use super::starting::{begun_after, started};
@@ -31,8 +33,8 @@ fn other_signals_change_nothing() {
         broker.signal(signal);
         assert_eq!(metadata(broker.address).brokers.len(), 1);
     }
-    let errors = broker.stop_cleanly();
-    assert!(errors.contains("SIGQUIT changes nothing"), "{errors}");
+    eventually(|| broker.last_words(), |log| log.contains("SIGQUIT changes nothing"));
+    broker.stop_cleanly();
 }
 
 #[test]
@@ -64,9 +66,12 @@ fn fewer_shards_than_processors_are_left_to_the_scheduler() {
         line.unwrap().to_owned()
     };
     let process = format!("/proc/{}", broker.pid());
-    for thread in fs::read_dir(format!("{process}/task")).unwrap() {
-        let thread = thread.unwrap().path().display().to_string();
-        assert_eq!(allowed(format!("{thread}/status")), allowed(format!("{process}/status")));
-    }
+    // A running broker's worker threads may end between the listing and the reading.
+    while_frozen(broker.pid(), || {
+        for thread in fs::read_dir(format!("{process}/task")).unwrap() {
+            let thread = thread.unwrap().path().display().to_string();
+            assert_eq!(allowed(format!("{thread}/status")), allowed(format!("{process}/status")));
+        }
+    });
     broker.stop_cleanly();
 }

@@ -6,14 +6,15 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millstream::protocol::ErrorCode;
 use millstream_testing::client::Client;
-use millstream_testing::command::{PATIENCE, failure};
+use millstream_testing::command::failure;
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::node::Node;
 use millstream_testing::requests::with_fetch;
+use millstream_testing::waiting::eventually;
 use serde_json::Value;
 
 use super::starting::{refused, started};
@@ -45,14 +46,6 @@ pub(super) fn options(bucket: &Path) -> Vec<String> {
 
 pub(super) fn start_in(folder: Folder, bucket: &Path) -> Node {
     Node::start_in(folder, &options(bucket).iter().map(String::as_str).collect::<Vec<_>>())
-}
-
-pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "waited in vain for {what}");
-        thread::sleep(Duration::from_millis(30));
-    }
 }
 
 impl Tiered {
@@ -94,9 +87,9 @@ impl Tiered {
         described["partitions"][0][name].as_i64()
     }
 
+    #[track_caller]
     fn wait_for_offset(&self, name: &str, least: i64) -> i64 {
-        eventually(name, || self.offset(name) >= Some(least));
-        self.offset(name).unwrap()
+        eventually(|| self.offset(name), |offset| *offset >= Some(least)).unwrap()
     }
 
     /// Closes the active segment, and waits until the local log is empty.
@@ -152,16 +145,15 @@ impl Tiered {
         })
     }
 
+    #[track_caller]
     pub(super) fn wait_for_log(&self, words: &str) {
-        eventually(words, || self.node.last_words().contains(words));
+        eventually(|| self.node.last_words(), |it| it.contains(words));
     }
 
     fn wait_for_failed_fetch(&self, offset: i64, cause: &str) {
-        eventually("a retriable error", || match self.fetch_error(offset).unwrap() {
-            ErrorCode::None => false,
-            ErrorCode::KafkaStorageError => true,
-            other => panic!("{other:?}"),
-        });
+        let code =
+            eventually(|| self.fetch_error(offset).unwrap(), |code| *code != ErrorCode::None);
+        assert_eq!(code, ErrorCode::KafkaStorageError);
         self.wait_for_log(cause);
     }
 }
@@ -205,16 +197,14 @@ fn uploaded_records_are_read_searched_and_deleted_like_local_ones() {
 
     it.node.run(&["topics", "trim", "t", "--before", "5000", "--execute"]);
     it.node.restart();
-    eventually("the log start", || it.fetch_error(4999) == Some(ErrorCode::OffsetOutOfRange));
+    eventually(|| it.fetch_error(4999), |code| *code == Some(ErrorCode::OffsetOutOfRange));
     it.assert_reads_from(5000, &[]);
     it.set(&["retention.bytes=1000000"]);
     assert_eq!(it.wait_for_offset("start_offset", local_start), local_start);
-    eventually("one segment to go", || {
-        it.objects(".log").len() == 1 && it.objects(".meta").len() == 1
-    });
+    eventually(|| [".log", ".meta"].map(|end| it.objects(end).len()), |counts| *counts == [1, 1]);
     it.assert_reads_from(local_start, &[]);
     it.set(&["retention.ms=1"]);
-    eventually("the other to go", || it.objects(".log").is_empty());
+    eventually(|| it.objects(".log"), Vec::is_empty);
     it.assert_reads_from(it.end() - 4, &[]);
 }
 
@@ -234,7 +224,7 @@ fn size_retention_counts_each_record_once() {
     });
     let orphans: Vec<_> = orphans.collect();
     it.node.restart();
-    eventually("the sweep", || !orphans.iter().any(|it| it.exists()));
+    eventually(|| orphans.iter().find(|it| it.exists()), Option::is_none);
     assert!(uploaded.iter().all(|it| it.exists()));
     it.assert_reads_from(0, &[]);
     it.write(3 * MEBIBYTE);
@@ -266,9 +256,8 @@ fn a_bucket_that_is_away_or_damaged_loses_nothing_and_resets_no_consumer() {
     it.wait_for_failed_fetch(0, "root: No such file or directory");
     assert_eq!(it.offset("local_start_offset"), Some(uploaded));
     it.assert_reads_from(uploaded, &["--from", &uploaded.to_string()]);
-    eventually("a lag", || {
-        it.node.metrics()["millstream_topic_upload_lag_seconds{topic=\"t\"}"] > 0.0
-    });
+    let lag = || it.node.metrics()["millstream_topic_upload_lag_seconds{topic=\"t\"}"];
+    eventually(lag, |seconds| *seconds > 0.0);
     fs::rename(&away, &root).unwrap();
     it.wait_for_offset("local_start_offset", uploaded + 1);
 
@@ -298,7 +287,7 @@ fn turning_it_off_or_deleting_the_topic_empties_the_bucket() {
     let off = ["configs", "set", "--topic", "t", "remote.storage.enable=false"];
     assert!(it.node.refuse(&off).contains("remote.log.delete.on.disable=true"));
     it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
-    eventually("the segments to go", || it.objects(".log").is_empty());
+    eventually(|| it.objects(".log"), Vec::is_empty);
     let start = it.end();
     it.write(2 * MEBIBYTE);
     it.set(&["remote.storage.enable=true"]);
@@ -321,11 +310,10 @@ fn turning_it_off_or_deleting_the_topic_empties_the_bucket() {
     it.node.run(&["topics", "delete", "t", "--yes"]);
     (0..2).for_each(|_| it.node.restart());
     fs::rename(&away, &root).unwrap();
-    eventually("an empty bucket", || {
-        let stay = [".lock", "/cluster/", "/offsets/", "/heartbeat"];
-        let stays = |path: &str| stay.iter().any(|part| path.contains(part));
-        it.objects("").iter().all(|it| stays(it.to_str().unwrap()))
-    });
+
+    let stay = [".lock", "/cluster/", "/offsets/", "/heartbeat"];
+    let stays = |path: &str| stay.iter().any(|part| path.contains(part));
+    eventually(|| it.objects(""), |all| all.iter().all(|it| stays(it.to_str().unwrap())));
 }
 
 #[test]
@@ -376,7 +364,7 @@ fn a_copy_of_the_broker_on_the_same_prefix_fences_the_original() {
     let (uploaded, manifest) = (it.objects(".log"), it.objects("manifest").remove(0));
     let claimed = fs::read(&manifest).unwrap();
     let _copy = start_in(folder, &it.bucket.path().join("root"));
-    eventually("the copy's claim", || fs::read(&manifest).unwrap() != claimed);
+    eventually(|| fs::read(&manifest).unwrap(), |it| *it != claimed);
 
     let local_start = it.end();
     it.write(2 * MEBIBYTE);

@@ -22,11 +22,12 @@ use millstream_testing::client::{ask, decode, frame, together};
 use millstream_testing::command::millstream;
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::create_topic;
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use super::pipelined::one_record;
 use super::starting::started;
-use crate::transactional::{OK, WireProducer, code, listed, produced, retried, wait_for};
+use crate::transactional::{OK, WireProducer, code, listed, produced, retried};
 
 const TOPIC: &str = "t";
 const UNSTABLE: Result<i64, ErrorCode> = Err(ErrorCode::UnstableOffsetCommit);
@@ -252,7 +253,7 @@ fn a_hanging_transaction_shows_in_the_metrics_and_a_marker_aborts_it() {
         metric(&broker, &format!("last_stable_offset_{name}{{topic=\"t\",partition=\"0\"}}"))
     };
     assert_eq!(of_partition("lag"), Some(3.0));
-    wait_for("the stall", || of_partition("stalled_seconds").filter(|seconds| *seconds > 0.0));
+    eventually(|| of_partition("stalled_seconds"), |seconds| *seconds > Some(0.0));
     assert_eq!(hanging.write_marker(-1), OK);
     assert_eq!((committed(address, 0), of_partition("lag")), (vec![2], None));
     assert_eq!(group_offset(address, true), UNSTABLE);

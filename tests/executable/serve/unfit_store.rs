@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
 use millstream_testing::node::Node;
-
-use super::tiering::eventually;
+use millstream_testing::waiting::eventually;
 
 /// A server that stores nothing, and accepts every write.
 #[derive(Default)]
@@ -72,10 +71,10 @@ fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
     assert_eq!(store.requests.load(SeqCst), before);
 
     node.restart_with(&options("remote.log.manager.task.interval.ms=50"));
-    eventually("the throttling in the log", || node.last_words().contains("SlowDown"));
+    eventually(|| node.last_words(), |it| it.contains("SlowDown"));
     node.produce(&["t"], b"three\n");
     store.is_throttling.store(false, SeqCst);
-    eventually("the refusal", || node.last_words().contains("does not enforce conditional writes"));
+    eventually(|| node.last_words(), |it| it.contains("does not enforce conditional writes"));
     assert_eq!(node.run(&["consume", "t"]), b"one\ntwo\nthree\n");
     assert_eq!(store.segments.load(SeqCst), 0);
 }

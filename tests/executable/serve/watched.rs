@@ -2,17 +2,15 @@
 
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
-use std::time::Duration;
 
 use millstream_testing::admin::{page, samples};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::{create_topic, metadata};
+use millstream_testing::waiting::PATIENCE;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::starting::{begun, started};
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_admin_port_counts_what_clients_do() {

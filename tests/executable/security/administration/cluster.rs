@@ -2,7 +2,6 @@
 //! `node`, and every password is the user's name.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use millstream::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use millstream::protocol::Array;
@@ -16,9 +15,11 @@ use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestT
 use millstream::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use millstream::protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use millstream::types::Uuid;
-use millstream_testing::broker::{Broker, free_address, serve_command};
+use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::client::Client;
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
+use millstream_testing::waiting::eventually;
 
 pub const NODES_ARE_SUPER_USERS: &str = "super.users=User:admin;User:node";
 pub const OPEN_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found=true";
@@ -103,21 +104,9 @@ impl Cluster {
     }
 }
 
-pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < end, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Connects as soon as the listener is bound.
 pub fn login(address: SocketAddr, user: &str) -> Client {
-    let mut opened = None;
-    eventually("a connection", || {
-        opened = Client::open(address).ok();
-        opened.is_some()
-    });
+    let opened = eventually(|| Client::open(address), Result::is_ok);
     let (mut client, token) = (opened.unwrap(), format!("\0{user}\0{user}"));
     assert_eq!(client.call(1, &SaslHandshakeRequest { mechanism: "PLAIN" }).unwrap().error_code, 0);
     let request = SaslAuthenticateRequest { auth_bytes: token.as_bytes() };

@@ -8,10 +8,9 @@ use millstream::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use millstream::protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
 };
+use millstream_testing::waiting::eventually;
 
-use super::cluster::{
-    BOTH_ROLES, Cluster, NODES_ARE_SUPER_USERS, allow, create_topics, eventually, login,
-};
+use super::cluster::{BOTH_ROLES, Cluster, NODES_ARE_SUPER_USERS, allow, create_topics, login};
 
 #[test]
 fn a_broker_without_a_controller_lists_no_topics_to_a_client_without_permission() {
@@ -36,7 +35,7 @@ fn many_denied_streams_topics_fit_into_the_response() {
     allow(&mut admin, "bob", Read, (Group, "g"));
     allow(&mut admin, "bob", Describe, (Topic, "*"));
     let find = FindCoordinatorRequest { key: "g", ..Default::default() };
-    eventually("a coordinator", || bob.ask(1, &find, |it| it.error_code == 0));
+    eventually(|| bob.ask(1, &find, |it| it.error_code), |code| *code == 0);
     let names: Vec<String> = (0..200).map(|it| format!("{it:0>240}")).collect();
     let changelogs: Vec<_> =
         names.iter().map(|name| TopicInfo { name, ..Default::default() }).collect();
@@ -57,11 +56,13 @@ fn many_denied_streams_topics_fit_into_the_response() {
         process_id: Some("m"),
         ..Default::default()
     };
-    eventually("the denial", || {
-        let is_denial =
-            |detail: &str| detail.contains("Unauthorized") && detail.ends_with("and 197 more.");
+    let details = || {
         bob.ask(0, &request, |it| {
-            it.status.unwrap_or_default().iter().any(|it| is_denial(it.status_detail))
+            Vec::from_iter(
+                it.status.unwrap_or_default().iter().map(|it| it.status_detail.to_owned()),
+            )
         })
-    });
+    };
+    let is_denial = |it: &String| it.contains("Unauthorized") && it.ends_with("and 197 more.");
+    eventually(details, |details| details.iter().any(is_denial));
 }

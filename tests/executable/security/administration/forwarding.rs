@@ -19,10 +19,11 @@ use millstream::protocol::messages::incremental_alter_configs::{
 use millstream::protocol::{Array, ErrorCode};
 use millstream::types::Uuid;
 use millstream_testing::client::{Client, decode, frame};
+use millstream_testing::waiting::eventually;
 
 use super::cluster::{
     BOTH_ROLES, CLUSTER, Cluster, NODES_ARE_SUPER_USERS, OPEN_WITHOUT_ACLS, allow, allow_at,
-    create_topics, eventually, login, look_up, revoke_all, with_creation,
+    create_topics, login, look_up, revoke_all, with_creation,
 };
 
 const DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
@@ -161,10 +162,8 @@ fn the_controller_decides_as_the_client_and_audits_its_changes() {
     check_envelopes(&mut admin, &mut login(cluster.0[0].controller, "node"));
 
     let folder = &cluster.0[0].folder;
-    eventually("the audit log", || {
-        folder.has("audit") && folder.read("audit").contains("topic remote")
-    });
-    let audit = folder.read("audit");
+    let read = || std::fs::read_to_string(folder.path().join("audit")).unwrap_or_default();
+    let audit = eventually(read, |audit| audit.contains("topic remote"));
     let has = |parts: &[&str]| audit.lines().any(|line| parts.iter().all(|it| line.contains(it)));
     for change in ["created topic own", "grew topic own", "own: retention.ms", "deleted topic own"]
     {
@@ -192,14 +191,14 @@ fn a_broker_forwards_with_cluster_action_and_reports_its_lack() {
     // The broker itself may not create this topic.
     allow(&mut direct, "alice", Create, (Topic, "automatic"));
     allow(&mut login(node.broker, "admin"), "alice", Describe, (Topic, "automatic"));
-    eventually("the topic", || look_up(&mut alice, "automatic", true).0 == 0);
+    eventually(|| look_up(&mut alice, "automatic", true).0, |it| *it == 0);
     assert!(!node.log().contains("refused"), "{}", node.log());
 
     allow(&mut direct, "bob", Describe, CLUSTER);
     revoke_all(&mut direct, "node");
     assert_eq!(create_topics(&mut alice, &["t"]), [ErrorCode::UnknownServerError.code()]);
     let remedy = "refused Envelope (CLUSTER_AUTHORIZATION_FAILED): allow this broker's principal";
-    eventually("the remedy", || node.log().contains(remedy));
+    eventually(|| node.log(), |it| it.contains(remedy));
     allow(&mut direct, "node", ClusterAction, CLUSTER);
     assert_eq!(create_topics(&mut alice, &["t"]), [0]);
 }

@@ -7,10 +7,11 @@ use millstream::gate::{self, ListenerKind};
 use millstream::protocol::messages::*;
 use millstream::protocol::{ApiKey, Array, ErrorCode, Request};
 use millstream_testing::client::Client;
+use millstream_testing::waiting::eventually;
 
 use super::cluster::{
     BOTH_ROLES, CLUSTER, Cluster, NODES_ARE_SUPER_USERS, allow, create_topics, describe_quorum,
-    eventually, login,
+    login,
 };
 
 const DENIED: i16 = ErrorCode::ClusterAuthorizationFailed.code();
@@ -96,7 +97,8 @@ fn each_api_needs_its_permission_on_the_active_controller_and_on_a_standby() {
     assert_eq!(authorized_operations(&mut login(broker, "CREATE"), 1), 0);
     assert_eq!(authorized_operations(&mut login(cluster.0[0].controller, "ALTER"), 2), of_alter);
 
-    eventually("two voters", || describe_quorum(&mut admin).is_ok_and(|it| it.voters == 2));
+    eventually(|| describe_quorum(&mut admin).map(|it| it.voters), |voters| *voters == Ok(2))
+        .unwrap();
     let before = describe_quorum(&mut admin).unwrap();
     for member in &cluster.0 {
         let mut stranger = login(member.controller, "bob");
@@ -106,7 +108,7 @@ fn each_api_needs_its_permission_on_the_active_controller_and_on_a_standby() {
     }
     assert!(describe_quorum(&mut admin).unwrap().epoch < before.epoch + 100);
     let warning = "denies \"User:bob\" at 127.0.0.1 the requests of nodes";
-    eventually("a warning", || cluster.0[0].log().contains(warning));
+    eventually(|| cluster.0[0].log(), |it| it.contains(warning));
 
     let served = gate::served(ListenerKind::Controller).map(|(api, _)| api);
     let guarded = served.filter(|api| gate::guard(*api, ListenerKind::Controller).is_some());

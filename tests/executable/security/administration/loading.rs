@@ -7,10 +7,11 @@ use millstream::protocol::messages::describe_configs::{
 };
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::Client;
+use millstream_testing::waiting::eventually;
 
 use super::cluster::{
     BOTH_ROLES, CLUSTER, Cluster, NODES_ARE_SUPER_USERS, OPEN_WITHOUT_ACLS, allow, create_topics,
-    describe_quorum, eventually, login, look_up,
+    describe_quorum, login, look_up,
 };
 use super::listener::vote;
 
@@ -43,7 +44,8 @@ fn controllers_elect_a_leader_by_the_acls_of_their_previous_run() {
     cluster.launch(1, &[OPEN_WITHOUT_ACLS]);
     cluster.await_serving();
     let mut admin = login(cluster.0[1].broker, "admin");
-    eventually("two voters", || describe_quorum(&mut admin).is_ok_and(|it| it.voters == 2));
+    eventually(|| describe_quorum(&mut admin).map(|it| it.voters), |voters| *voters == Ok(2))
+        .unwrap();
     allow(&mut admin, "node", ClusterAction, CLUSTER);
     allow(&mut admin, "alice", Alter, CLUSTER);
     allow(&mut admin, "alice", Read, (Topic, "secret"));
@@ -55,14 +57,14 @@ fn controllers_elect_a_leader_by_the_acls_of_their_previous_run() {
     cluster.launch(0, &[OPEN_WITHOUT_ACLS]);
     assert_only_super_users_pass(&cluster);
     let [mut node, mut bob] = ["node", "bob"].map(|it| login(cluster.0[0].controller, it));
-    eventually("a response to the vote", || vote(&mut node, 0) == 0);
+    eventually(|| vote(&mut node, 0), |it| *it == 0);
     assert_eq!(vote(&mut bob, 0), ErrorCode::ClusterAuthorizationFailed.code());
     cluster.launch(1, &[]);
     cluster.await_serving();
     assert_eq!(look_up(&mut login(cluster.0[1].broker, "alice"), "secret", false).0, 0);
     for member in &cluster.0 {
         let mut alice = login(member.controller, "alice");
-        eventually("the ACLs", || describe_quorum(&mut alice).is_ok());
+        eventually(|| describe_quorum(&mut alice), Result::is_ok).unwrap();
     }
 }
 

@@ -1,17 +1,18 @@
 //! TLS, the login and the check of `Host` on the admin port.
 
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millstream::security::rustls::StreamOwned;
 use millstream::security::tls::TlsClient;
-use millstream_testing::broker::{Broker, free_address, serve_command, with_defaults};
-use millstream_testing::command::{PATIENCE, failure};
+use millstream_testing::broker::{Broker, serve_command, with_defaults};
+use millstream_testing::command::failure;
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
+use millstream_testing::waiting::eventually;
 
 use super::{client, fixture, has};
 
@@ -53,14 +54,6 @@ impl<T: Read + Write> ReadWrite for T {}
 
 fn basic(user_and_password: &str) -> String {
     format!("authorization: Basic {}", STANDARD.encode(user_and_password))
-}
-
-fn wait_for(mut condition: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !condition() {
-        assert!(begun.elapsed() < PATIENCE);
-        thread::sleep(Duration::from_millis(50));
-    }
 }
 
 #[test]
@@ -134,7 +127,7 @@ fn the_login_takes_a_token_a_password_or_a_certificate() {
     assert_eq!(with("common-name.pem").unwrap().0, 403);
     assert!(with("self-signed.pem").is_err());
     has(&get(address, None, "/status", none).unwrap().1, "use https://");
-    wait_for(|| folder.read("audit.log").contains("issuer is unknown"));
+    eventually(|| folder.read("audit.log"), |it| it.contains("issuer is unknown"));
     let logs = folder.read("audit.log") + &broker.stop_cleanly();
     has(&logs, "User:nobody");
     assert!(!logs.contains("not-it") && !logs.contains("the-toke"), "{logs}");
@@ -155,8 +148,8 @@ fn a_renewed_certificate_is_taken_and_a_bad_one_stops_only_a_start() {
     let answers = |trust| get(address, Some(&client(trust)), "/status", "host: localhost").is_ok();
     assert!(!answers(TRUST));
     fs::write(&store, "damaged").unwrap();
-    wait_for(|| broker.last_words().contains("keeps its previous"));
+    eventually(|| broker.last_words(), |it| it.contains("keeps its previous"));
     assert!(answers("truststore.location=self-signed.pem"));
     fs::copy(fixture("sec1.pem"), &store).unwrap();
-    wait_for(|| answers(TRUST));
+    eventually(|| answers(TRUST), |is_trusted| *is_trusted);
 }

@@ -3,12 +3,13 @@
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
-use millstream_testing::broker::{Broker, free_ports};
-use millstream_testing::command::{PATIENCE, binary, failure, finish, millstream};
+use millstream_testing::broker::Broker;
+use millstream_testing::command::{binary, failure, finish, millstream, signal};
 use millstream_testing::folder::{Folder, content};
-use rustix::process::{Pid, Signal, kill_process};
+use millstream_testing::ports::free_ports;
+use millstream_testing::waiting::eventually;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{fixture, has};
@@ -61,17 +62,11 @@ fn init_gives_a_secured_cluster_that_can_grow() {
     run(&folder, "secure renew --days 3");
     assert_ne!(folder.read("millstream-secure/node-2/node.pem"), old);
     has(&run(&folder, "topics list --profile admin"), "orders");
-    let begun = Instant::now();
-    loop {
-        let doctor = finish(command(&folder, "cluster doctor --profile admin"), b"").stdout;
-        let doctor = String::from_utf8(doctor).unwrap();
-        if doctor.contains("problem: a certificate expires")
-            && doctor.contains("listener CONTROLLER")
-        {
-            break;
-        }
-        assert!(begun.elapsed() < PATIENCE, "{doctor}");
-    }
+    let doctor = || finish(command(&folder, "cluster doctor --profile admin"), b"").stdout;
+    eventually(
+        || String::from_utf8(doctor()).unwrap(),
+        |it| it.contains("problem: a certificate expires") && it.contains("listener CONTROLLER"),
+    );
     let logs = second.stop_cleanly() + &first.stop_cleanly();
     let password = folder.read("millstream-secure/admin.password");
     assert!(!logs.contains(password.trim()) && !printed.contains(password.trim()));
@@ -136,6 +131,6 @@ fn a_secured_development_cluster_admits_only_its_admin() {
     assert!(lines.any(|line| line.starts_with("Ctrl-C")));
     run(&folder, "produce t --command-config millstream-dev/admin.properties");
     failure(command(&folder, &format!("topics list -b 127.0.0.1:{port} --timeout 2")));
-    kill_process(Pid::from_child(&dev), Signal::TERM).unwrap();
+    signal(&dev, Signal::TERM);
     assert!(dev.wait().unwrap().success());
 }

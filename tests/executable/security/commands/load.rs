@@ -6,16 +6,17 @@ use super::SecuredBroker;
 
 #[test]
 fn bench_and_consume_log_in_again_without_losing_a_connection() {
-    let broker = SecuredBroker::start("connections.max.reauth.ms=2000\n");
+    // Clients renew after three quarters of a session. The rest must outlast any delay of a request.
+    let broker = SecuredBroker::start("connections.max.reauth.ms=6000\n");
     let alice = broker.add_user("alice");
     broker.admin(
         "millstream topics create load slow --partitions 2
          millstream acls create --principal alice --operation read,write --topic load --topic slow",
     );
     let output = broker.succeeds(&format!(
-        "(echo one; sleep 4; echo two) | millstream produce slow --acks 0 {alice} & producer=$!
+        "(echo one; sleep 8; echo two) | millstream produce slow --acks 0 {alice} & producer=$!
          millstream consume slow --follow --max 2 {alice} > slow.txt & consumer=$!
-         millstream bench --topic load --rate 200 --record-size 20000 --warm-up 0 -d 5 --json {alice}
+         millstream bench --topic load --rate 100 --record-size 20000 --warm-up 0 -d 10 --json {alice}
          wait $producer; wait $consumer"
     ));
     assert_eq!(broker.folder.read("slow.txt"), "one\ntwo\n");

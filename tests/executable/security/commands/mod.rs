@@ -9,9 +9,10 @@ mod users;
 use std::process::{Command, Output};
 
 use millstream::security::tls::authority::{Authority, Validity};
-use millstream_testing::broker::{Broker, free_address, serve_command};
+use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::command::{binary, finish};
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
 
 /// A broker with an authorizer and a listener of each protocol. Its super user is `admin`, who has a
 /// certificate, and a password for PLAIN in the profile `admin`.

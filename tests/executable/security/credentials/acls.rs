@@ -4,8 +4,8 @@ use millstream::protocol::messages::create_acls::{AclCreation, CreateAclsRequest
 use millstream::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use millstream::protocol::messages::describe_acls::DescribeAclsRequest;
 use millstream::protocol::{Array, ErrorCode};
-use millstream_testing::broker::free_address;
 use millstream_testing::client::Client;
+use millstream_testing::ports::free_address;
 
 use super::{ANONYMOUS_IS_SUPER, AUTHORIZER, TestNode, alone_and_forwarded};
 

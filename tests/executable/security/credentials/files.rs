@@ -8,9 +8,9 @@ use millstream::protocol::Array;
 use millstream::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use millstream_testing::broker::free_address;
 use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::content;
+use millstream_testing::ports::free_address;
 
 use super::{TestNode, users};
 

@@ -9,9 +9,10 @@ mod users;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use millstream_testing::broker::{Broker, free_address, serve_command};
+use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::client::Client;
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";

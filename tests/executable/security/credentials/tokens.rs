@@ -1,6 +1,6 @@
 //! The four APIs for delegation tokens.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millstream::protocol::messages::create_acls::AclCreation;
 use millstream::protocol::messages::create_delegation_token::{
@@ -13,6 +13,7 @@ use millstream::protocol::messages::expire_delegation_token::ExpireDelegationTok
 use millstream::protocol::messages::renew_delegation_token::RenewDelegationTokenRequest;
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::Client;
+use millstream_testing::waiting::eventually;
 
 use super::{ANONYMOUS_IS_SUPER, AUTHORIZER, TestNode, acls, alone_and_forwarded};
 
@@ -154,11 +155,7 @@ fn expired_tokens_are_removed() {
         let alice = &mut node.login("alice");
         let lasting = vec![create(alice, None, None, -1).unwrap()];
         create(alice, None, None, 100).unwrap();
-        let start = Instant::now();
-        while describe(alice, None).unwrap() != lasting {
-            assert!(start.elapsed() < Duration::from_secs(20), "the expired token is still there");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        eventually(|| describe(alice, None).unwrap(), |tokens| *tokens == lasting);
     });
 }
 

@@ -4,10 +4,11 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use millstream::security::sasl::oauth::jwt::Jwt;
 use millstream_testing::folder::Folder;
+use millstream_testing::waiting::eventually;
 use serde_json::{Value, json};
 
 use super::*;
@@ -69,15 +70,6 @@ impl Provider {
     }
 }
 
-#[track_caller]
-fn eventually(condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(30));
-        thread::sleep(Duration::from_millis(10));
-    }
-}
-
 #[test]
 fn each_algorithm_is_verified_and_each_fault_has_its_cause() {
     let (folder, fixture) = (Folder::temporary(), fixture());
@@ -110,15 +102,15 @@ fn each_algorithm_is_verified_and_each_fault_has_its_cause() {
 fn a_new_key_is_fetched_early_but_unknown_keys_do_not_flood_the_provider() {
     let fixture = fixture();
     let provider = Provider::start(json!({"keys": [fixture["keys"][0]]}));
+    let start = Instant::now();
     let server = with_keys(&provider.url, "");
     let rotated = bearer(&fixture["valid"]["ES256"]);
-    let start = Instant::now();
     for _ in 0..50 {
         assert!(log_in(&server, &rotated).is_err());
     }
     assert!(provider.requests().len() as u64 <= 2 + start.elapsed().as_secs());
     provider.answer(json!({"keys": [fixture["keys"][1]]}));
-    eventually(|| log_in(&server, &rotated).is_ok());
+    eventually(|| log_in(&server, &rotated), Result::is_ok).unwrap();
     assert!(log_in(&server, &bearer(&fixture["valid"]["RS256"])).is_err());
 }
 
@@ -126,12 +118,12 @@ fn a_new_key_is_fetched_early_but_unknown_keys_do_not_flood_the_provider() {
 fn a_provider_that_is_down_neither_stops_the_start_nor_drops_keys() {
     let (provider, token) = (Provider::start(Value::Null), bearer(&fixture()["valid"]["RS256"]));
     let server = with_keys(&provider.url, "sasl.oauthbearer.jwks.endpoint.refresh.ms=20");
-    eventually(|| log_in(&server, &token).unwrap_err().1.contains("HTTP 503"));
+    eventually(|| log_in(&server, &token).unwrap_err().1, |it| it.contains("HTTP 503"));
     provider.answer(fixture());
-    eventually(|| log_in(&server, &token).is_ok());
+    eventually(|| log_in(&server, &token), Result::is_ok).unwrap();
     provider.answer(Value::Null);
     let before = provider.requests().len();
-    eventually(|| provider.requests().len() >= before + 3);
+    eventually(|| provider.requests(), |it| it.len() >= before + 3);
     assert!(log_in(&server, &token).is_ok());
 }
 
@@ -169,7 +161,7 @@ fn a_client_caches_its_token_until_near_its_end() {
     assert_has(&provider.requests()[0], "Basic aWQ6cHc=");
     assert_has(&provider.requests()[0], "grant_type=client_credentials&scope=a+b%26");
     provider.answer(json!({"access_token": "second", "expires_in": 3600}));
-    eventually(|| client.token() == Ok(Some("second".to_owned())));
+    eventually(|| client.token(), |it| *it == Ok(Some("second".to_owned()))).unwrap();
     provider.answer(Value::Null);
     assert_eq!(client.token(), Ok(Some("second".to_owned())));
     assert_eq!(provider.requests().len(), 2);

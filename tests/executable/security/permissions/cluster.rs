@@ -5,10 +5,11 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
 
-use millstream_testing::broker::{Broker, free_address, serve_command};
+use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
+use millstream_testing::waiting::eventually;
 
 use super::user::{ADMIN, PASSWORD};
 
@@ -115,10 +116,9 @@ fn start_kafka(jars: &Path, properties: &Path) -> KafkaProcess {
     let format = java(&["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]).status();
     assert!(format.unwrap().success(), "{}", output());
     let mut process = KafkaProcess(java(&["kafka.Kafka"]).spawn().unwrap());
-    let until = Instant::now() + Duration::from_secs(300);
-    while !output().contains("Kafka Server started") {
-        assert!(process.0.try_wait().unwrap().is_none() && Instant::now() < until, "{}", output());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(output, |log| {
+        assert!(process.0.try_wait().unwrap().is_none(), "{log}");
+        log.contains("Kafka Server started")
+    });
     process
 }

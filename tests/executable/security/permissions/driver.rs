@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use millstream::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use millstream::protocol::{ApiKey, ErrorCode};
+use millstream_testing::waiting::eventually;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -165,27 +165,28 @@ impl Driver {
         version: i16,
         is_good: fn(&str) -> bool,
     ) -> String {
-        let (api, until) = (case.api(), Instant::now() + Duration::from_secs(60));
-        loop {
+        let api = case.api();
+        let ask = || {
             user.send(api, version, &self.fill(&case.request));
             let response = if case.silent {
                 user.send(ApiKey::ApiVersions, 0, &Value::Null);
                 user.receive(ApiKey::ApiVersions, 0).map(|_| Value::from("open"))
             } else {
                 user.receive(api, version)
-            };
-            let Some(response) = response else { return "closed".to_owned() };
-            let outcome = self.outcome(case, &response, true).replace(&self.unique(), "$unique");
-            if is_good(&outcome) && case.until.as_ref().is_none_or(|text| outcome.contains(text)) {
-                for (name, pointer) in case.keep.iter().filter(|_| !outcome.contains('!')) {
-                    self.values
-                        .insert(format!("${name}"), response.pointer(pointer).unwrap().clone());
-                }
-                return outcome;
-            }
-            assert!(Instant::now() < until, "{} of {}: {response}", case.api, user.name);
-            std::thread::sleep(Duration::from_millis(20));
+            }?;
+            Some((self.outcome(case, &response, true).replace(&self.unique(), "$unique"), response))
+        };
+        let is_final = |(outcome, _): &(String, Value)| {
+            is_good(outcome) && case.until.as_ref().is_none_or(|text| outcome.contains(text))
+        };
+        let Some((outcome, response)) = eventually(ask, |it| it.as_ref().is_none_or(is_final))
+        else {
+            return "closed".to_owned();
+        };
+        for (name, pointer) in case.keep.iter().filter(|_| !outcome.contains('!')) {
+            self.values.insert(format!("${name}"), response.pointer(pointer).unwrap().clone());
         }
+        outcome
     }
 
     fn fill(&self, value: &Value) -> Value {

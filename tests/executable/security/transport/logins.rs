@@ -11,7 +11,7 @@ use millstream::protocol::messages::metadata::MetadataRequest;
 use millstream::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use millstream::protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use millstream::protocol::{Array, ErrorCode};
-use millstream_testing::client::{Client, Heard, frame};
+use millstream_testing::client::{BEFORE_BROKER_TIMERS, Client, Heard, frame};
 use serde_json::Value;
 
 use super::Secured;
@@ -42,6 +42,7 @@ fn describe_acls(client: &mut Client) -> i16 {
 }
 
 fn is_closed_after(client: &mut Client, bytes: &[u8]) -> bool {
+    client.set_timeout(BEFORE_BROKER_TIMERS).unwrap();
     client.send(bytes);
     client.hear() == Heard::Closed
 }
@@ -128,12 +129,12 @@ fn old_clients_log_in_with_bare_tokens() {
 #[test]
 fn a_session_ends_unless_the_same_user_authenticates_again() {
     let secured =
-        Secured::start("1", &["listener.name.sasl_plaintext.plain.connections.max.reauth.ms=1500"]);
+        Secured::start("1", &["listener.name.sasl_plaintext.plain.connections.max.reauth.ms=4000"]);
     let mut clients: Vec<Client> = (0..4).map(|_| Client::connect(secured.sasl)).collect();
     for client in &mut clients {
-        assert_eq!(log_in(client, "bob", "bob-secret"), (0, String::new(), 1500));
+        assert_eq!(log_in(client, "bob", "bob-secret"), (0, String::new(), 4000));
     }
-    std::thread::sleep(Duration::from_millis(1600));
+    std::thread::sleep(Duration::from_millis(4100));
     assert!(is_closed_after(&mut clients[0], &frame(1, &MetadataRequest::default())));
     assert_eq!(
         log_in(&mut clients[1], "alice", "alice-secret").0,

@@ -6,12 +6,13 @@ mod streams;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use millstream::security::tls::authority::{Authority, Validity};
 use millstream_testing::admin::samples;
-use millstream_testing::broker::{Broker, free_address, serve_command};
+use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::folder::Folder;
+use millstream_testing::ports::free_address;
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -74,11 +75,8 @@ impl Secured {
         samples(&self.broker.metrics().unwrap())[name]
     }
 
+    #[track_caller]
     fn await_metric(&self, name: &str, is_reached: impl Fn(f64) -> bool) {
-        let end = Instant::now() + Duration::from_secs(60);
-        while !is_reached(self.metric(name)) {
-            assert!(Instant::now() < end, "{name} is {}", self.metric(name));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        eventually(|| self.metric(name), |value| is_reached(*value));
     }
 }
