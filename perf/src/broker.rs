@@ -1,14 +1,16 @@
 //! Runs a broker as a child process and measures it through procfs.
 
+#[allow(unreachable_pub, reason = "the tests export this module")]
+#[path = "../../tests/support/ports.rs"]
+mod ports;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
-use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use millstream::client::{Cluster, Connection, OffsetAt, Patience, offsets};
@@ -20,7 +22,6 @@ use crate::Result;
 
 /// Timeout for a broker to respond or to exit.
 const PATIENCE: Duration = Duration::from_secs(120);
-const PORTS: Range<u32> = 20_000..30_000;
 /// Number of log lines shown when a broker fails to start.
 const LOG_LINES: usize = 10;
 
@@ -33,19 +34,9 @@ pub(crate) struct Broker {
     other_nodes: Vec<Broker>,
 }
 
-/// Returns an unused loopback address. The port is outside the ephemeral range: otherwise a client
-/// that connects before the broker listens could connect to itself.
-pub(crate) fn free_address() -> Result<String> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id();
-    for _ in PORTS {
-        let port = PORTS.start + (first + NEXT.fetch_add(1, Relaxed)) % PORTS.len() as u32;
-        let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() {
-            return Ok(address);
-        }
-    }
-    Err("no port is free".into())
+/// Returns an unused loopback address.
+pub(crate) fn free_address() -> String {
+    ports::free_address().to_string()
 }
 
 impl Broker {

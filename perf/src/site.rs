@@ -63,8 +63,8 @@ impl Site {
                 }
                 log_dirs.push(disk.join("data").display().to_string());
             }
-            let controller = layout.nodes.map(|_| free_address()).transpose()?;
-            site.nodes.push(Node { id, address: free_address()?, controller, directory, log_dirs });
+            let controller = layout.nodes.map(|_| free_address());
+            site.nodes.push(Node { id, address: free_address(), controller, directory, log_dirs });
         }
         Ok(site)
     }

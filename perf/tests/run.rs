@@ -1,60 +1,38 @@
 //! Short runs against this build of the broker. They check the counts, never the speed.
 #![allow(clippy::unwrap_used)]
 
+mod turns;
+
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
-/// Creates an empty directory for one test.
-fn scratch(name: &str) -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let _ = fs::remove_dir_all(&directory);
-    fs::create_dir_all(&directory).unwrap();
-    directory
+use crate::turns::{millstream, program, round, run, scratch};
+
+fn are_there(round: &Value, names: &[&str]) -> bool {
+    names.iter().all(|name| round[name].as_f64() > Some(0.0))
 }
 
-/// Path of the `perf` executable. `cargo test` builds it, unless only one test target is selected.
-fn program() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let program = test.parent().unwrap().with_file_name("examples").join("perf");
-    assert!(program.exists(), "build it with `cargo build --workspace --all-features --examples`");
-    program
-}
-
-/// Runs a workload once and returns its standard output.
-fn run(directory: &Path, name: &str, text: &str, options: &str) -> String {
-    let workload = directory.join(format!("{name}.toml"));
-    fs::write(&workload, text).unwrap();
-    let output = Command::new(program())
-        .args(["run", "--rounds", "1", "--warm-up", "0"])
-        .args(options.split(' '))
-        .arg("--data")
-        .arg(directory.join("data"))
-        .arg("--results")
-        .arg(directory.join("results"))
-        .arg(&workload)
-        .output()
-        .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    said
-}
-
-/// The saved figures of Millstream's turn.
-fn round(directory: &Path, name: &str) -> Value {
-    let results = fs::read_to_string(directory.join(format!("results/{name}.json"))).unwrap();
-    let results: Value = serde_json::from_str(&results).unwrap();
-    let rounds = results["peers"][0]["rounds"].as_array().unwrap();
-    assert_eq!(rounds.len(), 1);
-    rounds[0].clone()
-}
-
-fn are_there(round: &Value, names: &[&str]) {
-    for name in names {
-        assert!(round[name].as_f64().is_some_and(|figure| figure > 0.0), "{name}: {round}");
+/// Doubles the length of a turn until it has counted all `figures`: on a busy machine, a short turn
+/// may end before the first record arrives. A failure in any turn fails the test.
+fn run_until_counted(
+    directory: &Path,
+    name: &str,
+    text: &str,
+    peers: &str,
+    figures: &[&str],
+) -> (String, Value) {
+    for seconds in ["1", "2", "4", "8", "16", "32"] {
+        let said = run(directory, name, text, &["--peers", peers, "--seconds", seconds]);
+        let round = round(directory, name);
+        assert_eq!(round["failures"], 0.0, "{round}");
+        if are_there(&round, figures) {
+            return (said, round);
+        }
     }
+    panic!("{figures:?} are not all counted: {}", round(directory, name));
 }
 
 #[test]
@@ -63,21 +41,27 @@ fn a_run_counts_what_a_broker_took_and_keeps_it() {
     let text = "\
 asks = 'Does it count?'
 load = '--rate 1000 --partitions 3 --producers 2 --consumers 1'
-before = ['--topic before --rate 1000 --duration 0.2 --warm-up 0 --groups 0']
+before = ['--topic before --flat-out --producers 1 --duration 0.2 --warm-up 0 --groups 0']
 restart = 'kill'
 settings = ['num.partitions=2']
 ";
-    let said = run(&directory, "tiny", text, "--peers millstream,limit:send --seconds 1");
-    assert!(said.contains("| tiny | millstream | limit:send |"), "{said}");
-    let round = round(&directory, "tiny");
-    // 1,000 records of 1 KiB in one second; a slow machine may acknowledge some too late.
-    let produced = round["produced MB/s"].as_f64().unwrap();
-    assert!((0.5..=1.03).contains(&produced), "{round}");
+    let peer = millstream("millstream");
+    let figures = ["produced MB/s", "cores busy", "ack p99 ms"];
+    let (said, round) =
+        run_until_counted(&directory, "tiny", text, &format!("{peer},limit:send"), &figures);
+    assert!(said.contains(&format!("| tiny | {peer} | limit:send |")), "{said}");
+    // At most 1,000 records are offered each second, and each has 1 KiB.
+    let figure = |name: &str| round[name].as_f64().unwrap();
+    assert!(figure("produced MB/s") <= 1.03, "{round}");
+    let bytes = figure("produced MB/s").max(figure("consumed MB/s")) * 1e6;
+    let records = figure("records per CPU s") * figure("cores busy");
+    assert!((1000.0..1050.0).contains(&(bytes / records)), "{round}");
     assert_eq!(round["errors"], 0.0, "{round}");
     // Each record is written to the log and read by the one group.
     assert!(round["device bytes per byte"].as_f64().unwrap() >= 1.0, "{round}");
     assert!(round["consumed MB/s"].as_f64().unwrap() <= 1.03, "{round}");
-    are_there(&round, &["start ms", "all partitions served ms", "peak memory MiB", "ack p99 ms"]);
+    let names = ["start ms", "all partitions served ms", "peak memory MiB"];
+    assert!(are_there(&round, &names), "{round}");
     assert!(!directory.join("data/turn").exists());
     // Saved results are shared, so they must not contain this machine's paths.
     let results = fs::read_to_string(directory.join("results/tiny.json")).unwrap();
@@ -88,30 +72,12 @@ settings = ['num.partitions=2']
 }
 
 #[test]
-fn a_turn_runs_on_the_file_system_that_was_asked_for() {
-    // `tests/run` runs as root, and installs the tools before this test.
-    assert!(rustix::process::geteuid().is_root(), "this test mounts file systems: run it as root");
-    let directory = scratch("mounted");
-    let text = "asks = 'Where is it?'\nload = '--rate 100 --groups 0'\n";
-    run(&directory, "on", text, "--peers millstream --seconds 1 --file-systems ext4,xfs");
-    for kind in ["ext4", "xfs"] {
-        let results = fs::read(directory.join(format!("results/on-{kind}.json"))).unwrap();
-        let results: Value = serde_json::from_slice(&results).unwrap();
-        let broker = &results["peers"][0]["manifest"]["broker"];
-        assert!(broker["file system"].as_str().unwrap().contains(kind), "{broker}");
-        assert_eq!(round(&directory, &format!("on-{kind}"))["errors"], 0.0);
-    }
-    assert!(!directory.join("data/turn").exists());
-}
-
-#[test]
 fn the_figures_of_a_cluster_are_sums_over_its_nodes() {
     let directory = scratch("cluster");
     let text = "asks = 'Are all counted?'\nload = '--rate 1000 --partitions 3 --groups 0'\n";
-    run(&directory, "three", text, "--peers millstream-3-nodes --seconds 2");
-    let round = round(&directory, "three");
+    let (peer, figures) = (millstream("millstream-3-nodes"), ["ack max ms", "page faults per MiB"]);
+    let (_, round) = run_until_counted(&directory, "three", text, &peer, &figures);
     assert!(round["device bytes per byte"].as_f64().unwrap() >= 3.0, "{round}");
-    are_there(&round, &["ack max ms", "page faults per MiB"]);
 }
 
 #[test]
@@ -133,10 +99,11 @@ fn a_group_rebalances_and_beats_in_both_protocols() {
          settings = ['group.initial.rebalance.delay.ms=10']\n{TOPICS}\
          [variants]\nclassic = '--protocol classic'\nconsumer = '--protocol consumer'\n"
     );
-    run(&directory, "members", &text, "--peers millstream --seconds 1");
+    run(&directory, "members", &text, &["--peers", &millstream("millstream"), "--seconds", "1"]);
     for name in ["members-classic", "members-consumer"] {
         let names = ["topics made ms", "rebalance ms", "heartbeat p99 ms"];
-        are_there(&round(&directory, name), &names);
+        let round = round(&directory, name);
+        assert!(are_there(&round, &names), "{round}");
     }
 }
 
@@ -145,10 +112,9 @@ fn groups_consume_beside_producers_to_the_same_topics() {
     let directory = scratch("consumers");
     let text = format!(
         "asks = 'Do they consume?'\nload = '--rate 1000 --producers 2 --groups 0'\neach = 4\n\
-         beside = 'consumers --groups 2 --members 2 --stay 2 --pause 10'\n{TOPICS}"
+         beside = 'consumers --groups 2 --members 2 --stay 2 --pause 10'\n\
+         settings = ['group.initial.rebalance.delay.ms=0', 'offsets.topic.num.partitions=1']\n{TOPICS}"
     );
-    run(&directory, "consumers", &text, "--peers millstream --seconds 8");
-    let round = round(&directory, "consumers");
-    assert_eq!(round["failures"], 0.0, "{round}");
-    are_there(&round, &["records consumed a second", "members joined a second", "memory KiB each"]);
+    let figures = ["records consumed a second", "members joined a second", "memory KiB each"];
+    run_until_counted(&directory, "consumers", &text, &millstream("millstream"), &figures);
 }

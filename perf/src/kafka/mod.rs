@@ -81,7 +81,7 @@ pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Res
 }
 
 fn properties_text(directory: &Path, address: &str, settings: &[String]) -> Result<String> {
-    let controller = free_address()?;
+    let controller = free_address();
     Ok(format!(
         "\
 process.roles=broker,controller
