@@ -146,7 +146,9 @@ impl Node {
         let output = finish(self.command(&arguments), input);
         let summary = String::from_utf8_lossy(&output.stderr).into_owned();
         succeeded(&arguments, output);
-        summary.split(" in ").next().unwrap().to_owned()
+        // Notices about a slow broker may precede the summary.
+        let line = summary.lines().last().unwrap_or_default();
+        line.split(" in ").next().unwrap().to_owned()
     }
 }
 

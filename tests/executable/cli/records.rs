@@ -255,7 +255,7 @@ fn the_package_index_is_produced_by_one_line() {
     command.args(["-c", &line]).env("PATH", path);
     let output = finish(command, b"");
     let summary = String::from_utf8(output.stderr).unwrap();
-    assert!(summary.starts_with("produced 3 records, "), "{summary}");
+    assert!(summary.contains("produced 3 records, "), "{summary}");
     let keys = broker.run(&["consume", "packages", "--format", "%k\n"]);
     assert_eq!(String::from_utf8(keys).unwrap(), "0ad\nzsh\napt\n");
     let whole = broker.run(&["consume", "packages", "--separator", "\\n\\n"]);
@@ -291,7 +291,7 @@ fn a_killed_broker_costs_no_record_and_doubles_none() {
     let output = child.wait_with_output().unwrap();
     let summary = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{summary}");
-    assert!(summary.starts_with(&format!("produced {RECORDS} records")), "{summary}");
+    assert!(summary.contains(&format!("produced {RECORDS} records")), "{summary}");
     let consumed = String::from_utf8(broker.run(&["consume", "t"])).unwrap();
     assert_eq!(consumed.lines().count(), RECORDS);
     assert!(consumed == expected);
