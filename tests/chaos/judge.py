@@ -11,9 +11,11 @@ import users
 from broker import BINARY
 from clients import Failed
 from cluster import METADATA_TOPIC, say
+from nodes import KafkaNode
 
-LIGHT = ("--rate", "100")
-SHARED = (*LIGHT, "--share-consumers", "2")
+# Records a second. Each is a request of its own, which is far more expensive in a JVM that has just started.
+RATE, RATE_BESIDE_KAFKA = "100", "30"
+SHARED = ("--share-consumers", "2")
 SHARED_SETTINGS = {
     "share.coordinator.state.topic.num.partitions": 3,
     "group.share.min.heartbeat.interval.ms": 500, "group.share.heartbeat.interval.ms": 500,
@@ -41,6 +43,8 @@ class Verifier:
             BINARY, "verify", "--bootstrap", ",".join([cluster.bootstrap, *cluster.later_brokers]), "--topic", topic,
             "--journal", self.journal, "--duration", "86400", "--timeout", "300", *options,
         ]
+        if "--rate" not in options:
+            command += ["--rate", RATE_BESIDE_KAFKA if KafkaNode in map(type, cluster.nodes.values()) else RATE]
         with open(self.output, "wb") as output:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         cluster.wait(f"verify to write to {topic}", self.acknowledged)
@@ -60,14 +64,14 @@ class Verifier:
 class Traffic:
     """Idempotent and transactional producers, consumers and a group, all checked by `millstream verify`."""
 
-    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", load=LIGHT, login=None):
+    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", load=(), login=None):
         self.cluster, self.verifiers = cluster, []
         login = login or cluster.protection and users.application(cluster)
         producers = len(assignment)
         runs = {f"verified{suffix}": ["--producers", str(producers), *load]}
         # A transactional producer writes to two partitions.
         pairs = str((producers + 1) // 2)
-        runs[f"transacted{suffix}"] = ["--producers", pairs, "--transactions", "--members", "0", *LIGHT]
+        runs[f"transacted{suffix}"] = ["--producers", pairs, "--transactions", "--members", "0"]
         self.topics = list(runs)
         for topic, options in runs.items():
             admin.create(cluster, topic, assignment, {"segment.bytes": 1 << 20})

@@ -81,7 +81,8 @@ def absent_coordinator(cluster):
     expect("hanging transactions", json.loads(cluster.run("transactions", "list", "--hanging", "--json")), [])
     with faults.stopped(cluster, coordinator):
         for command in ("list --hanging", "abort --partition 0 --start-offset 0"):
-            message = cluster.refusal("transactions", *command.split(), "--topic", "events", "--timeout", 2)
+            # The command waits this long for the coordinator, but also has to connect within that time.
+            message = cluster.refusal("transactions", *command.split(), "--topic", "events", "--timeout", 15)
             if "has no coordinator" not in message:
                 raise Failed(f"`{command}` says: {message}")
     commit(producer)

@@ -61,7 +61,8 @@ def check_admin_port(node):
 @case("chaos")
 def objectives(cluster):
     """A slow disk, a slow follower and a quota each miss an objective, and `slo` names the cause."""
-    cluster.settings |= PATIENT
+    # A stall during a checkpoint would count as the cause `checkpoint`.
+    cluster.settings |= PATIENT | {"checkpoint.interval.ms": 3_600_000}
     first, second = cluster.add(1, controllers=[1]), cluster.add(2, "broker", controllers=[1])
     disk = VolatileDisk(cluster, second)
     cluster.start(first, second)
