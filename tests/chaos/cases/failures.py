@@ -267,7 +267,8 @@ def power_cuts(cluster, rounds=2):
     """The active controller loses power, and then all nodes at once, right after a metadata change."""
     disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
     cluster.start(*disks)
-    traffic = Traffic(cluster)
+    # A higher rate makes it likelier that a cut meets unflushed writes.
+    traffic = Traffic(cluster, load=("--rate", "500"))
     for number in range(rounds):
         controller = cluster.controller()
         cut_power(cluster, {controller: disks[controller]})
