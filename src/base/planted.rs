@@ -20,6 +20,10 @@ macro_rules! bugs {
 bugs! {
     /// Acknowledges a batch that is durable locally but not yet replicated.
     AcknowledgeUnreplicated,
+    /// Keeps a connection of the quorum after its address has come to stand for another node.
+    QuorumKeepsWrongPeer,
+    /// Refuses a producer for good without proof that this coordinator still leads.
+    RefuseWhileDeposed,
     /// Acknowledges the retry of a batch that is not yet replicated.
     AnswerDuplicateUnreplicated,
     /// Lets reads go past the high watermark, up to the locally durable end.

@@ -20,6 +20,7 @@ pub use self::names::NameLookup;
 pub use self::versions::ServedVersions;
 use crate::config::{ClusterSettings, SecurityProtocol};
 use crate::connection::Outbox;
+use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
 use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
 
@@ -180,8 +181,12 @@ impl Peers {
     ) {
         let mut found = self.find(lane, &to.address);
         // Several nodes can share one address. If the open connection was made for a different
-        // node, close it and connect again.
-        let is_other = |it: &Channel| !lane.names_addressee() && it.peer.identity != to.identity;
+        // node, close it and connect again. The quorum keeps a connection that it made for no
+        // particular node: that one is unchecked, and so ends when its name moves.
+        let is_other = |it: &Channel| {
+            let is_for_any = it.peer.identity.is_none() || planted(Bug::QuorumKeepsWrongPeer);
+            it.peer.identity != to.identity && !(lane.names_addressee() && is_for_any)
+        };
         // A new connection takes the place of a re-authentication.
         let is_aged = |it: &Channel| it.renew_at.is_some_and(|at| at <= now) && it.pending() == 0;
         if let Some(other) =

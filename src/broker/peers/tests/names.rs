@@ -80,8 +80,12 @@ impl Network {
     }
 
     fn begin(&mut self, lane: Lane) {
+        self.begin_expecting(lane, 3);
+    }
+
+    fn begin_expecting(&mut self, lane: Lane, node: i32) {
         let identity =
-            PeerIdentity { cluster: ClusterId::parse(CLUSTER).unwrap(), node: NodeId::new(3) };
+            PeerIdentity { cluster: ClusterId::parse(CLUSTER).unwrap(), node: NodeId::new(node) };
         let to = Peer { address: address("three"), identity: Some(identity), protocol: None };
         let call = Call::new(0..=0, &HeartbeatRequest::default());
         self.peers.call(self.now, lane, to, call, SECOND, 0);
@@ -250,6 +254,23 @@ fn a_call_of_the_quorum_is_sent_to_another_node_but_leaves_no_connection() {
     network.resolve(&[2, 3]);
     assert_eq!((network.call(Lane::Quorum(0)), network.sockets.len()), (vec![Ok(2)], 0));
     assert_eq!((network.call(Lane::Quorum(0)), network.sockets.len()), (vec![Ok(3)], 1));
+}
+
+/// A wrong record leads the name of node 3 to the leader, node 2, and the quorum follows it there.
+/// Then the record is corrected, and node 3 becomes the leader.
+#[test]
+fn the_quorum_reconnects_when_it_expects_another_node_at_a_name() {
+    let answering = |bug| {
+        crate::planted::plant(bug);
+        let mut network = Network::new(&[(2, Host::Millstream(2)), (3, Host::Millstream(3))]);
+        network.resolve(&[2]);
+        network.begin_expecting(Lane::Quorum(0), 2);
+        assert_eq!(network.results(), [Ok(2)]);
+        network.resolve(&[3]);
+        network.call(Lane::Quorum(0))
+    };
+    assert_eq!(answering(Some(Bug::QuorumKeepsWrongPeer)), [Ok(2)]);
+    assert_eq!(answering(None), [Ok(3)]);
 }
 
 #[test]
