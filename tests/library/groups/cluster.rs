@@ -9,11 +9,13 @@ pub struct Cluster {
     pub image: Arc<Image>,
     /// Number of topics ever created; each topic's id is its sequence number.
     created: u64,
+    /// The number of replicas of new partitions.
+    pub replicas: i32,
 }
 
 impl Cluster {
     pub fn new() -> Self {
-        Self { image: Arc::new(Image::new(Uuid::ZERO)), created: 0 }
+        Self { image: Arc::new(Image::new(Uuid::ZERO)), created: 0, replicas: 1 }
     }
 
     /// Creates a topic or adds partitions to it. Returns whether the topic is new.
@@ -31,7 +33,7 @@ impl Cluster {
             topic: id,
             partition: PartitionIndex::new(index),
             state: PartitionState {
-                replicas: vec![NodeId::new(1)],
+                replicas: (1..=self.replicas).map(NodeId::new).collect(),
                 in_sync_replicas: vec![NodeId::new(1)],
                 leader: NodeId::new(1),
                 leader_epoch: LeaderEpoch::new(0),

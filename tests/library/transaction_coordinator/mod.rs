@@ -1,6 +1,7 @@
 //! Tests of the transaction coordinator's state machine: its responses, records and markers, and
 //! their order.
 
+mod deposed;
 mod host;
 
 use std::sync::Arc;

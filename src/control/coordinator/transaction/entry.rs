@@ -21,7 +21,7 @@ use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition};
 const BUSY_WAIT: Duration = Duration::from_secs(1);
 /// Maximum time that a response waits for the state change that it reports to be committed to the
 /// log.
-const COMMIT_WAIT: Duration = Duration::from_secs(5);
+pub(super) const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// Delay before retrying a failed append or marker write. It doubles with each further failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_DOUBLINGS_MAX: u8 = 5;

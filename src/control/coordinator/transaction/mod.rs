@@ -9,6 +9,7 @@
 mod entry;
 mod listing;
 mod metadata;
+mod refusals;
 mod request;
 mod shortage;
 mod transitions;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use self::entry::{TransactionEntry, TransactionTurn};
 use self::listing::TransactionListing;
+use self::refusals::{HeldRefusals, PROOF};
 use self::shortage::ShortageState;
 use super::{AppendFailure, AppendId, CoordinatorRecord, ReplyId, TransactionalProducer};
 use crate::config::TransactionSettings;
@@ -156,6 +158,7 @@ pub struct Transactions {
     appends: BTreeMap<AppendId, (Arc<str>, u64)>,
     next_append: u64,
     listings: VecDeque<TransactionListing>,
+    refusals: HeldRefusals,
     census: TransactionCensus,
     shortage: ShortageState,
 }
@@ -175,6 +178,7 @@ impl Transactions {
             appends: BTreeMap::new(),
             next_append: 0,
             listings: VecDeque::new(),
+            refusals: HeldRefusals::default(),
             census: TransactionCensus::default(),
             shortage: ShortageState::default(),
         }
@@ -233,10 +237,11 @@ impl Transactions {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let (deadline, census) = (entry.deadline(), TransactionCensus::of(entry));
         let has_memory = self.census.memory_bytes < self.memory_bytes_max;
-        let (settings, image) = (&self.settings, &*self.image);
+        let (settings, image, first_effect) = (&self.settings, &*self.image, out.len());
         let mut turn = TransactionTurn { now, settings, image, has_memory, out };
         input(entry, &mut turn);
         entry.advance(&mut turn);
+        self.refusals.hold(now.instant, image, out, first_effect);
         self.census.replace(census, TransactionCensus::of(entry));
         let next = entry.deadline().filter(|_| !entry.is_vacant());
         if next != deadline {
@@ -258,7 +263,9 @@ impl Transactions {
         out: &mut Vec<TransactionEffect>,
     ) {
         if let Err(error) = self.serve(now, request, reply, out) {
+            let first_effect = out.len();
             out.push(TransactionEffect::refusal(reply, error));
+            self.refusals.hold(now.instant, &self.image, out, first_effect);
         }
     }
 
@@ -319,13 +326,17 @@ impl Transactions {
         result: Result<(), AppendFailure>,
         out: &mut Vec<TransactionEffect>,
     ) {
+        let result = result.map_err(|failure| match failure {
+            AppendFailure::NotLeader => TransactionError::NotCoordinator,
+            _ => TransactionError::Unavailable,
+        });
+        if append == PROOF {
+            return self.refusals.proved(result, out);
+        }
         let (id, revision) = self.appends.remove(&append).expect("each append ends once");
         self.update(now, &id, out, |entry, turn| match result {
             Ok(()) => entry.committed(revision, turn.out),
-            Err(AppendFailure::NotLeader) => {
-                entry.append_failed(turn, TransactionError::NotCoordinator);
-            }
-            Err(_) => entry.append_failed(turn, TransactionError::Unavailable),
+            Err(error) => entry.append_failed(turn, error),
         });
     }
 
@@ -364,13 +375,14 @@ impl Transactions {
         if !self.listings.is_empty() {
             return Some(Instant::new(0));
         }
-        self.deadlines.first().map(|(at, _)| *at)
+        self.deadlines.first().map(|(at, _)| *at).into_iter().chain(self.refusals.deadline()).min()
     }
 
     /// Appends the states that have changed, aborts transactions that have timed out, expires idle
     /// ids, and refuses requests that have waited too long.
     pub fn tick(&mut self, now: Now, out: &mut Vec<TransactionEffect>) {
         self.continue_listing(out);
+        self.refusals.tick(now.instant, out);
         let level = self.image.features.get(TRANSACTION_VERSION).copied().unwrap_or(0);
         for _ in 0..TICKS_PER_TURN {
             let due = self.deadlines.first().filter(|(at, _)| *at <= now.instant);
@@ -402,6 +414,7 @@ impl Transactions {
     /// and markers in flight need not be reported any more.
     pub fn unload(self, out: &mut Vec<TransactionEffect>) {
         let waiting = self.entries.values().flat_map(|entry| entry.waiting());
+        let waiting = waiting.chain(self.refusals.waiting());
         let waiting = waiting.chain(self.listings.iter().map(|listing| listing.reply));
         out.extend(
             waiting.map(|it| TransactionEffect::refusal(it, TransactionError::NotCoordinator)),
