@@ -3,20 +3,18 @@
 
 use core::time::Duration;
 
-use super::FIRST_CLUSTER_SEED;
 use super::model::CLUSTER_PACE;
-use super::world::FIRST_REPLICATED_SEED;
 use crate::balance::{BalanceConfig, ThreadTimes, TransferOrder, WHOLE};
+use crate::plan::{Feature, Plan, RunKind};
 use crate::prng::Prng;
 use crate::shard::Shard;
 use crate::types::{Instant, ShardId};
 
 /// Draws the configuration for balancing load between shards, or `None` if this run does not
-/// balance. Uses its own random generator. Runs with simulated replicas never balance: those
-/// replicas always contact a partition's initial shard and would not follow a move.
-pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
-    let mut prng = Prng::new(seed ^ 0xba1a);
-    let pace = if seed >= FIRST_CLUSTER_SEED { CLUSTER_PACE } else { 1 };
+/// balance.
+pub(super) fn config(plan: Plan) -> Option<BalanceConfig> {
+    let mut prng = Prng::new(plan.seed ^ 0xba1a);
+    let pace = if plan.kind() == RunKind::Cluster { CLUSTER_PACE } else { 1 };
     let interval = Duration::from_millis(pace << prng.below(2));
     let config = BalanceConfig {
         interval,
@@ -24,8 +22,7 @@ pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
         partitions_max: 1 + prng.below(3) as usize,
         votes_min: 1 + prng.below(8) as u16,
     };
-    let has_replicas = (FIRST_REPLICATED_SEED..FIRST_CLUSTER_SEED).contains(&seed);
-    (prng.below(100) >= 50 && !has_replicas).then_some(config)
+    plan.has(Feature::Transfers).then_some(config)
 }
 
 #[derive(Clone, Copy, Debug, Default)]

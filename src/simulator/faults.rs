@@ -96,7 +96,7 @@ pub struct Planned {
 }
 
 /// The faults of a seed.
-pub fn plan(prng: &mut Prng, count: u32) -> Vec<Planned> {
+pub(super) fn draw(prng: &mut Prng, count: u32) -> Vec<Planned> {
     let mut stopping = false;
     (0..count)
         .map(|_| {

@@ -10,6 +10,7 @@ mod cluster;
 mod disks;
 mod faults;
 mod model;
+mod plan;
 mod report;
 mod security;
 mod settings;
@@ -27,30 +28,30 @@ use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
-    ClusterCounts, ClusterFault, ClusterFaultKind, FIRST_CLUSTER_SEED, Narrator, balances_replicas,
-    cluster_faults, is_tiered, run_cluster,
+    ClusterCounts, ClusterFault, ClusterFaultKind, Narrator, cluster_faults, run_cluster,
 };
-pub use faults::{Fault, Planned, plan};
+pub use faults::{Fault, Planned};
+pub use plan::{Feature, Plan, RunKind};
 pub use report::{Phase, RunReport, Violation};
-pub use security::{SecurityCounts, is_secured};
-pub use settings::{has_several_disks, has_transactions};
-pub use shares::{ShareCounts, has_share_groups};
+pub use security::SecurityCounts;
+pub use shares::ShareCounts;
 pub use transactions::TransactionCounts;
-pub use world::{FIRST_REPLICATED_SEED, RunConfig};
+pub use world::RunConfig;
 
 use crate::prng::Prng;
 
-pub fn config_of(seed: u64, faults: u32) -> RunConfig {
-    let mut prng = Prng::new(seed ^ 0x5eed);
-    let faults = plan(&mut prng, faults);
+pub fn config_of(plan: Plan, faults: u32) -> RunConfig {
+    let mut prng = Prng::new(plan.seed ^ 0x5eed);
+    let faults = faults::draw(&mut prng, faults);
     let (producers, consumers) = (1 + prng.below(4) as u32, 1 + prng.below(2) as u32);
-    if has_transactions(seed) {
+    if plan.has(Feature::Transactions) {
         // With `ack.durability=memory`, power cuts may lose non-transactional records and fail the
         // checks. Such runs therefore get no non-transactional producers or consumers.
-        let plain = u32::from(!settings::acknowledges_from_memory(seed));
-        return RunConfig { seed, faults, producers: producers % 2 * plain, consumers: plain };
+        let plain = u32::from(!plan.has(Feature::MemoryAcks));
+        let producers = if plan.has(Feature::ProducerExpiry) { 0 } else { producers % 2 * plain };
+        return RunConfig { plan, faults, producers, consumers: plain };
     }
-    RunConfig { seed, faults, producers, consumers }
+    RunConfig { plan, faults, producers, consumers }
 }
 
 /// Runs a single-node simulation to its end.

@@ -22,7 +22,7 @@ pub enum Phase {
 
 const PHASES: [&str; 3] = ["starting", "serving", "stopping"];
 
-/// The counters of one or more runs.
+/// The counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunReport {
     /// Batches acknowledged.
@@ -103,6 +103,7 @@ impl RunReport {
     /// The named counters that must be nonzero after a large number of runs.
     pub fn counters(&self) -> Vec<(String, u64)> {
         let mut counters: Vec<(String, u64)> = [
+            ("events", self.events),
             ("batches", self.batches),
             ("offsets committed", self.commits),
             ("members away", self.absences),
@@ -146,42 +147,6 @@ impl RunReport {
         counters.extend(self.security.named());
         counters.extend(self.shares.named());
         counters
-    }
-
-    /// Adds another run's counts. The combined trace hash does not depend on the order of runs.
-    pub fn add(&mut self, other: &Self) {
-        self.batches += other.batches;
-        self.commits += other.commits;
-        self.absences += other.absences;
-        self.resets += other.resets;
-        self.cuts += other.cuts;
-        self.cuts_in_commit += other.cuts_in_commit;
-        self.truncations += other.truncations;
-        self.cuts_in_truncation += other.cuts_in_truncation;
-        self.fail_stops += other.fail_stops;
-        self.foreign_indexes += other.foreign_indexes;
-        self.foreign_segments += other.foreign_segments;
-        self.damaged_snapshots += other.damaged_snapshots;
-        self.compacted += other.compacted;
-        self.moved += other.moved;
-        self.partition_transfers += other.partition_transfers;
-        self.replica_transfers += other.replica_transfers;
-        self.connection_transfers += other.connection_transfers;
-        self.expired += other.expired;
-        self.removed += other.removed;
-        self.full_starts += other.full_starts;
-        self.refused_starts += other.refused_starts;
-        self.offline += other.offline;
-        self.events += other.events;
-        for (own, others) in self.happened.iter_mut().flatten().zip(other.happened.as_flattened()) {
-            *own += others;
-        }
-        self.transactions.add(&other.transactions);
-        self.cluster.add(&other.cluster);
-        self.security.add(&other.security);
-        self.shares.add(&other.shares);
-        self.disk.add(&other.disk);
-        self.trace = self.trace.wrapping_add(other.trace);
     }
 }
 

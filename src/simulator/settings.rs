@@ -1,21 +1,22 @@
-//! The settings of a run, derived from its seed. Most choices have their own random generator, so
+//! The settings of a run, derived from its plan. Most choices have their own random generator, so
 //! that adding one does not change the others for an existing seed.
 
 use super::client::SESSION_MILLIS;
 use super::model::Cleanup;
 use crate::config::{BrokerSettings, Machine, Sources};
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
 
 /// The cleanup policy of a run, and the broker settings for it.
-pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
-    let mut prng = Prng::new(seed ^ 0xc1ea);
-    let cleanup = match prng.below(10) {
-        0..4 => Cleanup::Nothing,
-        4 => Cleanup::Retention,
-        5 => Cleanup::Deletion,
-        6..8 => Cleanup::Compaction,
-        8 => Cleanup::CompactionAndExpiry,
-        _ => Cleanup::CompactionAndDeletion,
+pub(super) fn cleanup(plan: Plan) -> (Cleanup, Vec<String>) {
+    let mut prng = plan.details(0xc1ea);
+    let cleanup = match (plan.has(Feature::Compaction), plan.has(Feature::Deletion)) {
+        _ if plan.has(Feature::Retention) => Cleanup::Retention,
+        _ if plan.has(Feature::TombstoneExpiry) => Cleanup::CompactionAndExpiry,
+        (false, false) => Cleanup::Nothing,
+        (false, true) => Cleanup::Deletion,
+        (true, false) => Cleanup::Compaction,
+        (true, true) => Cleanup::CompactionAndDeletion,
     };
     let settings = match cleanup {
         Cleanup::Nothing | Cleanup::Deletion => Vec::new(),
@@ -43,11 +44,10 @@ pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
 }
 
 /// Returns the group members of a run and the broker settings that they need. Each member is a pair
-/// of its group id and whether it uses the classic protocol. Most runs have no members, including
-/// all runs that move log start offsets.
-pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>, Vec<String>) {
-    let mut prng = Prng::new(seed ^ 0x3e3b);
-    if cleanup.moves_starts() || loses_memory(seed) || prng.below(5) >= 2 {
+/// of its group id and whether it uses the classic protocol.
+pub(super) fn members(plan: Plan) -> (Vec<(&'static str, bool)>, Vec<String>) {
+    let mut prng = plan.details(0x3e3b);
+    if !plan.has(Feature::Groups) {
         return (Vec::new(), Vec::new());
     }
     let mut members = Vec::new();
@@ -70,80 +70,48 @@ pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>
     (members, settings.to_vec())
 }
 
-/// Whether a run has transactional clients.
-pub fn has_transactions(seed: u64) -> bool {
-    matches!(seed % 10, 0 | 3 | 7)
-}
-
-/// Whether partitions expire the state of idle producers quickly. Always false in runs with
-/// non-transactional producers: once their state has expired, their retries would be appended as
-/// duplicates.
-fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
-    plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
-}
-
 /// The settings for a run's durability and transactions.
-pub(super) fn modes(seed: u64, plain_producers: u32) -> impl Iterator<Item = String> {
+pub(super) fn modes(plan: Plan) -> impl Iterator<Item = String> {
     let mut settings = Vec::new();
-    if acknowledges_from_memory(seed) {
+    if plan.has(Feature::MemoryAcks) {
         settings.push("ack.durability=memory");
     }
-    if has_transactions(seed) {
+    if plan.has(Feature::Transactions) {
         settings.extend([
             "offsets.topic.num.partitions=2",
             "transaction.state.log.num.partitions=2",
             "transaction.abort.timed.out.transaction.cleanup.interval.ms=10",
         ]);
     }
-    if forgets_producers(seed, plain_producers) {
+    if plan.has(Feature::ProducerExpiry) {
         settings.push("producer.id.expiration.ms=20");
     }
     settings.into_iter().map(str::to_owned)
 }
 
 /// The log directories of a run, each on its own disk. Most runs have one.
-pub(super) fn directories(seed: u64) -> Vec<String> {
-    let count = match Prng::new(seed ^ 0xd15c).below(10) {
-        0..6 => 1,
-        6..8 => 2,
+pub(super) fn directories(plan: Plan) -> Vec<String> {
+    let count = match Prng::new(plan.seed ^ 0xd15c).below(10) {
+        _ if !plan.has(Feature::SeveralDisks) => 1,
+        3..8 => 2,
         _ => 3,
     };
     ["/data", "/b", "/c"].iter().take(count).map(|path| (*path).to_owned()).collect()
 }
 
-/// Whether a run of a single broker has several log directories.
-pub fn has_several_disks(seed: u64) -> bool {
-    directories(seed).len() > 1
-}
-
-/// Whether the disks of a run are copy-on-write.
-pub(super) fn copies_on_write(seed: u64) -> bool {
-    Prng::new(seed ^ 0xc095).percent(20)
-}
-
-/// Whether the wall clock jumps during a run.
-pub(super) fn sets_clock(seed: u64) -> bool {
-    Prng::new(seed ^ 0xc10c).percent(20)
-}
-
-/// Whether a run uses `ack.durability=memory`.
-pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
-    Prng::new(seed ^ 0xac4e).percent(10)
-}
-
 /// Whether a run combines `ack.durability=memory` with power cuts and kills. All records of such a
 /// run are transactional.
-pub(super) fn loses_memory(seed: u64) -> bool {
-    acknowledges_from_memory(seed) && has_transactions(seed)
+pub(super) fn loses_memory(plan: Plan) -> bool {
+    plan.has(Feature::MemoryAcks) && plan.has(Feature::Transactions)
 }
 
 /// The `compression.type` of all topics; `None` in most runs. If set, producers also check with
 /// ListOffsets that their writes are visible.
-pub(super) fn compression(seed: u64) -> Option<&'static str> {
-    let mut prng = Prng::new(seed ^ 0xc0de);
+pub(super) fn compression(plan: Plan) -> Option<&'static str> {
+    let mut prng = plan.details(0xc0de);
     // Not zstd, which the broker refuses for old request versions.
     let codecs = ["gzip", "snappy", "lz4", "uncompressed"];
-    prng.percent(20).then(|| codecs[prng.below(codecs.len() as u64) as usize])
+    plan.has(Feature::Recompression).then(|| codecs[prng.below(codecs.len() as u64) as usize])
 }
 
 /// Broker settings with limits so small that runs reach them often.

@@ -113,14 +113,4 @@ impl TransactionCounts {
             ("producer ids exhausted", self.exhausted),
         ]
     }
-
-    pub(super) fn add(&mut self, other: &Self) {
-        self.committed += other.committed;
-        self.aborted += other.aborted;
-        self.fenced += other.fenced;
-        self.delayed += other.delayed;
-        self.copied += other.copied;
-        self.unstable += other.unstable;
-        self.exhausted += other.exhausted;
-    }
 }

@@ -1,75 +1,139 @@
-//! Runs the simulator: many seeds, a single seed, or a search for a planted bug.
-//!
-//! ```text
-//! tests/simulate --seeds 1000 [--from 5000]     many seeds; a failing one is shrunk
-//! tests/simulate --seed 7 [--faults 3,9]        one seed, with only these of its faults
-//! tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
-//! tests/simulate --seeds 1000 --share           only those of them with share groups
-//! tests/simulate --seeds 1000 --disks           only those of them with several disks
-//! tests/simulate --from 2000001 --tiered        only clusters with tiered storage
-//! tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
-//! tests/simulate --planted NAME|cluster|all     runs until a property catches the bug
-//! tests/simulate --planted security             the same for the bugs of secured runs
-//! tests/simulate --planted share                the same for the bugs of share groups
-//! tests/simulate --ci                           the checks that every change must pass
-//! ```
-//!
-//! `tests/simulate` stands for `cargo test --release --all-features --test simulation --`.
+//! The command line of the simulator, which `tests/simulate` builds and runs.
 
-mod corpus;
+mod case;
+mod catchers;
+mod ci;
 mod planted;
-mod run;
 mod seeds;
 mod shrink;
+mod workers;
 
 use std::process::ExitCode;
+use std::time::Instant;
 
-use millstream_sim::{Narrator, has_several_disks, has_share_groups, is_tiered};
-use run::{Arguments, Case};
+use case::Case;
+use clap::Parser;
+use millstream_sim::{Feature, Narrator, Plan};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn main() -> ExitCode {
-    run::quiet_panics();
-    let arguments = Arguments::of_process();
-    let passed = if arguments.has("--ci") {
-        seeds::ci()
-    } else if let Some(name) = arguments.text("--planted").filter(|_| !arguments.has("--seed")) {
-        planted::run(name, arguments.number("--seeds").unwrap_or(planted::SEEDS_MAX))
-    } else if let Some(seed) = arguments.number("--seed") {
-        one(seed, &arguments)
-    } else {
-        let from = arguments.number("--from").unwrap_or(1);
-        let count = arguments.number("--seeds").unwrap_or(200);
-        let is_wanted = |seed: &u64| {
-            (!arguments.has("--share") || has_share_groups(*seed))
-                && (!arguments.has("--disks") || has_several_disks(*seed))
-                && (!arguments.has("--tiered") || is_tiered(*seed))
-        };
-        let all: Vec<u64> = (from..from + count).filter(is_wanted).collect();
-        let (passed, total) = seeds::run(&all, !arguments.has("--no-shrink"));
-        seeds::print(&total);
-        passed
-    };
-    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+const DEFAULT_SEEDS: usize = 200;
+
+/// Runs brokers in a simulated world: docs/simulation.md.
+#[derive(Parser)]
+#[command(bin_name = "tests/simulate")]
+struct Arguments {
+    /// Run the checks that every change must pass.
+    #[arg(long, exclusive = true)]
+    ci: bool,
+    /// Run one seed. A cluster prints its history.
+    #[arg(long, conflicts_with_all = ["seeds", "from", "fresh", "seconds", "with"])]
+    seed: Option<u64>,
+    /// Use exactly these features, or `none`, instead of drawing them.
+    #[arg(long, requires = "seed")]
+    features: Option<String>,
+    /// Keep only the faults with these numbers.
+    #[arg(long, requires = "seed", value_delimiter = ',', num_args = 0..=1)]
+    faults: Option<Vec<usize>>,
+    /// Add requests and responses to a cluster's history.
+    #[arg(long, requires = "seed")]
+    messages: bool,
+    /// The number of seeds to draw, or to try for each planted bug.
+    #[arg(long)]
+    seeds: Option<usize>,
+    /// The first seed. With --fresh, the position that an earlier run has printed.
+    #[arg(long)]
+    from: Option<u64>,
+    /// Draw seeds of all kinds from a random position, half of them clusters.
+    #[arg(long)]
+    fresh: bool,
+    /// Start no seed after this time.
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// Leave out the seeds that lack one of these features.
+    #[arg(long, value_delimiter = ',', value_parser = Feature::named)]
+    with: Vec<Feature>,
+    /// List the failing seeds without reducing their faults.
+    #[arg(long)]
+    no_shrink: bool,
+    /// Plant a bug and see it caught: its name, or all, ci, cluster, security or share.
+    #[arg(long, conflicts_with_all = ["from", "fresh", "seconds", "with"])]
+    planted: Option<String>,
+    #[arg(long, hide = true)]
+    worker: bool,
 }
 
-fn one(seed: u64, arguments: &Arguments) -> bool {
-    let faults = arguments.text("--faults").map(|list| {
-        list.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().expect("a number"))
-    });
-    let bug = arguments.text("--planted").map(|name| planted::named(name).expect("a known bug"));
-    let case = Case { seed, faults: faults.map(Iterator::collect), bug };
-    let write = &mut |line| println!("{line}");
-    match case.narrate(Some(Narrator { write, tells_messages: arguments.has("--messages") })) {
-        Ok(report) => {
-            println!("seed {seed}: {report:?}\n{}{:016x}", seeds::TRACE, report.trace);
-            true
+fn main() -> ExitCode {
+    match Arguments::parse().passes() {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(mistake) => {
+            eprintln!("{mistake}");
+            ExitCode::from(2)
         }
-        Err(violation) => {
-            println!("seed {seed}: {violation}");
-            false
+    }
+}
+
+impl Arguments {
+    fn passes(&self) -> Result<bool, String> {
+        if self.planted.is_some() && !cfg!(feature = "planted") {
+            return Err("this build has no planted bugs: use tests/simulate".to_owned());
         }
+        if self.worker {
+            workers::serve(|line| {
+                let words = ["worker"].into_iter().chain(line.split_whitespace());
+                Self::parse_from(words).case().expect("the parent has printed a case")
+            });
+            Ok(true)
+        } else if self.ci {
+            Ok(ci::passes())
+        } else if self.seed.is_some() {
+            Ok(self.one(&self.case()?))
+        } else if let Some(name) = &self.planted {
+            planted::are_caught(name, self.seeds.unwrap_or(planted::SEEDS_MAX))
+        } else {
+            Ok(self.many())
+        }
+    }
+
+    fn case(&self) -> Result<Case, String> {
+        let seed = self.seed.ok_or("a case needs a seed")?;
+        let given = self.features.as_ref().map(|list| Plan::parse(seed, list)).transpose()?;
+        Ok(Case {
+            plan: given.unwrap_or_else(|| Plan::draw(seed)),
+            faults: self.faults.clone(),
+            bug: self.planted.as_deref().map(planted::named).transpose()?,
+        })
+    }
+
+    fn one(&self, case: &Case) -> bool {
+        let write = &mut |line| println!("{line}");
+        let verdict = case.simulate(Some(Narrator { write, tells_messages: self.messages }));
+        match &verdict {
+            Ok(it) => println!("{:?}\n{case}: passed\ntrace {:016x}", it.counters, it.trace),
+            Err(failure) => println!("{case}: {failure}"),
+        }
+        verdict.is_ok()
+    }
+
+    fn many(&self) -> bool {
+        let seeds: Box<dyn Iterator<Item = u64> + Send> = if self.fresh {
+            let position = self.from.unwrap_or_else(seeds::fresh_position);
+            println!("the same seeds again: tests/simulate --fresh --from {position}");
+            Box::new(seeds::mixed(position))
+        } else {
+            Box::new(self.from.unwrap_or(1)..)
+        };
+        let count = self.seeds.or(self.seconds.and(Some(usize::MAX))).unwrap_or(DEFAULT_SEEDS);
+        let start = Instant::now();
+        let has_time = |_: &u64| self.seconds.is_none_or(|it| start.elapsed().as_secs() < it);
+        let plans = seeds.take(count).take_while(has_time).map(Plan::draw);
+        let wanted = plans.filter(|plan| self.with.iter().all(|it| plan.has(*it)));
+        let totals = seeds::run(wanted, !self.no_shrink);
+        if totals.has_passed() {
+            totals.print_counters();
+        }
+        totals.has_passed()
     }
 }

@@ -1,132 +1,38 @@
 //! Planted bugs: each must be caught by a property that is relevant to it, and the same seed must
 //! pass without the bug.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use millstream_base::planted::Bug;
-use millstream_sim::{
-    FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, balances_replicas, has_share_groups,
-    has_transactions, is_secured, is_tiered,
-};
+use millstream_sim::Plan;
 
-use crate::run::{ASSERTION, Case, DISK, parallel};
+use crate::case::{Case, kept_lines, kept_plan};
+use crate::catchers::{catchers, cluster_catchers, security_catchers, share_catchers};
+use crate::workers::{Worker, parallel};
 
-/// Number of seeds within which a bug must be caught.
-pub(crate) const SEEDS_MAX: u64 = 1000;
+/// Number of seeds, from the kept one on, within which a bug must be caught.
+pub(crate) const SEEDS_MAX: usize = 10;
 
-/// Like [`catchers`], for bugs that only runs with other replicas can trigger.
-fn replication_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::AcknowledgeUnreplicated
-        | Bug::AnswerDuplicateUnreplicated
-        | Bug::CompactUnreplicated => &["replicated"],
-        Bug::ReadUnreplicated => &["answers"],
-        // A later truncation finds damaged bytes where the segment should end.
-        Bug::ShortenUnsynced => &["serving", "truncated"],
-        Bug::LoadToHighWatermark => &["commits"],
-        // A truncation removes a letter, and keeps the state that follows it.
-        Bug::ArchiveBeforeDeadLetter => share_catchers(bug),
-        Bug::RefuseGaps | Bug::ShortenBeforeCommit => &["recovery"],
-        // Truncated bytes are back in the log.
-        Bug::ReplayTruncated => &["truncated", "recovery", "contents", "shown"],
-        // A retry is mistaken for a duplicate, and acknowledged at the offset of another record.
-        Bug::KeepTruncatedProducers => &["acknowledged", "shown"],
-        _ => &[],
-    }
-}
-
-/// Like [`catchers`], for bugs that need a whole cluster.
-fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::HighWatermarkIgnoresJoiner
-        | Bug::ShrinkBeforeController
-        | Bug::JoinBelowHighWatermark
-        | Bug::CountDivergingFetch
-        | Bug::FetchBeforeCommit
-        | Bug::TruncateToHighWatermark
-        | Bug::AssumeFollowersCaughtUp
-        | Bug::AdvanceBelowMinInSync
-        | Bug::FollowerShowsLogEnd
-        | Bug::RestartAtLogEnd
-        | Bug::TrustRestoredDisk
-        | Bug::TrustMemoryAfterCrash
-        | Bug::ProjectBeforeRegistration => &["complete"],
-        Bug::IgnoreDivergence | Bug::AppendOnFollower | Bug::StampFollowerEpoch => {
-            &["complete", "equal", "acknowledged", "shown"]
-        }
-        // Startup usually notices that a power cut has undone commits.
-        Bug::CommitWithoutSync => &["recovery", "complete"],
-        Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
-        Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
-        Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
-        Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
-        Bug::LeadOnFullDisk => &["gives_way"],
-        Bug::NeverRepair => &["repaired"],
-        Bug::BalanceByCount => &["balanced"],
-        Bug::ListOffsetsTooEarly => &["latest"],
-        Bug::LeadWithoutSession | Bug::RefuseWithoutSession => &["session"],
-        Bug::CoordinateAsFollower => &["commits", "pending", "atomic", "ends"],
-        Bug::AnswerBeforeMetadataCommit => &["decided", "producer_ids", "complete"],
-        Bug::ForgetRemoteMarker => &["ends", "isolated", "atomic"],
-        Bug::ReuseProducerIdBlock => &["producer_ids"],
-        Bug::IgnoreForwardedPrincipal
-        | Bug::ConfirmAccessEarly
-        | Bug::StartWithOldAcls
-        | Bug::AuthorizeBeforeLoading => security_catchers(bug),
-        _ => tier_catchers(bug),
-    }
-}
-
-/// Like [`catchers`], for bugs that need a cluster with tiered storage.
-fn tier_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::DeleteBeforeUpload | Bug::LeaveOrphans | Bug::TrustFailedManifestWrite => &["tiered"],
-        Bug::UploadWithoutAborted => &["isolated", "atomic", "delivered"],
-        _ => &[],
-    }
-}
-
-/// Like [`catchers`], for bugs that only secured runs can trigger.
-fn security_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::KeepCachedDecisions
-        | Bug::DenialLoses
-        | Bug::IgnoreForwardedPrincipal
-        | Bug::AuthorizeBeforeLoading
-        | Bug::TrustFetchSession
-        | Bug::TrustWaitingFetch
-        | Bug::TrustReplicaId
-        | Bug::ShareMetadataView => &["authorized"],
-        Bug::ConfirmAccessEarly | Bug::SnapshotDropsCarried | Bug::StartWithOldAcls => &["applied"],
-        Bug::AppendDenied => &["refused"],
-        Bug::ServeBeforeLogin | Bug::ServeExpiredSession | Bug::ReauthenticateAsOther => {
-            &["logins"]
-        }
-        _ => &[],
-    }
-}
-
-/// Like [`catchers`], for bugs that only runs with share groups can trigger.
-fn share_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        // Confirmed acknowledgements are forgotten.
-        Bug::ShareAnswerBeforeDurable | Bug::AnswerShareStateEarly => {
-            &["never_again", "delivery_counts"]
-        }
-        // Stored state is lost.
-        Bug::ForgetShareUpdates | Bug::ForgetInitializedPartitions => {
-            &["never_again", "delivery_counts", "share_start"]
-        }
-        // "answers": a partition that has lost all its state refuses fetches.
-        Bug::PruneLiveShareState => &["never_again", "delivery_counts", "share_start", "answers"],
-        Bug::ShareCountNotRaised => &["delivery_counts"],
-        Bug::ShareAcquireHeld => &["one_holder"],
-        Bug::ShareStartPastUnacknowledged | Bug::LeaveSharePartitionsUnassigned => &["settled"],
-        Bug::ShareDeliverAborted => &["isolated", "atomic"],
-        Bug::ArchiveBeforeDeadLetter => &["dead_letters"],
-        _ => &[],
-    }
-}
+/// The tenth that CI plants. Most seeds catch them, so an unrelated change does not lose one.
+const OF_CI: [Bug; 16] = [
+    Bug::AcknowledgeBeforeCommit,
+    Bug::ForgetCarriedBlock,
+    Bug::LoseProducers,
+    Bug::DropLatest,
+    Bug::MoveWithoutRest,
+    Bug::CommitOneMore,
+    Bug::StableIsHighWatermark,
+    Bug::ForgetAbortedAtRestart,
+    Bug::DenialLoses,
+    Bug::ServeBeforeLogin,
+    Bug::ShareAcquireHeld,
+    Bug::AcknowledgeUnreplicated,
+    Bug::ReadUnreplicated,
+    Bug::FetchBeforeCommit,
+    Bug::FollowerShowsLogEnd,
+    Bug::DeleteBeforeUpload,
+];
 
 /// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
@@ -135,6 +41,7 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
         Bug::AcceptStaleFetch,
         Bug::AcceptOldShareLeader,
         Bug::DecideBeforeCommit,
+        Bug::RefuseWhileDeposed,
         Bug::ShortenBeforeCommit,
         Bug::SortCarriedFirst,
     ];
@@ -142,215 +49,71 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
         || ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
 }
 
-/// The properties that may catch a bug. A failure of any other property would be accidental.
-fn catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        // Acknowledged records are missing: seen by clients, at a restart, or in the final check.
-        Bug::ForgetWalDirectory | Bug::DropWalBeforeDrain | Bug::CheckpointBeforeRecovery => {
-            &["acknowledged", "shown", "answers", "recovery", "commits"]
-        }
-        Bug::AcknowledgeBeforeCommit => &["acknowledged", "shown", "recovery", "read_back"],
-        // Records expire early, or the producer state that detects duplicates does.
-        Bug::BelieveClock => &["acknowledged", "shown", "answers", "duplicates"],
-        // Clients rarely notice; an assertion in the broker does.
-        Bug::AnswerDuplicateEarly => &[ASSERTION],
-        // "answers": a consumer fetches past lost records that it has already seen.
-        Bug::ShowLogEnd => &["shown", "acknowledged", "answers"],
-        Bug::LoseProducers => &["duplicates"],
-        Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
-            &["recovery", "acknowledged", "shown", "answers"]
-        }
-        Bug::OvertakeHeldQuestions => &["answers", "order"],
-        Bug::RecycleBeforeSync
-        | Bug::RecycleOffByOne
-        | Bug::OverwriteSlot
-        | Bug::ForgetCarriedBlock
-        | Bug::ForgetPartitionDirectory
-        | Bug::ForgetSnapshotDirectory
-        | Bug::BelieveOldSnapshot
-        | Bug::IgnoreTopicId
-        | Bug::DecideBeforeCommit => &["recovery", "acknowledged"],
-        Bug::BelieveSegment | Bug::SkipCrc => &["answers", "contents", "shown"],
-        // The lookup may also land outside a batch, or a group may miss the skipped record.
-        Bug::LookUpOffByOne => &[ASSERTION, "answers", "contents", "shown", "processed"],
-        Bug::TrustIndex | Bug::ReleaseUnwrittenChunk => &[ASSERTION, "answers", "contents"],
-        // The recovered bytes may also not be a valid batch.
-        Bug::SortCarriedFirst => &[ASSERTION, "recovery", "acknowledged"],
-        Bug::CountUnsynced => &[DISK, "recovery", "acknowledged", "contents", "answers"],
-        // The offsets of groups are compacted too.
-        Bug::DropLatest => &["acknowledged", "shown", "commits"],
-        Bug::ExpireUnseen => &["acknowledged", "shown", "deleted"],
-        Bug::ForgetSwap => &["acknowledged", "shown", "recovery", "contents"],
-        // "answers": a consumer sees a gap if the log starts before its first segment.
-        Bug::RemoveBeforeLogStart => &["recovery", "acknowledged", "contents", "starts", "answers"],
-        Bug::ForgetLogStart => &["starts", "recovery", "answers"],
-        // Partitions that were served before may also fail to come back.
-        Bug::ForgetOffline | Bug::ForgetOfflineLane | Bug::CheckpointBeforeLane => {
-            &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
-        }
-        Bug::MakeMissingDirectory => &["mounts"],
-        // Group members or the final check miss the skipped records.
-        Bug::SkipBehindGap => &["processed", "acknowledged"],
-        Bug::ListSegmentStart => &["starts"],
-        // The moved partition's files are missing or wrong; consumers may retry forever.
-        Bug::MoveUnsynced | Bug::MoveWithoutRest => {
-            &[DISK, "recovery", "acknowledged", "contents", "answers", "finish"]
-        }
-        // Consumers may also retry forever for missing data, or a group may lose its offsets.
-        Bug::SwapUnsynced | Bug::LogUnsynced | Bug::ForgetRestOfGroup => {
-            &[DISK, "recovery", "acknowledged", "contents", "answers", "shown", "finish", "commits"]
-        }
-        Bug::IgnoreMemory => &["memory"],
-        Bug::OvertakeJobs => &["order", "answers"],
-        Bug::ReadBeforeWrites => &["read_back"],
-        Bug::ForgetRoom => &["finish"],
-        // "processed": if only the offsets topic stalls, only groups fail to finish.
-        Bug::ForgetRelease => &["finish", "processed"],
-        _ => feature_catchers(bug),
-    }
+pub(crate) fn named(name: &str) -> Result<Bug, String> {
+    let found = Bug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name);
+    found.ok_or_else(|| format!("no bug is called {name}; there are {:?}", Bug::ALL))
 }
 
-/// Like [`catchers`], for bugs that need a run with a certain feature.
-fn feature_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        _ if !security_catchers(bug).is_empty() => security_catchers(bug),
-        _ if !share_catchers(bug).is_empty() => share_catchers(bug),
-        _ if !group_catchers(bug).is_empty() => group_catchers(bug),
-        _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
-        _ if !cluster_catchers(bug).is_empty() => cluster_catchers(bug),
-        _ => transaction_catchers(bug),
-    }
+fn selected(name: &str) -> Result<Vec<Bug>, String> {
+    let family = match name {
+        "all" => return Ok(Bug::ALL.to_vec()),
+        "ci" => return Ok(OF_CI.to_vec()),
+        "cluster" => cluster_catchers,
+        "security" => security_catchers,
+        "share" => share_catchers,
+        _ => return name.split(',').map(named).collect(),
+    };
+    Ok(Bug::ALL.iter().copied().filter(|bug| !family(*bug).is_empty()).collect())
 }
 
-/// Like `catchers`, for bugs of the group coordinator.
-fn group_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::CommitOneMore
-        | Bug::AnswerOffsetsEarly
-        | Bug::ShowOffsetsEarly
-        | Bug::ForgetOffsets
-        | Bug::LoadFirstPiece => &["commits"],
-        // A member commits a partition that another now owns, or less than the owner has committed.
-        Bug::AcceptFencedCommit | Bug::AssignTaken => &["commits", "owners"],
-        Bug::KeepDeadMembers => &["processed"],
-        _ => &[],
-    }
-}
-
-/// Like `catchers`, for bugs that only runs with transactions can catch.
-fn transaction_catchers(bug: Bug) -> &'static [&'static str] {
-    match bug {
-        Bug::StableIsHighWatermark
-        | Bug::ShowPendingOffsets
-        | Bug::CommitAbortedOffsets
-        | Bug::KeepAbortedInCompaction
-        | Bug::ForgetAbortedAtRestart
-        | Bug::LoseAbortedAtRoll
-        | Bug::AbortedOfOneSegment => &["isolated"],
-        Bug::ForgetOpenTransactions | Bug::EvictOpenProducer => &["isolated", "ends"],
-        Bug::StableBeforeMarker => &["stable", "index"],
-        Bug::AbortedOffByOne | Bug::DropMarkerEarly => &["index", "atomic"],
-        Bug::AcceptOldMarker => &["atomic", "isolated"],
-        // The transaction hangs, or the producer's next marker ends it.
-        Bug::AcceptOldEpochData
-        | Bug::SkipVerification
-        | Bug::AcceptStaleGuard
-        | Bug::VerifyBeforeCommit
-        | Bug::CompleteBeforeMarkers => &["ends", "isolated", "atomic"],
-        Bug::CompactPastStable | Bug::AbortedKeysInMap => &["acknowledged", "shown", "atomic"],
-        Bug::TransactionFromMemory => &["acknowledged", "atomic"],
-        Bug::EndBeforePrepare | Bug::LosePendingOffsets | Bug::IgnoreRequireStable => &["atomic"],
-        Bug::ForgetMarkers | Bug::NeverTimeOut => &["ends"],
-        Bug::KeepExhaustedId => &["answers"],
-        Bug::OlderCommitWins => &["pending"],
-        Bug::InitKeepsEpoch => &["one_owner"],
-        _ => &[],
-    }
-}
-
-/// A bug by its name.
-pub(crate) fn named(name: &str) -> Option<Bug> {
-    Bug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name)
+fn plan_of(bug: Bug) -> Result<Plan, String> {
+    let name = format!("{bug:?} ");
+    let line = kept_lines(include_str!("planted.txt")).find_map(|it| it.strip_prefix(&name));
+    line.map(kept_plan).ok_or_else(|| format!("{bug:?} has no line in planted.txt"))
 }
 
 /// Looks for the first seed that catches each bug.
-pub(crate) fn run(name: &str, seeds: u64) -> bool {
-    let bugs = match (name, named(name)) {
-        ("all", _) => Bug::ALL.to_vec(),
-        ("cluster", _) => {
-            Bug::ALL.iter().copied().filter(|bug| !cluster_catchers(*bug).is_empty()).collect()
+pub(crate) fn are_caught(name: &str, seeds: usize) -> Result<bool, String> {
+    // A new bug without a plan fails CI too.
+    let mut simulated = Bug::ALL.iter().filter(|bug| !is_for_unit_tests(bug));
+    simulated.try_for_each(|bug| plan_of(*bug).map(drop))?;
+    let (elsewhere, bugs): (Vec<_>, Vec<_>) =
+        selected(name)?.into_iter().partition(is_for_unit_tests);
+    elsewhere.iter().for_each(|bug| println!("{bug:?} is left to unit tests"));
+    let (start, caught) = (Instant::now(), AtomicUsize::new(0));
+    parallel(bugs.iter(), |worker, bug| match hunt(worker, *bug, seeds) {
+        Ok(line) => {
+            caught.fetch_add(1, Ordering::Relaxed);
+            println!("{line}");
         }
-        ("security", _) => {
-            Bug::ALL.iter().copied().filter(|bug| !security_catchers(*bug).is_empty()).collect()
-        }
-        ("share", _) => {
-            Bug::ALL.iter().copied().filter(|bug| !share_catchers(*bug).is_empty()).collect()
-        }
-        (_, Some(bug)) => vec![bug],
-        _ => {
-            println!("no bug is called {name}; there are {:?}", Bug::ALL);
-            return false;
-        }
-    };
-    let (elsewhere, bugs): (Vec<_>, Vec<_>) = bugs.into_iter().partition(is_for_unit_tests);
-    for bug in elsewhere {
-        println!("{:<26} is left to unit tests", format!("{bug:?}"));
-    }
-    let start = Instant::now();
-    let caught = parallel(&bugs, |bug| {
-        let (caught, line) = hunt(*bug, seeds);
-        println!("{line}");
-        caught
+        Err(line) => println!("FAILED: {line}"),
     });
-    let count = caught.iter().filter(|caught| **caught).count();
-    println!("{count} of {} planted bugs caught in {:?}", bugs.len(), start.elapsed());
-    count == bugs.len()
+    let caught = caught.into_inner();
+    println!("{caught} of {} planted bugs caught in {:.0?}", bugs.len(), start.elapsed());
+    Ok(caught == bugs.len())
 }
 
-/// The seed that last caught the bug; the search starts there.
-fn first_seed(bug: Bug) -> u64 {
-    let name = format!("{bug:?} ");
-    let seed = include_str!("planted.txt").lines().find_map(|line| line.strip_prefix(&name));
-    seed.map_or(1, |seed| seed.parse().expect("a seed follows the name"))
-}
-
-fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
-    let needs_replicas = !replication_catchers(bug).is_empty();
-    let needs_cluster = !cluster_catchers(bug).is_empty();
-    let lowest = if needs_cluster {
-        FIRST_CLUSTER_SEED
-    } else if needs_replicas {
-        FIRST_REPLICATED_SEED
-    } else {
-        1
-    };
-    let first = first_seed(bug).clamp(lowest, lowest + seeds);
-    let needs_transactions = !transaction_catchers(bug).is_empty();
-    let needs_shares = !share_catchers(bug).is_empty();
-    let all = (first..lowest + seeds).chain(lowest..first);
-    let is_suited = |seed: &u64| match security_catchers(bug) {
-        [] if needs_shares => has_share_groups(*seed),
-        [] if !tier_catchers(bug).is_empty() => is_tiered(*seed),
-        [] if bug == Bug::BalanceByCount => balances_replicas(*seed),
-        [] => needs_cluster || has_transactions(*seed) == needs_transactions,
-        _ => is_secured(*seed),
-    };
-    for seed in all.filter(is_suited) {
-        let case = Case { seed, faults: None, bug: Some(bug) };
-        let Err(violation) = case.run() else { continue };
-        let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
-        if !catchers(bug).contains(&violation.property) {
-            if needs_transactions || needs_replicas || needs_cluster || needs_shares {
-                // Producers often hit a refusal first. Keep searching until the harm shows.
-                println!("  not counted: {line}");
-                continue;
-            }
-            return (false, format!("{line}\n  which is not about it: {:?}", catchers(bug)));
+/// The text of a catch begins with its line for planted.txt.
+fn hunt(worker: &mut Worker, bug: Bug, seeds: usize) -> Result<String, String> {
+    let mut plan = plan_of(bug)?;
+    for seed in (plan.seed..).take(seeds) {
+        plan.seed = seed;
+        let Err(failure) = worker.run(&Case { plan, faults: None, bug: Some(bug) }) else {
+            continue;
+        };
+        let line = format!("{bug:?} {seed} {}  {failure}", plan.feature_list());
+        if !catchers(bug).contains(&failure.property.as_str()) {
+            // Clients often hit a refusal first. Keep searching until the harm shows.
+            println!("  not counted: {line}");
+            continue;
         }
-        if let Err(violation) = Case::of(seed).run() {
-            return (false, format!("{line}\n  and without it: {violation}"));
-        }
-        return (true, line);
+        return match worker.run(&Case::of(plan)) {
+            Ok(_) => Ok(line),
+            Err(failure) => Err(format!("{line}\n  and without the bug: {failure}")),
+        };
     }
-    (false, format!("{bug:?} was not caught by {seeds} seeds"))
+    Err(format!(
+        "{bug:?} was not caught by {:?} in {seeds} seeds; --seeds tries more",
+        catchers(bug)
+    ))
 }

@@ -3,14 +3,14 @@
 
 use super::clients::CLIENT_HOSTS;
 use super::ending::Expectation;
-use super::layout::{acknowledges_from_memory, node_id};
+use super::layout::node_id;
 use super::network::{AffectedTraffic, Obstacle, SocketUser};
 use super::nodes::Crash;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::disks::Disks;
 use crate::io::FileName;
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
-use crate::security::is_secured;
 use crate::world::CAPACITY;
 
 const FAULTS: usize = 12;
@@ -66,7 +66,7 @@ pub enum ClusterFaultKind {
 
 impl ClusterFaultKind {
     /// All kinds in declaration order, with their weights. Kinds of weight 0 occur only in runs
-    /// with [`has_worn_disks`].
+    /// with [`Feature::WornDisks`].
     pub(super) const ALL: [(Self, usize); 21] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
@@ -131,25 +131,20 @@ pub(super) enum Repair {
     Disks(usize),
 }
 
-/// Whether a run has stalling disks, corrupt sectors and frequent scrubbing.
-pub(super) fn has_worn_disks(seed: u64) -> bool {
-    Prng::new(seed ^ 0x5c7b).percent(30)
-}
-
 /// The faults of a seed. Each seed omits some kinds, so that the others overlap more often.
-pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
-    let mut prng = Prng::new(seed ^ 0x5eed);
+pub fn cluster_faults(plan: Plan) -> Vec<ClusterFault> {
+    let mut prng = Prng::new(plan.seed ^ 0x5eed);
     let mut kinds = vec![ClusterFaultKind::Kill];
     for (kind, weight) in
         ClusterFaultKind::ALL.into_iter().filter(|it| it.1 > 0 && prng.percent(60))
     {
         kinds.extend(core::iter::repeat_n(kind, weight));
     }
-    if has_worn_disks(seed) {
+    if plan.has(Feature::WornDisks) {
         use ClusterFaultKind::{RestoredDisk, RottenFile, RottenSegment, StalledDisk};
         kinds.extend([StalledDisk, RottenSegment, RottenFile, RestoredDisk].repeat(5));
     }
-    if acknowledges_from_memory(seed) {
+    if plan.has(Feature::MemoryAcks) {
         kinds.extend([ClusterFaultKind::PowerCut, ClusterFaultKind::Blackout].repeat(2));
     }
     let pause_millis_max = [400, 800, 1300][prng.below(3) as usize];
@@ -163,8 +158,11 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
             seed: prng.next_u64() as u16,
         }
     };
-    let count =
-        if acknowledges_from_memory(seed) || is_secured(seed) { FEWER_FAULTS } else { FAULTS };
+    let count = if plan.has(Feature::MemoryAcks) || plan.has(Feature::Security) {
+        FEWER_FAULTS
+    } else {
+        FAULTS
+    };
     (0..count).map(fault).collect()
 }
 

@@ -1,8 +1,6 @@
-//! The nodes of a simulated cluster and their settings, derived from the seed.
+//! The nodes of a simulated cluster and their settings, derived from the plan.
 
-use super::FIRST_CLUSTER_SEED;
-use super::faults::has_worn_disks;
-use super::tiering::{self, is_tiered};
+use super::tiering;
 use crate::balance::BalanceConfig;
 use crate::balancing;
 use crate::broker::LISTENER;
@@ -10,10 +8,11 @@ use crate::check::balanced;
 use crate::client::SESSION_MILLIS;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::model::{CLUSTER_PACE, Cleanup};
+use crate::plan::{Feature, Plan, skip_number};
 use crate::prng::Prng;
 use crate::request::Identity;
-use crate::security::{self, SASL_LISTENER, SASL_PORT, is_secured};
-use crate::settings::{cleanup, compression, has_transactions, members, resolve};
+use crate::security::{self, SASL_LISTENER, SASL_PORT};
+use crate::settings::{cleanup, compression, members, resolve};
 use crate::shares::SharePlan;
 use crate::types::{Address, NodeId};
 
@@ -66,22 +65,34 @@ pub(super) struct ClusterLayout {
     cluster_settings: Vec<String>,
 }
 
-/// Whether a run uses `ack.durability=memory`. Seeds that end in 7 also have transactions.
-pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
-    matches!(seed % 10, 6 | 7)
-}
-
-/// Whether a seed is a cluster run with `replica.balancing`.
-pub fn balances_replicas(seed: u64) -> bool {
-    seed >= FIRST_CLUSTER_SEED && matches!(seed % 1000, 121..=160 | 600..=799)
-}
-
 /// A cluster's roles, and its replication factor.
-fn choose_shape(seed: u64, prng: &mut Prng) -> (&'static str, usize) {
-    let shapes: &[&str] = if balances_replicas(seed) { &BALANCED_SHAPES } else { &SHAPES };
+fn choose_shape(plan: Plan, prng: &mut Prng) -> (&'static str, usize) {
+    let shapes: &[&str] =
+        if plan.has(Feature::ReplicaBalancing) { &BALANCED_SHAPES } else { &SHAPES };
     let roles = shapes[prng.below(shapes.len() as u64) as usize];
-    let brokers = roles.matches(['x', 'b']).count() - usize::from(balances_replicas(seed));
+    let brokers =
+        roles.matches(['x', 'b']).count() - usize::from(plan.has(Feature::ReplicaBalancing));
     (roles, brokers.min(if prng.percent(80) { 3 } else { 2 }))
+}
+
+/// The settings that concern clients, which a standalone broker has too.
+fn client_settings(plan: Plan, prng: &mut Prng) -> Vec<String> {
+    let mut settings = Vec::new();
+    settings.extend(compression(plan).map(|codec| format!("compression.type={codec}")));
+    settings.extend([
+        format!("num.partitions={}", 1 + prng.below(3)),
+        format!("group.consumer.session.timeout.ms={}", SESSION_MILLIS * CLUSTER_PACE),
+        "group.consumer.min.session.timeout.ms=1".to_owned(),
+        "group.consumer.min.heartbeat.interval.ms=1".to_owned(),
+        "group.consumer.heartbeat.interval.ms=100".to_owned(),
+        "offsets.topic.num.partitions=2".to_owned(),
+        "transaction.state.log.num.partitions=2".to_owned(),
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=200".to_owned(),
+    ]);
+    if plan.has(Feature::Security) {
+        settings.extend(security::settings(plan.seed, CLUSTER_PACE));
+    }
+    settings
 }
 
 pub(super) fn node_id(node: usize) -> NodeId {
@@ -110,80 +121,64 @@ pub(super) fn endpoint(node: usize, port: u16) -> Endpoint {
 }
 
 impl ClusterLayout {
-    pub(super) fn new(seed: u64) -> Self {
-        let mut prng = Prng::new(seed ^ 0x1a70);
-        let (roles, factor) = choose_shape(seed, &mut prng);
-        let from_memory = acknowledges_from_memory(seed);
-        let elects_uncleanly = !has_transactions(seed) && prng.percent(15) && !from_memory;
-        let (cleanup, mut common_settings) = cleanup(seed);
-        let (mut members, for_members) = members(seed, cleanup);
-        members.retain(|_| !elects_uncleanly);
-        common_settings.extend(for_members);
-        common_settings.extend(compression(seed).map(|codec| format!("compression.type={codec}")));
-        common_settings.extend([
-            format!("num.partitions={}", 1 + prng.below(3)),
-            format!("group.consumer.session.timeout.ms={}", SESSION_MILLIS * CLUSTER_PACE),
-            "group.consumer.min.session.timeout.ms=1".to_owned(),
-            "group.consumer.min.heartbeat.interval.ms=1".to_owned(),
-            "group.consumer.heartbeat.interval.ms=100".to_owned(),
-            "offsets.topic.num.partitions=2".to_owned(),
-            "transaction.state.log.num.partitions=2".to_owned(),
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms=200".to_owned(),
-        ]);
-        if is_secured(seed) {
-            common_settings.extend(security::settings(seed, CLUSTER_PACE));
+    pub(super) fn new(plan: Plan) -> Self {
+        let mut prng = Prng::new(plan.seed ^ 0x1a70);
+        let (roles, factor) = choose_shape(plan, &mut prng);
+        if !plan.has(Feature::Transactions) {
+            skip_number(&mut prng);
         }
-        let directories = &["/data", "/b"][..1 + usize::from(prng.percent(20))];
+        let ((cleanup, for_cleanup), (members, for_members)) = (cleanup(plan), members(plan));
+        let common_settings = [for_cleanup, for_members, client_settings(plan, &mut prng)].concat();
+        skip_number(&mut prng);
+        let directories = &["/data", "/b"][..1 + usize::from(plan.has(Feature::SeveralDisks))];
         let combined = if prng.percent(50) { roles.find('x') } else { roles.rfind('x') };
-        let mut of_names = Prng::new(seed ^ 0x9a3e);
+        if combined.is_some() {
+            skip_number(&mut prng);
+        }
+        let [replicas_min, min_in_sync] =
+            [70, 65].map(|percent| factor.min(1 + usize::from(prng.percent(percent))));
+        skip_number(&mut prng);
+        let mut of_names = Prng::new(plan.seed ^ 0x9a3e);
         let mut layout = Self {
             roles,
-            grows_from: combined.filter(|_| prng.percent(15)),
-            replicas_min: factor.min(if prng.percent(70) { 2 } else { 1 }),
-            min_in_sync: factor.min(if prng.percent(65) { 2 } else { 1 }),
-            elects_uncleanly,
-            acknowledges_from_memory: from_memory,
-            changes_voters: prng.percent(30),
+            grows_from: combined.filter(|_| plan.has(Feature::Growth)),
+            replicas_min,
+            min_in_sync,
+            elects_uncleanly: plan.has(Feature::UncleanElections),
+            acknowledges_from_memory: plan.has(Feature::MemoryAcks),
+            changes_voters: plan.has(Feature::VoterChanges),
             session_millis: 400 << prng.below(2),
             directories: directories.iter().map(|path| (*path).to_owned()).collect(),
             cleanup,
             members,
-            shares: SharePlan::default(),
-            has_transactions: has_transactions(seed),
-            is_secured: is_secured(seed),
-            balance: balancing::config(seed),
-            balances_replicas: balances_replicas(seed),
-            is_tiered: is_tiered(seed),
+            shares: SharePlan::new(plan, CLUSTER_PACE),
+            has_transactions: plan.has(Feature::Transactions),
+            is_secured: plan.has(Feature::Security),
+            balance: balancing::config(plan),
+            balances_replicas: plan.has(Feature::ReplicaBalancing),
+            is_tiered: plan.has(Feature::Tiering),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
-            has_racks: false,
+            has_racks: plan.has(Feature::Racks),
             segment_bytes: 8 << 10 << prng.below(3),
             common_settings,
             cluster_settings: Vec::new(),
         };
         layout.cluster_settings = layout.choose_cluster_settings(factor, &mut prng);
-        layout.add_variations(seed, &mut prng);
-        layout.plan_share_groups(seed);
+        layout.add_variations(plan);
         layout
     }
 
-    fn add_variations(&mut self, seed: u64, prng: &mut Prng) {
+    fn add_variations(&mut self, plan: Plan) {
         let settings = &mut self.cluster_settings;
-        settings.extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
-        self.has_racks = has_worn_disks(seed) && prng.percent(50);
+        settings.extend(plan.has(Feature::WornDisks).then(|| "scrub.interval.ms=700".into()));
         settings.extend(self.has_racks.then(|| RACK_AWARE.to_owned()));
         settings.extend(self.acknowledges_from_memory.then(|| "ack.durability=memory".into()));
-        settings.extend(balanced::settings().filter(|_| balances_replicas(seed)));
-        self.common_settings.extend(tiering::settings(seed).into_iter().filter(|_| self.is_tiered));
-    }
-
-    /// Runs that may lose records get no share groups, whose state would outlive those records.
-    fn plan_share_groups(&mut self, seed: u64) {
-        if !self.elects_uncleanly && !self.may_lose_records() {
-            self.shares = SharePlan::new(seed, CLUSTER_PACE);
-            self.common_settings.extend_from_slice(&self.shares.settings);
-        }
+        settings.extend(balanced::settings().filter(|_| plan.has(Feature::ReplicaBalancing)));
+        self.common_settings
+            .extend(tiering::settings(plan.seed).into_iter().filter(|_| self.is_tiered));
+        self.common_settings.extend_from_slice(&self.shares.settings);
     }
 
     fn choose_cluster_settings(&self, factor: usize, prng: &mut Prng) -> Vec<String> {

@@ -29,18 +29,15 @@ use self::watch::Observations;
 use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
 use crate::partitions::Job;
+use crate::plan::Plan;
 use crate::prng::Prng;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
 
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
-pub use self::layout::balances_replicas;
 pub use self::story::{ClusterCounts, Narrator};
-pub use self::tiering::is_tiered;
 
-/// Seeds from this one on simulate clusters.
-pub const FIRST_CLUSTER_SEED: u64 = 2_000_001;
 /// Event limit that detects livelock; more than any terminating run needs.
 const EVENTS_MAX: u64 = 2_000_000;
 const MILLISECOND: u64 = 1_000_000;
@@ -111,11 +108,11 @@ struct ClusterWorld<'a> {
 ///
 /// Returns the first violated property.
 pub fn run_cluster(
-    seed: u64,
+    plan: Plan,
     faults: Vec<ClusterFault>,
     narrator: Option<Narrator<'_>>,
 ) -> Result<RunReport, Violation> {
-    let mut world = ClusterWorld::new(seed, faults, narrator);
+    let mut world = ClusterWorld::new(plan, faults, narrator);
     world.begin();
     let result = world.run();
     if result.is_err() {
@@ -125,20 +122,20 @@ pub fn run_cluster(
 }
 
 impl<'a> ClusterWorld<'a> {
-    fn new(seed: u64, faults: Vec<ClusterFault>, narrator: Option<Narrator<'a>>) -> Self {
-        let (layout, mut prng) = (ClusterLayout::new(seed), Prng::new(seed));
+    fn new(plan: Plan, faults: Vec<ClusterFault>, narrator: Option<Narrator<'a>>) -> Self {
+        let (layout, mut prng) = (ClusterLayout::new(plan), Prng::new(plan.seed));
         let cluster = Some(ClusterModel::default());
         Self {
             nodes: (0..layout.nodes()).map(|node| SimNode::new(&layout, node, &mut prng)).collect(),
             network: SimNetwork::new(&mut prng),
-            names: SimNames::new(seed, layout.nodes()),
+            names: SimNames::new(plan, layout.nodes()),
             bucket: FaultyBucket::default(),
             model: Model {
                 cleanup: layout.cleanup,
                 shares: ShareModel::new(&layout.shares),
                 has_replicas: true,
                 cluster,
-                access: layout.is_secured.then(|| AccessHistory::new(allows_everyone(seed))),
+                access: layout.is_secured.then(|| AccessHistory::new(allows_everyone(plan.seed))),
                 ..Model::default()
             },
             layout,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::layout::{SHARED_NAME, node_named};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::peers::NameLookup;
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
 use crate::protocol::CallFailure;
 use crate::shard::Input;
@@ -50,9 +51,9 @@ pub(super) struct SimNames {
 }
 
 impl SimNames {
-    pub(super) fn new(seed: u64, nodes: usize) -> Self {
-        let mut prng = Prng::new(seed ^ 0xd25);
-        let (has_troubles, is_slow) = (prng.percent(35), prng.percent(10));
+    pub(super) fn new(plan: Plan, nodes: usize) -> Self {
+        let mut prng = plan.details(0xd25);
+        let (has_troubles, is_slow) = (plan.has(Feature::NameTroubles), prng.percent(10));
         let (moves, pending) = (vec![0; nodes], BTreeSet::new());
         Self { prng, has_troubles, is_slow, trouble: None, moves, pending }
     }

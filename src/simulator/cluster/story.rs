@@ -24,7 +24,7 @@ pub struct Narrator<'a> {
 /// The API and version of a connection's requests, by correlation id.
 pub(super) type SentRequests = BTreeMap<i32, (ApiKey, i16)>;
 
-/// Counts of the faults and events in one or more cluster runs.
+/// Counts of the faults and events in a cluster run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterCounts {
     pub(super) faults: [u64; ClusterFaultKind::ALL.len()],
@@ -46,35 +46,27 @@ pub struct ClusterCounts {
 }
 
 impl ClusterCounts {
-    fn fields(&mut self) -> impl Iterator<Item = (String, &mut u64)> {
+    pub(crate) fn named(self) -> impl Iterator<Item = (String, u64)> {
         let counts = [
-            ("simulated milliseconds", &mut self.millis),
-            ("grown from one broker", &mut self.grown),
-            ("truncations", &mut self.truncations),
-            ("segments repaired", &mut self.rotten_segments),
-            ("leaders elected", &mut self.elections),
-            ("eligible leaders elected", &mut self.eligible_elections),
-            ("unclean elections", &mut self.unclean_elections),
-            ("losses of records acknowledged from memory", &mut self.memory_losses),
-            ("reassignments ended", &mut self.reassignments),
-            ("moves away from fenced brokers, with balancing", &mut self.replacements),
-            ("runs whose balancing came to rest", &mut self.balanced),
-            ("runs that ended within 10 %", &mut self.even),
-            ("segments uploaded", &mut self.uploads),
-            ("reads from the bucket", &mut self.remote_reads),
-            ("voter changes", &mut self.voter_changes),
+            ("simulated milliseconds", self.millis),
+            ("grown from one broker", self.grown),
+            ("truncations", self.truncations),
+            ("segments repaired", self.rotten_segments),
+            ("leaders elected", self.elections),
+            ("eligible leaders elected", self.eligible_elections),
+            ("unclean elections", self.unclean_elections),
+            ("losses of records acknowledged from memory", self.memory_losses),
+            ("reassignments ended", self.reassignments),
+            ("moves away from fenced brokers, with balancing", self.replacements),
+            ("runs whose balancing came to rest", self.balanced),
+            ("runs that ended within 10 %", self.even),
+            ("segments uploaded", self.uploads),
+            ("reads from the bucket", self.remote_reads),
+            ("voter changes", self.voter_changes),
         ];
         let kinds = ClusterFaultKind::ALL.iter().map(|(kind, _)| format!("clusters: {kind:?}"));
         let counts = counts.into_iter().map(|(name, count)| (format!("clusters: {name}"), count));
-        counts.chain(kinds.zip(&mut self.faults))
-    }
-
-    pub(crate) fn named(mut self) -> Vec<(String, u64)> {
-        self.fields().map(|(name, count)| (name, *count)).collect()
-    }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.fields().zip(other.named()).for_each(|((_, own), (_, count))| *own += count);
+        counts.chain(kinds.zip(self.faults))
     }
 
     pub(super) fn count_change(&mut self, old: &PartitionState, new: &PartitionState) {

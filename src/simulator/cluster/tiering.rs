@@ -1,29 +1,16 @@
 //! The bucket of a simulated cluster. Until the run winds down it is slow, refuses requests, loses
 //! responses, applies requests long after they have timed out, and is away for seconds.
 
-use super::faults::has_worn_disks;
-use super::layout::balances_replicas;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::bucket::{CopiedFiles, SimBucket};
 use crate::check::tiered;
 use crate::io::{DiskDone, DiskOp, FileName};
 use crate::prng::Prng;
-use crate::settings::cleanup;
 use crate::shard::Input;
 use crate::tier::{BucketDone, BucketError, BucketOp, BucketResult};
 
 /// How long after its timeout a request may take effect.
 const LATE_NANOS_MAX: u64 = 600 * MILLISECOND;
-
-/// Whether all topics of a cluster run are tiered. The checks of balancing and of repairs expect
-/// segments to stay on their disks.
-pub fn is_tiered(seed: u64) -> bool {
-    seed >= super::FIRST_CLUSTER_SEED
-        && Prng::new(seed ^ 0x71e2).percent(35)
-        && !cleanup(seed).0.compacts()
-        && !balances_replicas(seed)
-        && !has_worn_disks(seed)
-}
 
 pub(super) fn settings(seed: u64) -> Vec<String> {
     let mut prng = Prng::new(seed ^ 0x71e3);

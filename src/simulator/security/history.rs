@@ -75,7 +75,7 @@ impl StateTimeline {
     }
 }
 
-/// Counts of the events in one or more secured runs.
+/// Counts of the events in a secured run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SecurityCounts {
     pub(crate) changes: u64,
@@ -87,23 +87,17 @@ pub struct SecurityCounts {
 }
 
 impl SecurityCounts {
-    fn fields(&mut self) -> [(&'static str, &mut u64); 6] {
+    pub(crate) fn named(self) -> impl Iterator<Item = (String, u64)> {
         [
-            ("changes confirmed", &mut self.changes),
-            ("requests allowed", &mut self.allowed),
-            ("requests denied", &mut self.denied),
-            ("logins", &mut self.logins),
-            ("logins refused", &mut self.refused_logins),
-            ("sessions renewed", &mut self.renewed_sessions),
+            ("changes confirmed", self.changes),
+            ("requests allowed", self.allowed),
+            ("requests denied", self.denied),
+            ("logins", self.logins),
+            ("logins refused", self.refused_logins),
+            ("sessions renewed", self.renewed_sessions),
         ]
-    }
-
-    pub(crate) fn named(mut self) -> Vec<(String, u64)> {
-        self.fields().map(|(name, count)| (format!("security: {name}"), *count)).to_vec()
-    }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.fields().into_iter().zip(other.named()).for_each(|((_, own), it)| *own += it.1);
+        .into_iter()
+        .map(|(name, count)| (format!("security: {name}"), count))
     }
 }
 

@@ -14,7 +14,6 @@ pub(crate) use self::rules::{AccessEntry, AclRule, Question};
 use crate::broker::LISTENER;
 use crate::client::Client;
 use crate::prng::Prng;
-use crate::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED};
 
 pub(crate) const SASL_LISTENER: &str = "SASL";
 pub(crate) const SASL_PORT: u16 = 9095;
@@ -28,16 +27,6 @@ pub(crate) const USERS: [&str; 2] = ["alice", "bob"];
 pub(crate) const VAULT: &str = "vault";
 /// `connections.max.reauth.ms`, on the clients' clock.
 const SESSION_MILLIS: u64 = 15;
-
-/// Whether a run has an authorizer and secured listeners. The ranges leave out the seeds that
-/// `tests/simulation` keeps for other purposes, so that those keep their histories.
-pub fn is_secured(seed: u64) -> bool {
-    match seed {
-        FIRST_CLUSTER_SEED.. => matches!(seed % 100, 62..82),
-        FIRST_REPLICATED_SEED.. => false,
-        _ => matches!(seed % 100, 71..81),
-    }
-}
 
 /// The value of `allow.everyone.if.no.acl.found` in a secured run.
 pub(crate) fn allows_everyone(seed: u64) -> bool {

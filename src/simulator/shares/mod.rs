@@ -1,4 +1,4 @@
-//! Runs with share groups: their seeds, their settings, and the clients' model of the groups.
+//! Runs with share groups: their settings, and the clients' model of the groups.
 
 mod counts;
 mod history;
@@ -15,23 +15,13 @@ pub(crate) use self::sources::{LeaderTerm, SourcePartition};
 
 use crate::client::{FLEETING, TOPICS};
 use crate::config::BrokerSettings;
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
-use crate::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED};
 
 /// The dead letter topic of all groups.
 pub(crate) const DEAD_LETTERS: &str = "dlq.all";
 /// The members' session timeout, on the clients' clock.
 pub(crate) const MEMBER_SESSION_MILLIS: u64 = 50;
-
-/// Whether a seed asks for share groups. The ranges leave out the seeds that `tests/simulation`
-/// keeps for other purposes, so that those keep their histories. CI runs only a part of them.
-pub fn has_share_groups(seed: u64) -> bool {
-    match seed {
-        FIRST_CLUSTER_SEED.. => matches!(seed % 1000, 174..192 | 400..600),
-        FIRST_REPLICATED_SEED.. => matches!(seed % 1000, 193..201 | 300..500),
-        _ => matches!(seed % 1000, 665..690 | 701..890),
-    }
-}
 
 /// A share group of a run.
 #[derive(Clone, Debug)]
@@ -87,13 +77,12 @@ pub(crate) struct SharePlan {
 }
 
 impl SharePlan {
-    /// The plan is empty unless the seed [`has_share_groups`]. Broker time runs `pace` times faster
-    /// than client time.
-    pub(crate) fn new(seed: u64, pace: u64) -> Self {
-        if !has_share_groups(seed) {
+    /// Empty unless the run has share groups. Broker time runs `pace` times faster than client time.
+    pub(crate) fn new(plan: Plan, pace: u64) -> Self {
+        if !plan.has(Feature::ShareGroups) {
             return Self::default();
         }
-        let prng = &mut Prng::new(seed ^ 0x5a4e);
+        let prng = &mut Prng::new(plan.seed ^ 0x5a4e);
         let mut groups = vec![ShareGroupPlan::new("queue", 2 + prng.below(2), prng)];
         if prng.percent(20) {
             groups.push(ShareGroupPlan::new("jobs", 1, prng));

@@ -2,7 +2,7 @@
 //! broker did not write) into a partition. Startup must move that segment to a stray directory, but
 //! must never move the broker's own segments.
 
-use super::{FIRST_REPLICATED_SEED, World};
+use super::World;
 use crate::client::{FLEETING, TOPICS};
 use crate::io::{DiskDone, DiskOp, FileName};
 use crate::log::{FileKind, METADATA_FILE, file_name};
@@ -43,10 +43,10 @@ impl World {
     /// directories get none, because an interrupted truncation or move may remove all files of the
     /// partition's directory.
     pub(super) fn plant_segment(&mut self) {
-        let seed = self.config.seed;
-        let [root] = &directories(seed)[..] else { return };
-        let is_due = Prng::new(!seed ^ u64::from(self.life) << 32).percent(10);
-        if !is_due || seed >= FIRST_REPLICATED_SEED || self.foreign.planted.is_some() {
+        let plan = self.config.plan;
+        let [root] = &directories(plan)[..] else { return };
+        let is_due = Prng::new(!plan.seed ^ u64::from(self.life) << 32).percent(10);
+        if !is_due || self.has_replicas() || self.foreign.planted.is_some() {
             return;
         }
         let root = FileName::new(root);

@@ -262,7 +262,7 @@ impl World {
             }
         }
         // Use a separate random generator, so that these draws do not change the rest of the run.
-        let mut prng = Prng::new(self.config.seed ^ u64::from(self.life) << 32);
+        let mut prng = Prng::new(self.config.plan.seed ^ u64::from(self.life) << 32);
         if prng.percent(5) {
             self.report.foreign_indexes += self.disks.plant_indexes(&mut prng);
         }

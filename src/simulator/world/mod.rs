@@ -1,5 +1,5 @@
 //! The simulation of a single node: a broker, its disks, clients, and a clock that jumps from event
-//! to event. Everything is determined by the seed.
+//! to event. Everything is determined by the plan.
 
 mod foreign;
 mod lives;
@@ -17,23 +17,19 @@ use super::disks::Disks;
 use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
 use super::report::{RunReport, Violation};
-use super::security::{AccessHistory, is_secured, mechanism};
-use super::settings::{
-    acknowledges_from_memory, cleanup, compression, copies_on_write, directories, has_transactions,
-    loses_memory, members, modes, sets_clock, settings,
-};
+use super::security::{AccessHistory, mechanism};
+use super::settings::{cleanup, compression, directories, loses_memory, members, modes, settings};
 use super::shares::{ShareModel, SharePlan};
 use super::{balancing, check};
 use crate::balance::ThreadTimes;
 use crate::config::BrokerSettings;
 use crate::io::simulated::Rot;
 use crate::partitions::Job;
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Effect, Exit, Input, LoginCheck, Message, TransferredConnection};
 use crate::types::{Instant, NodeId, Now, ShardId, Timestamp};
-
-pub use self::replicas::FIRST_REPLICATED_SEED;
 
 /// Time limit for all clients to finish after the last fault. Also the limit for a broker to stop
 /// and start again.
@@ -101,7 +97,7 @@ impl Event {
 /// The parameters of a single-node run.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
-    pub seed: u64,
+    pub plan: Plan,
     /// The faults, in order.
     pub faults: Vec<Planned>,
     /// The numbers of non-transactional producers and consumers.
@@ -114,7 +110,7 @@ impl RunConfig {
     /// memory.
     fn planned(&self) -> VecDeque<Planned> {
         let mut planned: VecDeque<Planned> = self.faults.iter().copied().collect();
-        if acknowledges_from_memory(self.seed) && !loses_memory(self.seed) {
+        if self.plan.has(Feature::MemoryAcks) && !loses_memory(self.plan) {
             planned.iter_mut().for_each(|planned| planned.fault = planned.fault.sparing_memory());
         }
         planned
@@ -161,8 +157,6 @@ pub(super) struct World {
     served: u64,
     /// When the broker last started.
     started: u64,
-    /// Whether the wall clock jumps in this run.
-    sets_clock: bool,
     clients: Vec<Client>,
     /// Each client's connection.
     connections: Vec<Option<u64>>,
@@ -181,22 +175,22 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(config: RunConfig) -> Self {
-        let mut prng = Prng::new(config.seed);
-        let directories = directories(config.seed);
+        let (plan, mut prng) = (config.plan, Prng::new(config.plan.seed));
+        let directories = directories(plan);
         let mut disks = Disks::new(&directories, CAPACITY, &mut prng);
-        if copies_on_write(config.seed) {
+        if plan.has(Feature::CopyOnWrite) {
             disks.copy_on_write();
         }
-        let (cleanup, for_cleanup) = cleanup(config.seed);
-        let (members, for_members) = members(config.seed, cleanup);
-        let mut others = [for_cleanup, for_members, security::settings(config.seed)].concat();
-        others.extend(modes(config.seed, config.producers));
-        let compression = compression(config.seed);
+        let (cleanup, for_cleanup) = cleanup(plan);
+        let (members, for_members) = members(plan);
+        let mut others = [for_cleanup, for_members, security::settings(plan)].concat();
+        others.extend(modes(plan));
+        let compression = compression(plan);
         others.extend(compression.map(|codec| format!("compression.type={codec}")));
-        let share_plan = SharePlan::new(config.seed, 1);
+        let share_plan = SharePlan::new(plan, 1);
         others.extend_from_slice(&share_plan.settings);
         let settings = share_plan.shorten_locks(settings(&mut prng, &directories, &others));
-        let (sets_clock, shares) = (sets_clock(config.seed), ShareModel::new(&share_plan));
+        let shares = ShareModel::new(&share_plan);
         let mut world = Self {
             planned: config.planned(),
             config,
@@ -221,7 +215,6 @@ impl World {
             stopping: false,
             served: 0,
             started: 0,
-            sets_clock,
             clients: Vec::new(),
             connections: Vec::new(),
             wake_at: Vec::new(),
@@ -271,10 +264,10 @@ impl World {
         if directories.len() > 1 {
             self.add_client(Client::Mover(Box::new(Mover::new(directories))));
         }
-        if has_transactions(self.config.seed) {
+        if self.config.plan.has(Feature::Transactions) {
             self.make_transactional_clients();
         }
-        if is_secured(self.config.seed) {
+        if self.config.plan.has(Feature::Security) {
             self.secure();
         }
         share_clients(&self.model, &mut self.prng).into_iter().for_each(|it| self.add_client(it));
@@ -296,7 +289,8 @@ impl World {
     /// The broker's clocks. In some runs the wall clock jumps forward while the broker runs; a
     /// restart corrects it.
     fn clock(&self) -> Now {
-        let is_wrong = self.sets_clock && self.now > self.started + RIGHT_NANOS;
+        let is_wrong =
+            self.config.plan.has(Feature::ClockJumps) && self.now > self.started + RIGHT_NANOS;
         let ahead_millis = if is_wrong { AHEAD_MILLIS } else { 0 };
         let millis = EPOCH_MILLIS + (self.now / 1_000_000) as i64 + ahead_millis;
         Now::new(Instant::new(self.now), Timestamp::new(millis))
@@ -399,7 +393,7 @@ impl World {
             && self.replicas_are_equal()
             && check::processed::check_end(&self.model).is_ok()
             && check::settled::check_end(&self.model).is_ok()
-            && (!acknowledges_from_memory(self.config.seed) || self.is_all_on_disk())
+            && (!self.config.plan.has(Feature::MemoryAcks) || self.is_all_on_disk())
     }
 
     /// Whether all appends are durable. Records acknowledged from memory must reach the disk
@@ -500,7 +494,7 @@ impl World {
         self.refused_before = self.disks.counts().refused_full;
         self.shards = 1 + self.prng.below(3) as u16;
         let mut configs = shard_configs(self.shards, &mut self.prng, &self.settings);
-        configs.iter_mut().for_each(|it| it.balance = balancing::config(self.config.seed));
+        configs.iter_mut().for_each(|it| it.balance = balancing::config(self.config.plan));
         self.broker = Some(SimBroker::new(configs));
         self.expect_replicas();
         self.listening = vec![false; usize::from(self.shards)];

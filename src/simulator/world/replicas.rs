@@ -8,20 +8,19 @@ use std::collections::BTreeMap;
 use super::{Event, World};
 use crate::balance::home;
 use crate::check::{replicated, truncated};
-use crate::client::{FLEETING, TOPICS};
+use crate::client::{FIRST_PROBE, FLEETING, TOPICS};
 use crate::model::{Identity, Key};
 use crate::partition::Partition;
+use crate::plan::{Feature, RunKind};
 use crate::record::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::report::Violation;
-use crate::settings::has_transactions;
 use crate::shard::{Input, ReplicationInput};
 use crate::store::{Batch, Outcome};
 use crate::types::{Offset, TopicPartition};
 
-/// Seeds from this one on simulate other replicas.
-pub const FIRST_REPLICATED_SEED: u64 = 1_000_001;
-/// The `Identity::client` of records that come from a simulated other leader.
-const OTHER_LEADER: u32 = 1_000_000;
+/// The `Identity::client` of records that come from a simulated other leader. The numbers from
+/// `FIRST_PROBE` on mark logs that the final checks leave out.
+const OTHER_LEADER: u32 = FIRST_PROBE - 1;
 /// Maximum power cuts during truncations, in addition to the planned faults of a run.
 const CUTS_MAX: u64 = 6;
 /// Approximate number of disk requests that all shards complete during one truncation.
@@ -51,8 +50,8 @@ pub(super) struct Replicas {
 }
 
 impl World {
-    fn has_replicas(&self) -> bool {
-        self.config.seed >= FIRST_REPLICATED_SEED
+    pub(super) fn has_replicas(&self) -> bool {
+        self.config.plan.kind() == RunKind::Replicated
     }
 
     /// Call before a broker starts: makes its stores wait for other replicas.
@@ -79,7 +78,8 @@ impl World {
             return;
         }
         for id in self.partition_ids() {
-            let may_lag = !has_transactions(self.config.seed) && !self.model.cleanup.moves_starts();
+            let may_lag =
+                !self.config.plan.has(Feature::Transactions) && !self.model.cleanup.moves_starts();
             if !may_lag && !self.topic_name(id).starts_with("__") {
                 let end = self.replicas.partitions.entry(id).or_default().replicated;
                 self.tell(id, ReplicationInput::Replicated(end));
@@ -167,7 +167,10 @@ impl World {
     /// batch may follow an offset gap.
     fn send_as_leader(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let name = self.topic_name(id);
-        if !TOPICS.contains(&name) || name == FLEETING || has_transactions(self.config.seed) {
+        if !TOPICS.contains(&name)
+            || name == FLEETING
+            || self.config.plan.has(Feature::Transactions)
+        {
             return;
         }
         let gap = if self.model.cleanup.compacts() { self.prng.below(4) } else { 0 };

@@ -3,19 +3,20 @@
 use super::World;
 use crate::broker::LISTENER;
 use crate::client::secured_clients;
-use crate::security::{self, AccessHistory, SASL_LISTENER, SASL_PORT, allows_everyone, is_secured};
+use crate::plan::{Feature, Plan};
+use crate::security::{self, AccessHistory, SASL_LISTENER, SASL_PORT, allows_everyone};
 use crate::shard::Shard;
 
 /// Empty unless the run is secured.
-pub(super) fn settings(seed: u64) -> Vec<String> {
+pub(super) fn settings(plan: Plan) -> Vec<String> {
     let listeners = format!("listeners={LISTENER}://sim:9092,{SASL_LISTENER}://sim:{SASL_PORT}");
-    let all = security::settings(seed, 1).into_iter().chain([listeners]);
-    all.filter(|_| is_secured(seed)).collect()
+    let all = security::settings(plan.seed, 1).into_iter().chain([listeners]);
+    all.filter(|_| plan.has(Feature::Security)).collect()
 }
 
 impl World {
     pub(super) fn secure(&mut self) {
-        self.model.access = Some(AccessHistory::new(allows_everyone(self.config.seed)));
+        self.model.access = Some(AccessHistory::new(allows_everyone(self.config.plan.seed)));
         secured_clients(false, true).into_iter().for_each(|client| self.add_client(client));
     }
 

@@ -9,8 +9,8 @@ use crate::settings::loses_memory;
 
 impl World {
     pub(super) fn make_transactional_clients(&mut self) {
-        let mut prng = Prng::new(self.config.seed ^ 0x7c11);
-        self.model.transactions.loses_memory = loses_memory(self.config.seed);
+        let mut prng = Prng::new(self.config.plan.seed ^ 0x7c11);
+        self.model.transactions.loses_memory = loses_memory(self.config.plan);
         for client in transactional_clients(&mut self.model, self.clients.len() as u32, &mut prng) {
             self.add_client(client);
         }
