@@ -189,7 +189,7 @@ fn a_setting_without_effect_is_said_to_have_none() {
     broker.run(&["topics", "create", "t"]);
     let set = |setting| {
         let command = broker.command(&["configs", "set", "--topic", "t", setting]);
-        text(finish(command, b"").stderr)
+        super::complaints(&finish(command, b"").stderr)
     };
     assert_eq!(set("retention.ms=5000"), "");
     let said = set("flush.ms=1000");

@@ -3,6 +3,9 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use millstream::record::{BatchBuilder, BatchOptions, NewRecord};
+use millstream::types::Timestamp;
+use millstream_testing::client::Client;
 use millstream_testing::command::Load;
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
@@ -15,7 +18,8 @@ fn samples(broker: &Node, name: &str) -> Vec<f64> {
 }
 
 /// Average number of messages between cores per request, over the next thousand produce requests.
-fn messages_per_request(broker: &Node) -> f64 {
+/// `send` sends them, unless a load is running.
+fn messages_per_request(broker: &Node, send: impl FnOnce()) -> f64 {
     let counts = || {
         let metrics = broker.metrics();
         let sum = |name: &str| -> f64 {
@@ -24,29 +28,29 @@ fn messages_per_request(broker: &Node) -> f64 {
         (sum("millstream_core_messages_total"), sum("millstream_requests_total{api=\"Produce\""))
     };
     let before = counts();
+    send();
     let now = eventually(counts, |now| now.1 >= before.1 + 1000.0);
     (now.0 - before.0) / (now.1 - before.1)
 }
 
-/// Runs `look` while four producers send single records round-robin to 16 partitions.
-fn beside_light_load(options: &[&str], look: impl FnOnce(&Node)) {
+fn with_32_cores(options: &[&str], look: impl FnOnce(&Node)) {
     // The rings of 32 cores take up to half of the memory that an ordinary user may lock.
     static MANY_CORES: Mutex<()> = Mutex::new(());
     let _alone = MANY_CORES.lock().unwrap_or_else(PoisonError::into_inner);
-    let broker = Node::start_in(Folder::in_memory(), options);
-    let load = "bench --rate 400 --linger 0 --groups 0 --producers 4 --keys round-robin:1000";
-    let mut load = broker.command(&load.split(' ').collect::<Vec<_>>());
-    let _load = Load(load.args(["--duration", "600"]).spawn().unwrap());
-    look(&broker);
+    look(&Node::start_in(Folder::in_memory(), &[&["--cores", "32"], options].concat()));
 }
 
 #[test]
 fn a_light_load_on_32_cores_comes_to_need_almost_no_messages() {
-    beside_light_load(&["--cores", "32"], |broker| {
+    with_32_cores(&[], |broker| {
+        // Four producers send single records round-robin to 16 partitions.
+        let load = "bench --rate 400 --linger 0 --groups 0 --producers 4 --keys round-robin:1000";
+        let mut load = broker.command(&load.split(' ').collect::<Vec<_>>());
+        let _load = Load(load.args(["--duration", "600"]).spawn().unwrap());
         let partitions = || samples(broker, "millstream_core_partitions");
         // The busy core still reports its load to the first core, which responds.
         eventually(
-            || (messages_per_request(broker), partitions()),
+            || (messages_per_request(broker, || ()), partitions()),
             |(messages, partitions)| *messages <= 0.2 && partitions.contains(&16.0),
         );
     });
@@ -54,10 +58,22 @@ fn a_light_load_on_32_cores_comes_to_need_almost_no_messages() {
 
 #[test]
 fn without_balancing_a_request_takes_two_messages_however_many_cores_there_are() {
-    beside_light_load(&["--cores", "32", "--set", "core.balancing.enable=false"], |broker| {
-        // The first thousand requests include the creation of the topic.
-        messages_per_request(broker);
-        let messages = messages_per_request(broker);
+    with_32_cores(&["--set", "core.balancing.enable=false"], |broker| {
+        let (mut builder, mut batch) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+        let timestamp = Timestamp::new(1_700_000_000_000);
+        builder.append(&NewRecord { timestamp, key: None, value: None, headers: &[] }).unwrap();
+        builder.finish(&mut batch).unwrap();
+        // Nearly all of these connections are on other cores than the partition.
+        let mut clients: Vec<_> = (0..100).map(|_| Client::connect(broker.address)).collect();
+        clients[0].ensure_topic("t", 16, &[]).unwrap();
+        for client in &mut clients {
+            eventually(|| client.produce("t", Some(&batch)).code, |code| *code == 0);
+        }
+        let messages = messages_per_request(broker, || {
+            for number in 0..5000 {
+                assert_eq!(clients[number % 100].produce("t", Some(&batch)).code, 0);
+            }
+        });
         // The cores sample their counters at slightly different moments.
         assert!((1.5..2.5).contains(&messages), "{messages}");
         assert!(samples(broker, "millstream_core_partitions").iter().all(|count| *count <= 1.0));

@@ -20,3 +20,9 @@ mod verify;
 mod watching;
 
 const PRODUCE_REQUESTS: &str = "millstream_requests_total{api=\"Produce\"}";
+
+/// A command's messages, without the notice that it prints when a response takes over a second.
+fn complaints(stderr: &[u8]) -> String {
+    let lines = str::from_utf8(stderr).unwrap().split_inclusive('\n');
+    lines.filter(|line| !line.contains(" does not respond; waiting for ")).collect()
+}

@@ -232,7 +232,7 @@ fn a_reader_that_goes_away_is_no_error() {
     child.stdout.take().unwrap().read_exact(&mut some).unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success());
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
+    assert_eq!(super::complaints(&output.stderr), "");
 }
 
 /// The quickstart's example with a package index of three packages, typed into a shell.
