@@ -217,7 +217,9 @@ fn check() -> Result<()> {
     }
     if compiler != kept.compiler {
         let kept = kept.compiler;
-        return Err(format!("the counts of {kept} are kept, and this is {compiler}: use --renew").into());
+        return Err(
+            format!("the counts of {kept} are kept, and this is {compiler}: use --renew").into()
+        );
     }
     if grew {
         let profiles = std::env::current_exe()?.with_file_name("instructions.CASE.out");

@@ -17,9 +17,9 @@ LAST_LINES = 20
 
 
 class Lane(enum.Enum):
-    """A lane runs one stage at a time. The value is the prefix of its commands."""
+    """The priority of a stage. The value is the prefix of its commands."""
 
-    # Stages that wait much, or whose outcome depends on timing.
+    # Stages that wait much or have time limits of their own, and the stages that they wait for.
     FOREGROUND = ()
     # Stages that only compute. They get the CPU time that the foreground leaves. Their I/O does not have the idle
     # class, in which it could hold up the file system's journal, and so a broker's sync.
@@ -32,7 +32,15 @@ class Stage:
     lane: Lane
     # Lines for bash, which stops at the first that fails.
     script: str
+    # Stages that must pass first, and are selected with this one.
     needs: tuple[str, ...] = ()
+    # Stages that must pass first if they are selected.
+    after: tuple[str, ...] = ()
+    # Root installs the missing ones. For other users the stage is left out.
+    programs: tuple[str, ...] = ()
+    # Completes "only root can".
+    root_for: str = ""
+    counts_instructions: bool = False
 
 
 @dataclass(frozen=True)
@@ -56,6 +64,8 @@ class Job:
     def __init__(self, stage: Stage, timing: Timing, logs: Path) -> None:
         self.stage, self.timing, self.log = stage, timing, logs / f"{stage.name}.log"
         self.start = time.monotonic()
+        # Known at the end. A process counts only if its parent has waited for it.
+        self.cpu_seconds = 0.0
         # None until the heading of the output is printed.
         self.printed_bytes: int | None = None
         with open(self.log, "wb") as log:
@@ -67,6 +77,13 @@ class Job:
 
     def seconds(self) -> float:
         return time.monotonic() - self.start
+
+    def poll(self) -> "int | None":
+        pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
+        if pid:
+            self.process.returncode = os.waitstatus_to_exitcode(status)
+            self.cpu_seconds = usage.ru_utime + usage.ru_stime
+        return self.process.returncode
 
     def print_new_output(self) -> None:
         if self.printed_bytes is None:
@@ -94,14 +111,16 @@ class Job:
 
 
 class Run:
-    """Each lane starts the first of its stages whose needs have passed."""
+    """Starts each stage as soon as the stages before it have passed."""
 
     def __init__(
         self, stages: Sequence[Stage], timings: Mapping[str, Timing], logs: Path, grace_seconds: float = 10
     ) -> None:
         self.waiting, self.timings, self.logs, self.grace_seconds = list(stages), timings, logs, grace_seconds
         self.running: list[Job] = []
-        self.passed_seconds: dict[str, float] = {}
+        self.names = {stage.name for stage in stages}
+        # The times of each stage that has passed, as text.
+        self.passed: dict[str, str] = {}
         self.start = time.monotonic()
         self.received: signal.Signals | None = None
 
@@ -119,11 +138,7 @@ class Run:
                     say(f"== stopping {job.stage.name} after {job.seconds():.0f} s; its output is in {job.log}")
         finally:
             self.end(self.running)
-        say("== times", *(
-            f"{name:16} {against(seconds, self.timings[name].budget_seconds)}"
-            for name, seconds in self.passed_seconds.items()
-        ))
-        say(*(failure or ["== all stages passed"]))
+        say("== times", *(f"{name:16} {times}" for name, times in self.passed.items()), *failure)
         return not failure
 
     def receive(self, number: int, _frame: object) -> None:
@@ -148,14 +163,13 @@ class Run:
 
     def start_ready_stages(self) -> None:
         for stage in list(self.waiting):
-            is_lane_free = all(job.stage.lane != stage.lane for job in self.running)
-            if is_lane_free and all(need in self.passed_seconds for need in stage.needs):
+            if self.passed.keys() >= {*stage.needs, *self.names.intersection(stage.after)}:
                 say(f"== {stage.name} starts at {self.seconds():.0f} s")
                 self.waiting.remove(stage)
                 self.running.append(Job(stage, self.timings[stage.name], self.logs))
 
     def check(self, job: Job) -> list[str]:
-        name, seconds, code = job.stage.name, job.seconds(), job.process.poll()
+        name, seconds, code = job.stage.name, job.seconds(), job.poll()
         if code is None and seconds < job.timing.limit_seconds:
             return []
         job.print_remaining_output()
@@ -165,8 +179,9 @@ class Run:
         self.running.remove(job)
         if code:
             return [f"== {name} failed with code {code} after {seconds:.0f} s; its output is above, and in {job.log}"]
-        say(f"== {name} passed in {against(seconds, job.timing.budget_seconds)}")
-        self.passed_seconds[name] = seconds
+        times = f"{against(seconds, job.timing.budget_seconds)}; CPU {job.cpu_seconds:.0f} s"
+        say(f"== {name} passed in {times}")
+        self.passed[name] = f"{times}; from {job.start - self.start:.0f} s"
         return []
 
     def end(self, jobs: Sequence[Job]) -> None:

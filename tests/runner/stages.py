@@ -7,67 +7,70 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+import machine
 from lanes import Lane, Run, Stage, Timing, against, say
+from rust_tests import TARGET
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs" / "testing.md"
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 # The manual's row for a whole run.
 WHOLE = "all"
 
-PROVIDE = "tests/runner/provide"
-MKFS = "mkfs.ext4 mkfs.xfs mkfs.btrfs"
-# Every stage selects the same packages and features, so that all of them use one build.
-SELECTED = "--workspace --all-features --locked"
-TEST = f"cargo test {SELECTED}"
-SIMULATE = f"{TEST} --test simulation --"
+MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
+RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
+# The modules of tests/library that ask Kafka's own classes.
+ORACLES = (
+    "protocol::definitions::", "protocol::hostile::", "protocol::judged::", "protocol::second_opinion::",
+    "record::kafka::",
+)
 FOREGROUND, BACKGROUND = Lane.FOREGROUND, Lane.BACKGROUND
+INSTALLED, BUILT, RUST = ("release", "install"), ("release", "build"), ("unit", "process")
+NAMESPACES = "create network namespaces"
 
-# Within a lane, earlier stages go first. Clippy comes before the build, because it holds cargo's lock, for which
-# the foreground's `cargo test` would wait.
+# A stage stands after its needs.
 USUAL = [
-    Stage("format", BACKGROUND, "cargo fmt --all --check"),
-    Stage("lints", BACKGROUND, f"""
-        tests/lint/run
-        tests/lint/rejects
-        {PROVIDE} cc
-        cargo clippy {SELECTED} --all-targets -- -D warnings
-    """),
-    Stage("release", BACKGROUND, f"""
-        {PROVIDE} cc
-        cargo install --locked --path . --root "$INSTALL_ROOT"
-    """),
-    # `selection` adds the commands.
-    Stage("build", BACKGROUND, f"{PROVIDE} cc"),
-    # The unit stage runs the same test with fewer rounds.
-    Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {TEST} --test fuzz", ("build",)),
-    Stage("instructions", BACKGROUND, f"{PROVIDE} valgrind; {TEST} --test instructions", ("build",)),
-    Stage("simulation", BACKGROUND, f"{SIMULATE} --ci", ("build",)),
-
+    Stage("format", FOREGROUND, "cargo fmt --all --check"),
+    Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy"),
     Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner"),
-    Stage("install", FOREGROUND, "tests/chaos/install"),
-    # The seed is fixed, so that only the change decides the outcome. PROPTEST_CASES tries more values by hand.
+    Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),
+    Stage("lints", FOREGROUND, "tests/lint/run; tests/lint/rejects", after=("tidy",),
+          programs=("python3", "shellcheck", "node", "npm", "git")),
+    Stage("install", FOREGROUND, "tests/chaos/install; tests/packaging/install", after=("tidy",),
+          root_for="install the clients' packages"),
+
+    Stage("build", BACKGROUND, f"{RUST_TESTS} build", after=("tidy",)),
+    Stage("clippy", BACKGROUND, "cargo clippy --workspace --locked --all-features --all-targets -- -D warnings",
+          after=("build",)),
+    Stage("simulation", BACKGROUND, "tests/simulate --ci", after=BUILT),
+    Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*BUILT, "clippy"), programs=("valgrind",),
+          counts_instructions=True),
+    Stage("some_planted", BACKGROUND, '"$TARGET/debug/examples/simulation" --planted ci', ("build",), ("clippy",)),
+    Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {RUST_TESTS} run fuzz", ("build",), ("clippy",)),
+    Stage("oracles", BACKGROUND, f"{RUST_TESTS} run library {' '.join(ORACLES)}", ("build",), ("clippy", "install"),
+          programs=("javac", "mvn")),
+
+    # The threads are limited, because the brokers of an ordinary user share one limit of locked memory.
     Stage("unit", FOREGROUND, f"""
-        {PROVIDE} javac mvn kill {MKFS}
-        MILLSTREAM_BINARY=$MILLSTREAM PROPTEST_RNG_SEED=1 {TEST}
-    """, ("release", "build")),
-    Stage("process", FOREGROUND, f"""
-        {PROVIDE} kill {MKFS}
-        MILLSTREAM_BINARY=$MILLSTREAM {TEST} --test process
-    """, ("release", "build")),
-    Stage("clients", FOREGROUND, "tests/clients/run", ("release", "install")),
-    Stage("suites", FOREGROUND, "tests/clients/suites/run", ("release", "install")),
-    Stage("packaging", FOREGROUND, "tests/packaging/run", ("release", "install")),
-    Stage("chaos", FOREGROUND, "tests/chaos/run chaos", ("release", "install", "build")),
-    Stage("peer", FOREGROUND, "tests/chaos/run peer --jobs 2", ("release", "install")),
-    Stage("failover", FOREGROUND, "tests/chaos/run failover --jobs 1", ("release", "install")),
+        {RUST_TESTS} run $UNPRIVILEGED --except tidy,fuzz,executable,process,mounts --skip {' --skip '.join(ORACLES)}
+        {RUST_TESTS} run $UNPRIVILEGED executable --test-threads 4
+    """, BUILT),
+    Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
+          root_for="mount file systems"),
+    # The cases of these stages share one pool, which fills the cores.
+    Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
+    Stage("suites", FOREGROUND, "tests/clients/suites/run", INSTALLED, RUST),
+    Stage("packaging", FOREGROUND, "tests/packaging/run", INSTALLED, RUST, root_for=NAMESPACES),
+    Stage("peer", FOREGROUND, "tests/chaos/run peer", INSTALLED, RUST, root_for=NAMESPACES),
+    Stage("failover", FOREGROUND, "tests/chaos/run failover", INSTALLED, RUST, root_for=NAMESPACES),
+    # Some cases use the FUSE disk of tests/process.
+    Stage("chaos", FOREGROUND, "tests/chaos/run chaos", (*INSTALLED, "build"), RUST, root_for=NAMESPACES),
 ]
-# All have the same lane, because long_chaos ends with a measurement.
 LONG = [
-    Stage("planted", FOREGROUND, f"{SIMULATE} --planted all", ("build",)),
-    Stage("long_simulation", FOREGROUND, f"""
-        {SIMULATE} --from 1000001 --seeds 10000
-        {SIMULATE} --from 2000001 --seeds 3000
-    """, ("build",)),
+    Stage("planted", BACKGROUND, "tests/simulate --planted all"),
+    Stage("long_simulation", BACKGROUND, """
+        tests/simulate --from 1000001 --seeds 10000
+        tests/simulate --from 2000001 --seeds 3000
+    """, after=("planted",)),
+    # It runs alone, because it ends with a measurement.
     Stage("long_chaos", FOREGROUND, """
         # The last release without clusters, and the first one with them.
         MILLSTREAM_RELEASED=$(tests/released/build 9e93ce5)
@@ -78,28 +81,29 @@ LONG = [
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"
         tests/chaos/figures "$MILLSTREAM" kill --rounds 200
-    """, ("release", "install", "build")),
+    """, (*INSTALLED, "build"), ("planted", "long_simulation"), root_for=NAMESPACES),
 ]
-STAGES = {stage.name: stage for stage in USUAL + LONG}
-# The test target that each stage needs of `build`; the unit stage needs the default targets. The chaos cases use the
-# FUSE disk of `process`.
-TEST_TARGETS = {
-    "fuzz": "fuzz", "instructions": "instructions", "simulation": "simulation", "planted": "simulation",
-    "long_simulation": "simulation", "process": "process", "chaos": "process", "long_chaos": "process",
-}
+# Not part of CI, where a rare old fault would refuse an unrelated change.
+FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
+STAGES = {stage.name: stage for stage in [*USUAL, *LONG, FRESH]}
+GROUPS: dict[tuple[str, ...], list[Stage]] = {(): USUAL, ("--all",): USUAL, ("--long",): LONG}
 
 
-def selection(names: Sequence[str]) -> list[Stage]:
-    """The named stages and their needs. `build` builds only their targets, unless it is named itself."""
+def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Stage], dict[str, str]]:
+    """The stages to run, and the reason for each that is left out. Only a run without arguments leaves any out."""
+    names = [stage.name for stage in GROUPS.get(tuple(arguments), [])] or arguments
+    if unknown := [name for name in names if name not in STAGES]:
+        usage = "usage: tests/run [--all | --long | STAGE...]"
+        raise SystemExit(f"no such stage: {' '.join(unknown)}\n{usage}\nstages: {' '.join(STAGES)}")
     wanted = {*names, *(need for name in names for need in STAGES[name].needs)}
-    users = STAGES.keys() if "build" in names else wanted
-    build = [STAGES["build"].script]
-    if "unit" in users:
-        build.append(f"{TEST} --no-run")
-    if targets := sorted({f"--test {TEST_TARGETS[name]}" for name in users if name in TEST_TARGETS}):
-        build.append(f"{TEST} --no-run {' '.join(targets)}")
-    stages = STAGES | {"build": replace(STAGES["build"], script="\n".join(build))}
-    return [stage for name, stage in stages.items() if name in wanted]
+    stages = [stage for name, stage in STAGES.items() if name in wanted]
+    left_out = this.left_out(stages)
+    if left_out and arguments:
+        raise SystemExit(f"these stages cannot run: {machine.describe(left_out)}")
+    return [
+        replace(stage, script=f"tests/runner/provide {' '.join(stage.programs)}\n{stage.script}")
+        for stage in stages if stage.name not in left_out
+    ], left_out
 
 
 def timings(manual: str) -> dict[str, Timing]:
@@ -111,19 +115,20 @@ def timings(manual: str) -> dict[str, Timing]:
 
 
 def main(arguments: Sequence[str]) -> int:
-    groups: dict[tuple[str, ...], list[Stage]] = {(): USUAL, ("--long",): LONG}
-    names = [stage.name for stage in groups.get(tuple(arguments), [])] or arguments
-    if unknown := [name for name in names if name not in STAGES]:
-        raise SystemExit(
-            f"no such stage: {' '.join(unknown)}\nusage: tests/run [--long | STAGE...]\nstages: {' '.join(STAGES)}"
-        )
-    root = TARGET / "install"
-    os.environ.update(INSTALL_ROOT=str(root), MILLSTREAM=str(root / "bin" / "millstream"))
-    run = Run(selection(names), timings(MANUAL.read_text()), TARGET / "stages")
+    stages, left_out = selection(arguments, machine.this())
+    binary = str(TARGET / "install" / "bin" / "millstream")
+    os.environ.update(
+        TARGET=str(TARGET), MILLSTREAM=binary, MILLSTREAM_BINARY=binary,
+        UNPRIVILEGED="--unprivileged" if "--all" in arguments else "",
+        # The seed is fixed, so that only the change decides the outcome. PROPTEST_CASES tries more values by hand.
+        PROPTEST_RNG_SEED="1",
+    )
+    run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages")
     if not run.passes():
         return 1
-    if not arguments:
+    if GROUPS.get(tuple(arguments)) is USUAL:
         say(f"== the whole run took {against(run.seconds(), run.timings[WHOLE].budget_seconds)}")
+    say(f"== passed; left out: {machine.describe(left_out)}" if left_out else "== all stages passed")
     return 0
 
 

@@ -8,6 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import machine
 import processes
 import stages
 from lanes import Lane, Run, Stage, Timing
@@ -56,15 +57,21 @@ class Lanes(unittest.TestCase):
         self.assertIn("== output of a\na1\na2\n== a passed", output)
         self.assertIn("== output of b\nb1\nb2\n== b passed", output)
 
-    def test_a_lane_takes_one_ready_stage_at_a_time(self) -> None:
+    def test_stages_wait_only_for_their_needs_and_for_selected_predecessors(self) -> None:
         self.output_of(
-            Stage("late", FOREGROUND, "echo late >> order", ("build",)),
-            Stage("first", FOREGROUND, "sleep 0.2; echo first >> order"),
-            Stage("second", FOREGROUND, "echo second >> order; touch second"),
-            Stage("build", BACKGROUND, f"{after('second')}; sleep 0.2; echo build >> order"),
+            Stage("last", FOREGROUND, "echo last >> order", after=("late", "absent")),
+            Stage("late", FOREGROUND, "sleep 0.2; echo late >> order", ("build",)),
+            Stage("build", FOREGROUND, f"{after('order')}; sleep 0.2; echo build >> order"),
+            Stage("first", FOREGROUND, "echo first >> first; mv first order"),
             passes=True,
         )
-        self.assertEqual(Path("order").read_text().split(), ["first", "second", "build", "late"])
+        self.assertEqual(Path("order").read_text().split(), ["first", "build", "late", "last"])
+
+    def test_the_cpu_time_of_children_is_counted(self) -> None:
+        spin = "python3 -c 'import time\nwhile time.process_time() < 0.6: pass'; true"
+        output = self.output_of(Stage("busy", FOREGROUND, spin), Stage("idle", FOREGROUND, "sleep 1"), passes=True)
+        self.assertRegex(output, r"busy passed .* CPU [1-9]")
+        self.assertRegex(output, r"idle passed .* CPU 0 s")
 
     def test_the_background_is_idle_in_the_same_session(self) -> None:
         # Fields of /proc/PID/stat: the session and the scheduling policy.
@@ -110,14 +117,36 @@ class Lanes(unittest.TestCase):
 
 
 class Stages(unittest.TestCase):
-    def test_a_stage_brings_its_needs_and_builds_only_its_target(self) -> None:
-        release, build, install, chaos = stages.selection(["chaos"])
-        self.assertEqual([release.name, install.name, chaos.name], ["release", "install", "chaos"])
-        self.assertEqual(build.script.splitlines()[1:], [f"{stages.TEST} --no-run --test process"])
+    ROOT = machine.Machine(is_root=True, has_program=lambda _: False)
+    NEWCOMER = machine.Machine(is_root=False, has_program=lambda name: name == "javac")
 
-    def test_each_user_of_the_build_has_a_target(self) -> None:
-        users = {name for name, stage in stages.STAGES.items() if "build" in stage.needs}
-        self.assertEqual(users, {"unit", *stages.TEST_TARGETS})
+    def test_a_stage_brings_its_needs(self) -> None:
+        selected, _ = stages.selection(["chaos"], self.ROOT)
+        self.assertEqual([it.name for it in selected], ["release", "install", "build", "chaos"])
+
+    def test_each_stage_stands_after_those_that_it_waits_for(self) -> None:
+        names = list(stages.STAGES)
+        for index, stage in enumerate(stages.STAGES.values()):
+            self.assertLessEqual({*stage.needs, *stage.after}, set(names[:index]), stage.name)
+
+    def test_root_leaves_nothing_out(self) -> None:
+        selected, left_out = stages.selection([], self.ROOT)
+        self.assertEqual((len(selected), left_out), (len(stages.USUAL), {}))
+
+    def test_a_newcomer_runs_the_rust_tests_and_is_told_of_each_other_stage(self) -> None:
+        selected, left_out = stages.selection([], self.NEWCOMER)
+        names = [it.name for it in selected]
+        self.assertLessEqual({"tidy", "unit", "simulation"}, set(names))
+        self.assertCountEqual([*names, *left_out], [it.name for it in stages.USUAL])
+        self.assertIn("; oracles (only root can install mvn);", machine.describe(left_out))
+        self.assertIn("; install, clients, suites (only root can install", machine.describe(left_out))
+
+    def test_a_stage_that_was_asked_for_is_never_left_out(self) -> None:
+        for arguments in (["--all"], ["--long"], ["process"]):
+            with self.assertRaisesRegex(SystemExit, "cannot run: .*only root can"):
+                stages.selection(arguments, self.NEWCOMER)
+        with self.assertRaisesRegex(SystemExit, r"cannot run: instructions \(no AVX2\)"):
+            stages.selection(["--all"], machine.Machine(True, lambda _: True, "no AVX2"))
 
     def test_the_manual_has_a_budget_for_each_stage_and_no_other(self) -> None:
         manual = stages.MANUAL.read_text()

@@ -118,8 +118,10 @@ pub fn left_overs(source: &Source) -> Vec<String> {
 
 pub fn dependencies_without_reason() -> Vec<String> {
     let mut findings = Vec::new();
-    let folders = ["", "src", "tests"].into_iter().flat_map(|it| fs::read_dir(in_project(it)).unwrap());
-    let manifests = folders.map(|it| it.unwrap().path().join("Cargo.toml")).filter(|it| it.exists());
+    let folders =
+        ["", "src", "tests"].into_iter().flat_map(|it| fs::read_dir(in_project(it)).unwrap());
+    let manifests =
+        folders.map(|it| it.unwrap().path().join("Cargo.toml")).filter(|it| it.exists());
     for path in manifests.chain([in_project("Cargo.toml")]) {
         let (text, path) = (fs::read_to_string(&path).unwrap(), path.display());
         let (mut dependencies, mut reason) = (false, false);

@@ -1,0 +1,92 @@
+"""Builds the Rust tests once, and runs their executables without cargo.
+
+`cargo test` would wait for the lock that clippy holds, and an ordinary user cannot run root's cargo.
+
+    rust_tests.py build
+    rust_tests.py run [--unprivileged] [--except] TARGET,... [ARGUMENT...]
+"""
+
+import argparse
+import json
+import os
+import pwd
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
+MESSAGES = TARGET / "stages" / "build.json"
+CARGO_TEST = ["cargo", "test", "--workspace", "--locked", "--features", "millstream-simulation/planted"]
+
+
+def build() -> int:
+    MESSAGES.parent.mkdir(parents=True, exist_ok=True)
+    command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics"]
+    with open(MESSAGES, "wb") as messages:
+        # The pattern adds the targets that have `test = false`.
+        code = subprocess.call(command, stdout=messages) or subprocess.call([*command, "--test", "*"], stdout=messages)
+    # Only cargo can run the examples in doc comments.
+    return code or subprocess.call([*CARGO_TEST, "--doc", "--quiet"])
+
+
+def executables() -> dict[str, tuple[str, Path]]:
+    """The target's name and the package's folder, by the path of each test executable."""
+    return {
+        it["executable"]: (it["target"]["name"], Path(it["manifest_path"]).parent)
+        for it in map(json.loads, MESSAGES.read_text().splitlines()) if it.get("executable") and it["profile"]["test"]
+    }
+
+
+def give_up_root() -> None:
+    user = pwd.getpwnam("nobody")
+    home = TARGET / "tmp"
+    home.mkdir(exist_ok=True)
+    subprocess.run(["chown", "--recursive", user.pw_name, home], check=True)
+    os.environ["HOME"] = str(home)
+    os.setgroups([])
+    os.setgid(user.pw_gid)
+    os.setuid(user.pw_uid)
+    if not os.access(home, os.W_OK):
+        raise SystemExit(f"the user {user.pw_name} cannot reach {home}: put the repository elsewhere")
+
+
+def run(names: set[str], is_inverted: bool, arguments: Sequence[str]) -> int:
+    built = executables()
+    if unknown := names - {name for name, _ in built.values()}:
+        raise SystemExit(f"no such test target: {', '.join(unknown)}")
+    for path, (name, folder) in built.items():
+        if (name in names) == is_inverted:
+            continue
+        start, cpu_before = time.monotonic(), sum(os.times()[2:4])
+        has_no_tests = False
+        with subprocess.Popen([path, *arguments], cwd=folder, stdout=subprocess.PIPE) as test:
+            for line in test.stdout or ():
+                has_no_tests |= bool(re.match(rb"test result: ok\. 0 passed.* [1-9]\d* filtered out", line))
+                os.write(sys.stdout.fileno(), line)
+        print(f"{name}: {time.monotonic() - start:.0f} s, CPU {sum(os.times()[2:4]) - cpu_before:.0f} s", flush=True)
+        if test.returncode or has_no_tests:
+            print(f"{name} ended with {test.returncode}" if test.returncode else f"no test of {name} was selected")
+            return 1
+    return 0
+
+
+def main() -> int:
+    if sys.argv[1:] == ["build"]:
+        return build()
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("command", choices=["run"])
+    parser.add_argument("--unprivileged", action="store_true", help="root runs the tests as the user nobody")
+    parser.add_argument("--except", action="store_true", dest="is_inverted", help="all other targets")
+    parser.add_argument("targets")
+    parser.add_argument("arguments", nargs=argparse.REMAINDER)
+    options = parser.parse_args()
+    if options.unprivileged and os.geteuid() == 0:
+        give_up_root()
+    return run(set(options.targets.split(",")), options.is_inverted, options.arguments)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
