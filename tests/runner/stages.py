@@ -66,10 +66,11 @@ USUAL = [
 ]
 LONG = [
     Stage("planted", BACKGROUND, "tests/simulate --planted all"),
-    Stage("long_simulation", BACKGROUND, """
+    Stage("long_simulation", BACKGROUND, f"""
+        GROUPS_SEEDS=200 {RUST_TESTS} run library groups::random_
         tests/simulate --from 1000001 --seeds 10000
         tests/simulate --from 2000001 --seeds 3000
-    """, after=("planted",)),
+    """, ("build",), ("planted",)),
     # It runs alone, because it ends with a measurement.
     Stage("long_chaos", FOREGROUND, """
         # The last release without clusters, and the first one with them.

@@ -19,19 +19,17 @@ fn check(rule: impl Fn(&Source) -> Vec<String>) {
     assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
 }
 
+/// These rules share a test, because parsing takes most of the time and threads cannot share a tree.
 #[test]
-fn modules_use_lower_layers_only() {
-    check(layers::upward_uses);
-}
-
-#[test]
-fn the_core_has_no_clock_io_locks_or_random_order() {
-    check(purity::impure_paths);
-}
-
-#[test]
-fn unsafe_code_stands_in_three_places_only() {
-    check(purity::unsafe_blocks);
+fn layers_purity_unsafe_code_function_sizes_and_names_follow_the_rules() {
+    let rules = [
+        layers::upward_uses,
+        purity::impure_paths,
+        purity::unsafe_blocks,
+        sizes::long_functions,
+        text::vague_names,
+    ];
+    check(|source| rules.iter().flat_map(|it| it(source)).collect());
 }
 
 #[test]
@@ -42,16 +40,6 @@ fn few_files_have_methods_of_the_shard() {
 #[test]
 fn files_are_short() {
     check(sizes::long_files);
-}
-
-#[test]
-fn functions_are_short() {
-    check(sizes::long_functions);
-}
-
-#[test]
-fn names_say_what_things_are() {
-    check(text::vague_names);
 }
 
 #[test]

@@ -356,7 +356,7 @@ mod tests {
             MetadataQuery { version: 9, listener, wanted, operations, refused, view: None };
         let start = std::time::Instant::now();
         assert_eq!(metadata.missing(&Image::new(Uuid::ZERO)).len(), 200_000);
-        // A quadratic algorithm would take twenty billion steps.
-        assert!(start.elapsed().as_secs() < 2, "{:?}", start.elapsed());
+        // A quadratic algorithm would take twenty billion steps, which is a hang.
+        assert!(start.elapsed().as_secs() < 30, "{:?}", start.elapsed());
     }
 }

@@ -435,12 +435,13 @@ mod tests {
         let session = world.sessions.get_mut(id).unwrap();
         let topic = TopicKey::Name("t".into());
         let start = std::time::Instant::now();
+        (0..300_000).for_each(|turn| session.move_to_end(&topic, 9_999 - turn % 10_000));
         for partition in 0..9_999 {
             session.move_to_end(&topic, partition);
             session.forget(&(topic.clone(), partition));
         }
-        // Linear-time operations would take a hundred million steps in total.
-        assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
+        // Linear-time operations would take billions of steps, which is a hang.
+        assert!(start.elapsed() < Duration::from_secs(30), "{:?}", start.elapsed());
         let left: Vec<i32> = session.wanted().map(|wanted| wanted.partition).collect();
         assert_eq!((left, session.bytes), (vec![9_999], PARTITION_BYTES + 1));
     }

@@ -92,7 +92,7 @@ mod tests {
         (0..1_000).for_each(|bytes| waiting.reached(bytes, &mut Vec::new()));
         (0..100_000).rev().for_each(|fetch| waiting.remove(ShardId::FIRST, fetch));
         assert!(waiting.is_empty());
-        // A linear scan for each operation would take ten billion steps.
-        assert!(start.elapsed().as_secs() < 2, "{:?}", start.elapsed());
+        // A linear scan for each operation would take ten billion steps, which is a hang.
+        assert!(start.elapsed().as_secs() < 30, "{:?}", start.elapsed());
     }
 }

@@ -41,8 +41,10 @@ fn a_cluster_is_examined_balanced_rested_and_shrunk() {
         let first = if node == 1 { "--cluster".to_owned() } else { format!("--join {join}") };
         let offsets =
             "--set offsets.topic.replication.factor=2 --set offsets.topic.num.partitions=3";
+        // `examine` overrides the default retention on one node.
         format!(
-            "--node-id {node} {first} {offsets} --controller-listen 127.0.0.1:{}",
+            "--node-id {node} {first} {offsets} --set log.retention.hours=168 \
+             --controller-listen 127.0.0.1:{}",
             base + node - 1
         )
     };

@@ -54,7 +54,7 @@ fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     match number("GROUPS_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("GROUPS_SEEDS").unwrap_or(200),
+        None => 0..number("GROUPS_SEEDS").unwrap_or(40),
     }
 }
 

@@ -30,7 +30,9 @@ fn fails(seed: u64) -> bool {
 #[test]
 fn planted_bugs_are_caught() {
     let mut missed = Vec::new();
-    for bug in Bug::ALL.iter().filter(|bug| format!("{bug:?}").starts_with("Quorum")) {
+    let of_quorum = Bug::ALL.iter().filter(|bug| format!("{bug:?}").starts_with("Quorum"));
+    // This world has no connections. The tests of `peers` catch that bug.
+    for bug in of_quorum.filter(|bug| **bug != Bug::QuorumKeepsWrongPeer) {
         plant(Some(*bug));
         let caught = (0..500).find(|seed| fails(*seed));
         plant(None);
