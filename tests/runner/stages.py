@@ -28,19 +28,21 @@ NAMESPACES = "create network namespaces"
 
 # A stage stands after its needs.
 USUAL = [
-    Stage("format", FOREGROUND, "cargo fmt --all --check"),
-    Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy"),
+    # It runs alone, because its tests have stages at idle priority.
     Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner"),
+    Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
+    Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
     Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),
     Stage("lints", FOREGROUND, "tests/lint/run; tests/lint/rejects", after=("tidy",),
           programs=("python3", "shellcheck", "node", "npm", "git")),
     Stage("install", FOREGROUND, "tests/chaos/install; tests/packaging/install", after=("tidy",),
           root_for="install the clients' packages"),
+    Stage("build", FOREGROUND, f"{RUST_TESTS} build", after=("tidy",)),
 
-    Stage("build", BACKGROUND, f"{RUST_TESTS} build", after=("tidy",)),
+    # They begin after the foreground's builds, which would wait for the locks of an idle cargo.
     Stage("clippy", BACKGROUND, "cargo clippy --workspace --locked --all-features --all-targets -- -D warnings",
-          after=("build",)),
-    Stage("simulation", BACKGROUND, "tests/simulate --ci", after=BUILT),
+          after=(*BUILT, "install")),
+    Stage("simulation", BACKGROUND, "tests/simulate --ci", after=(*BUILT, "install")),
     Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*BUILT, "clippy"), programs=("valgrind",),
           counts_instructions=True),
     Stage("some_planted", BACKGROUND, '"$TARGET/debug/examples/simulation" --planted ci', ("build",), ("clippy",)),
@@ -52,7 +54,7 @@ USUAL = [
     Stage("unit", FOREGROUND, f"""
         {RUST_TESTS} run $UNPRIVILEGED --except tidy,fuzz,executable,process,mounts --skip {' --skip '.join(ORACLES)}
         {RUST_TESTS} run $UNPRIVILEGED executable --test-threads 4
-    """, BUILT),
+    """, BUILT, ("install",)),
     Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
           root_for="mount file systems"),
     # The cases of these stages share one pool, which fills the cores.
@@ -108,11 +110,13 @@ def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Sta
 
 
 def timings(manual: str) -> dict[str, Timing]:
-    """Reads the budgets. A limit allows for a machine of half the speed, and for a busy foreground."""
+    """Reads the budgets. A limit allows for a machine of half the speed."""
     budgets = {name: int(seconds) for name, seconds in re.findall(r"^\| `(\w+)` \| (\d+) s \|", manual, re.M)}
     if odd := budgets.keys() ^ {*STAGES, WHOLE}:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
-    return {name: Timing(seconds, 2 * seconds + 600) for name, seconds in budgets.items()}
+    # The foreground may leave the background no CPU time until it ends.
+    longest = budgets | {it.name: budgets[WHOLE] for it in USUAL if it.lane is BACKGROUND}
+    return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}
 
 
 def main(arguments: Sequence[str]) -> int:

@@ -82,7 +82,7 @@ class Lanes(unittest.TestCase):
         output = self.output_of(
             Stage("other", BACKGROUND, STUBBORN),
             Stage("bad", FOREGROUND, f"{after('ready')}; echo reason\n(exit 3) | cat\ntouch went-on"),
-            Stage("next", FOREGROUND, "touch went-on"),
+            Stage("next", FOREGROUND, "touch went-on", after=("bad",)),
             passes=False,
         )
         self.assertIn("== output of bad\nreason\n== stopping other", output)
