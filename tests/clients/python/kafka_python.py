@@ -77,6 +77,8 @@ def join(bootstrap, topic, group):
         auto_offset_reset="earliest",
         session_timeout_ms=6000,
         heartbeat_interval_ms=1000,
+        # With the default of five minutes, a member that misses an election stalls longer than a case waits.
+        metadata_max_age_ms=5000,
     )
     rebalances = Rebalances()
     consumer.subscribe([topic], listener=rebalances)
