@@ -130,8 +130,9 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::BelieveClock => &["acknowledged", "shown", "answers", "duplicates"],
         // Clients rarely notice; an assertion in the broker does.
         Bug::AnswerDuplicateEarly => &[ASSERTION],
-        // "answers": a consumer fetches past lost records that it has already seen.
-        Bug::ShowLogEnd => &["shown", "acknowledged", "answers"],
+        // "answers": a consumer fetches past lost records that it has already seen. Where log
+        // starts move, "starts" judges the same out-of-range response.
+        Bug::ShowLogEnd => &["shown", "acknowledged", "answers", "starts"],
         Bug::LoseProducers => &["duplicates"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
             &["recovery", "acknowledged", "shown", "answers"]
