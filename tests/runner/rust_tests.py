@@ -44,7 +44,8 @@ def give_up_root() -> None:
     user = pwd.getpwnam("nobody")
     home = TARGET / "tmp"
     home.mkdir(exist_ok=True)
-    subprocess.run(["chown", "--recursive", user.pw_name, home], check=True)
+    # Another stage may remove a file meanwhile, so the check below decides.
+    subprocess.run(["chown", "--recursive", "--quiet", user.pw_name, home], check=False)
     os.environ["HOME"] = str(home)
     os.setgroups([])
     os.setgid(user.pw_gid)
