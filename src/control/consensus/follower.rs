@@ -27,6 +27,9 @@ const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct LeaderContact {
     pub(super) address: Address,
+    /// The leader's own address, if this node has found the leader at another one. That other name
+    /// may lead elsewhere later, so the node changes to this address as soon as it responds.
+    advertised: Option<Address>,
     expires_at: Instant,
     /// Set once the leader has responded. From then on, this node rejects pre-votes.
     pub(super) has_fetched: bool,
@@ -48,9 +51,23 @@ impl Quorum {
         self.set_election(ElectionState { leader: Some(leader), ..self.election });
         self.standing.last_leader = Some(address.clone());
         let expires_at = self.after(self.settings.fetch_timeout);
-        let contact =
-            LeaderContact { address, expires_at, has_fetched, is_caught_up: false, download: None };
+        let contact = LeaderContact {
+            address,
+            advertised: None,
+            expires_at,
+            has_fetched,
+            is_caught_up: false,
+            download: None,
+        };
         self.enter(QuorumRole::Follower(contact));
+    }
+
+    fn found_leader(&mut self, leader: NodeId, address: &Address, advertised: Option<Address>) {
+        self.become_follower(leader, address.clone(), true);
+        let own = self.own_address();
+        if let QuorumRole::Follower(contact) = &mut self.role {
+            contact.advertised = advertised.filter(|at| at != address && Some(at) != own.as_ref());
+        }
     }
 
     /// Whether a fetch may be sent. The fetch offset acknowledges all earlier records to the
@@ -62,13 +79,16 @@ impl Quorum {
 
     pub(super) fn follow(&mut self) {
         let QuorumRole::Follower(contact) = &self.role else { return };
-        let address = contact.address.clone();
+        let (address, advertised) = (contact.address.clone(), contact.advertised.clone());
         let download = contact.download.as_ref().map(|file| (file.id, file.bytes.len()));
         if self.is_due(contact.expires_at) {
             return self.lose_leader();
         }
         if !self.may_fetch() || !self.can_call(CallPurpose::Fetch, &address) {
             return;
+        }
+        if let Some(advertised) = advertised {
+            self.seek_at(advertised);
         }
         if let Some((id, position)) = download {
             self.call(CallPurpose::FetchSnapshot, address, self.snapshot_call(id, position));
@@ -96,10 +116,12 @@ impl Quorum {
         // `possible_rivals` holds host names, and a call to a resolved IP address would not clear
         // an entry, so call the names too.
         addresses.extend(self.standing.possible_rivals.iter().cloned());
-        for address in addresses {
-            if self.can_call(CallPurpose::Seek, &address) {
-                self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
-            }
+        addresses.into_iter().for_each(|address| self.seek_at(address));
+    }
+
+    fn seek_at(&mut self, address: Address) {
+        if self.can_call(CallPurpose::Seek, &address) {
+            self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
         }
     }
 
@@ -214,11 +236,11 @@ impl Quorum {
         {
             return;
         }
+        let hint = || only(response.node_endpoints).and_then(|at| address(at.host, at.port));
         if partition.error_code != 0 {
             self.fetch_refused(call, error_of(partition.error_code));
-            let hint = only(response.node_endpoints).and_then(|at| address(at.host, at.port));
             self.infer_pre_vote(call, leader_id);
-            return self.observe(leader_epoch, leader_id, hint);
+            return self.observe(leader_epoch, leader_id, hint());
         }
         let leader = NodeId::new(leader_id);
         if !call.is_current || leader_epoch != self.election.epoch || leader_id < 0 {
@@ -232,7 +254,7 @@ impl Quorum {
         self.calls.problems.clear();
         self.report_leader(leader);
         if call.purpose == CallPurpose::Seek {
-            self.become_follower(leader, call.address.clone(), true);
+            self.found_leader(leader, &call.address, hint());
         } else if self.copy_from_leader(&partition) {
             self.leader_answered(call);
         } else {

@@ -96,6 +96,8 @@ pub(super) struct DiskPromises {
 pub(super) struct QuorumNode {
     pub(super) key: ReplicaKey,
     pub(super) address: Address,
+    /// A second address that leads to the node.
+    pub(super) alias: Option<Address>,
     pub(super) advertised: Option<Address>,
     pub(super) settings: ClusterSettings,
     pub(super) release: PeerRelease,
@@ -120,6 +122,7 @@ impl QuorumNode {
         Self {
             key: ReplicaKey::new(index as i32, Uuid::from_random(|| prng.next_u64())),
             address: address_of(index),
+            alias: None,
             advertised: None,
             settings,
             release: PeerRelease::Current,

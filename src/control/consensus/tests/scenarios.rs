@@ -82,6 +82,21 @@ fn a_follower_warns_of_clocks_that_are_apart() {
 }
 
 #[test]
+fn a_follower_uses_another_name_of_the_leader_only_while_the_advertised_one_fails() {
+    let mut world = cluster(2, 1, 0);
+    let (advertised, alias, nowhere) = (0, 7, 8);
+    (world.nodes[0].address, world.nodes[0].alias) = (address_of(nowhere), Some(address_of(alias)));
+    let broker = world.add_node(alias);
+    world.nodes[broker].settings.is_controller = false;
+    world.start(broker);
+    world.run(ms(10_000));
+    assert_eq!(world.quorum(broker).leader().unwrap().1, address_of(alias));
+    world.nodes[0].address = address_of(advertised);
+    world.run(ms(3000));
+    assert_eq!(world.quorum(broker).leader().unwrap().1, address_of(advertised));
+}
+
+#[test]
 fn founding_waits_for_all_named_nodes_and_says_for_whom() {
     let mut world = QuorumWorld::new(1, 3, 1);
     [0, 1, 3].into_iter().for_each(|index| world.start(index));

@@ -300,7 +300,9 @@ impl QuorumWorld {
         match event {
             QuorumEvent::Call { token, address, call, timeout, .. } => {
                 let from = Some((index, node.life, token));
-                let to = self.nodes.iter().position(|node| node.address == address);
+                let is_there =
+                    |it: &QuorumNode| it.address == address || it.alias.as_ref() == Some(&address);
+                let to = self.nodes.iter().position(is_there);
                 let id = self.open(from, to, call);
                 let unknown = (ms(1), CallFailure::Unreachable);
                 let (after, failure) = to.map_or(unknown, |_| (timeout, CallFailure::TimedOut));
