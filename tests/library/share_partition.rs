@@ -199,6 +199,22 @@ fn a_failed_write_returns_records_to_their_holder_while_the_lock_lasts() {
 }
 
 #[test]
+fn a_late_acknowledgement_waits_until_the_start_offset_after_it_is_stored() {
+    let mut leader = Leader::of_batches(DeliveryRules { deliveries_max: 1, ..RULES }, 1, 4);
+    leader.fetch("a", 500, false);
+    assert!(!leader.machine.store_start_after(0..=3));
+    assert_eq!(leader.pass(LOCK), 4);
+    leader.begin_write();
+    leader.end_write(false);
+    assert_eq!((leader.machine.start_offset().get(), leader.stored.len()), (4, 0));
+    assert_eq!(leader.ack("a", 0, 3, Accept), ErrorCode::None);
+    assert!(leader.machine.store_start_after(0..=3));
+    leader.commit();
+    assert_eq!(leader.stored_start, 4);
+    assert!(!leader.machine.store_start_after(0..=3));
+}
+
+#[test]
 fn the_end_of_an_earlier_session_releases_nothing_of_a_later_one() {
     let mut leader = Leader::of_batches(RULES, 1, 4);
     leader.fetch("a", 500, false);

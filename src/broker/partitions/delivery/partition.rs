@@ -4,6 +4,7 @@
 //! coordinator has committed it. One write is in flight at a time, and carries all changes that
 //! have gathered since the previous one.
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use super::spans::{Fate, Span, Spans};
@@ -78,7 +79,7 @@ pub struct SharePartition {
     writing: Option<i64>,
     /// When the last write ended, or the state was loaded.
     written_at: Instant,
-    /// Set while a span has a change that is not sent yet.
+    /// Set while a change that needs a write is not sent yet.
     pub(super) has_changes: bool,
     /// When a moved start offset is written without any change.
     start_due: Option<Instant>,
@@ -233,6 +234,15 @@ impl SharePartition {
                 self.has_changes = true;
             }
         }
+    }
+
+    /// Makes a write due if the start offset has passed one of `offsets` only in memory, and returns
+    /// whether it has. Until that write is stored, a successor may deliver those records again.
+    pub fn store_start_after(&mut self, offsets: RangeInclusive<i64>) -> bool {
+        let first = self.stored_start.max(*offsets.start());
+        let is_unstored = first <= *offsets.end() && first < self.spans.start();
+        self.has_changes |= is_unstored;
+        is_unstored
     }
 
     /// Returns the next write, if one is due. [`SharePartition::written`] must follow.

@@ -49,6 +49,11 @@ impl DeliveryHost<'_> {
                 host.metrics.shares.acknowledged[kind as usize] += count;
                 has_changes |= *count > 0 && kind != AcknowledgeType::Renew;
             }
+            if let Some(machine) = share.machine().filter(|_| counts.is_ok()) {
+                for batch in batches {
+                    has_changes |= machine.store_start_after(batch.first..=batch.last);
+                }
+            }
             match has_changes && !planted(Bug::ShareAnswerBeforeDurable) {
                 true => share.unwritten.push(reply),
                 false => host.delivery.answer(reply, DeliveryAnswer::Stored(counts.map(drop))),
