@@ -18,15 +18,17 @@ fn measure(broker: &Node, arguments: &[&str]) -> Value {
     serde_json::from_slice(&broker.run(&arguments)).unwrap()
 }
 
+/// The records of the whole run, also those before and after the measured time.
+fn records(part: &Value, of: &str) -> u64 {
+    let moments = part["timeline"].as_array().unwrap().iter();
+    moments.map(|moment| moment[of]["records"].as_u64().unwrap()).sum()
+}
+
 /// Asserts that every produced record was also consumed and counted.
 fn is_whole(part: &Value, groups: u64) {
-    let sum = |of: &str| -> u64 {
-        let moments = part["timeline"].as_array().unwrap().iter();
-        moments.map(|moment| moment[of]["records"].as_u64().unwrap()).sum()
-    };
-    let acknowledged = sum("acknowledged");
+    let acknowledged = records(part, "acknowledged");
     assert!(acknowledged > 0);
-    assert_eq!(sum("consumed"), acknowledged * groups, "{part}");
+    assert_eq!(records(part, "consumed"), acknowledged * groups, "{part}");
     assert_eq!(part["timeline"].as_array().unwrap().last().unwrap()["behind"], 0);
     assert_eq!(part["ack"]["count"], acknowledged);
     assert_eq!(part["end_to_end"]["count"], acknowledged * groups);
@@ -74,7 +76,7 @@ fn share_groups_get_each_record_once_in_each_pass() {
     broker.await_growth("millstream_share_acquired_records_total", 1500);
     let result: Value = serde_json::from_str(&run.interrupt()).unwrap();
     let part = &result["parts"][0];
-    assert!(part["consumed"]["records"].as_u64().unwrap() > 500, "{part}");
+    assert!(records(part, "consumed") > 500, "{part}");
     assert_eq!(part["errors"], serde_json::json!({}));
     assert_eq!(broker.run(&["groups", "list", "--json"]), b"[]\n", "its groups are deleted");
 }
