@@ -141,6 +141,8 @@ pub(super) struct ClusterModel {
     pub(super) producer_ids: BTreeSet<i64>,
     pub(super) voter_changes: u64,
     pub(super) has_rotten_segments: bool,
+    /// The highest log start offset of any replica, if it is above 0.
+    pub(super) log_starts: BTreeMap<Key, i64>,
 }
 
 /// Everything that clients know, against which the properties are checked.
@@ -191,6 +193,17 @@ impl Model {
 
     pub(super) fn image(&self) -> Option<Arc<Image>> {
         self.cluster.as_ref()?.image.clone()
+    }
+
+    /// Whether the log start of a cluster's partition is far enough after the last acknowledged record
+    /// of a client to have passed its next batch, `records`.
+    pub(super) fn may_have_removed(&self, key: Key, records: &[Identity]) -> bool {
+        let mut acknowledged =
+            self.partitions.get(&key).into_iter().flat_map(|it| &it.acknowledged);
+        let last =
+            acknowledged.rfind(|(_, it)| it.client == records[0].client && **it < records[0]);
+        let end = last.map_or(0, |(offset, _)| offset + 1) + records.len() as i64;
+        self.cluster.as_ref().and_then(|it| it.log_starts.get(&key)) >= Some(&end)
     }
 
     /// Records an invalid response, unless there is an earlier violation.

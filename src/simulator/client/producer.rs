@@ -246,13 +246,21 @@ impl Producer {
         // A broker recognizes retries of only the last five batches, and rejects an older retry as
         // out of order. Treat that batch as written; `check::order` verifies that it is.
         let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
-        if is_out_of_order && view.model.has_replicas && later.count() >= IN_FLIGHT_MAX {
+        let later = later.count();
+        if is_out_of_order && view.model.has_replicas && later >= IN_FLIGHT_MAX {
             return Ok(());
         }
         let follows = is_out_of_order && self.again.iter().any(|waiting| waiting.key == batch.key);
         if follows && self.idempotent {
             view.model.out_of_order.get_or_insert((batch.key, batch.identities[0]));
             self.is_draining = true;
+        } else if is_out_of_order
+            && later > 0
+            && view.model.may_have_removed(batch.key, &batch.identities)
+        {
+            // A replica that began at the log start knows only the later batches, as in Kafka
+            // (`ProducerStateManager.truncateFullyAndStartAt`).
+            return Ok(());
         } else if !code.is_some_and(ErrorCode::is_retriable) {
             let numbers = (batch.identities[0], batch.key);
             return Err(format!("a producer got {code:?} ({error}) for {numbers:?}"));

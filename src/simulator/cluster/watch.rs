@@ -74,6 +74,12 @@ impl ClusterWorld<'_> {
             self.seen.duties.note(place.node, partition, has_session, self.now);
             let id = partition.id;
             let Some(state) = image.partition(id) else { continue };
+            if let (start @ 1.., Some(model)) =
+                (partition.log_start().get(), &mut self.model.cluster)
+            {
+                let highest = model.log_starts.entry((id.topic, id.partition.get())).or_default();
+                *highest = start.max(*highest);
+            }
             self.model
                 .judge("tiered", tiered::check_replica(&self.bucket.store, &image, partition));
             let has_risen = self.seen.committed.note(node_id(place.node), partition);
