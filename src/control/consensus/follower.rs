@@ -27,9 +27,6 @@ const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct LeaderContact {
     pub(super) address: Address,
-    /// The leader's own address, if this node has found the leader at another one. That other name
-    /// may lead elsewhere later, so the node changes to this address as soon as it responds.
-    advertised: Option<Address>,
     expires_at: Instant,
     /// Set once the leader has responded. From then on, this node rejects pre-votes.
     pub(super) has_fetched: bool,
@@ -51,23 +48,9 @@ impl Quorum {
         self.set_election(ElectionState { leader: Some(leader), ..self.election });
         self.standing.last_leader = Some(address.clone());
         let expires_at = self.after(self.settings.fetch_timeout);
-        let contact = LeaderContact {
-            address,
-            advertised: None,
-            expires_at,
-            has_fetched,
-            is_caught_up: false,
-            download: None,
-        };
+        let contact =
+            LeaderContact { address, expires_at, has_fetched, is_caught_up: false, download: None };
         self.enter(QuorumRole::Follower(contact));
-    }
-
-    fn found_leader(&mut self, leader: NodeId, address: &Address, advertised: Option<Address>) {
-        self.become_follower(leader, address.clone(), true);
-        let own = self.own_address();
-        if let QuorumRole::Follower(contact) = &mut self.role {
-            contact.advertised = advertised.filter(|at| at != address && Some(at) != own.as_ref());
-        }
     }
 
     /// Whether a fetch may be sent. The fetch offset acknowledges all earlier records to the
@@ -79,7 +62,7 @@ impl Quorum {
 
     pub(super) fn follow(&mut self) {
         let QuorumRole::Follower(contact) = &self.role else { return };
-        let (address, advertised) = (contact.address.clone(), contact.advertised.clone());
+        let (address, is_caught_up) = (contact.address.clone(), contact.is_caught_up);
         let download = contact.download.as_ref().map(|file| (file.id, file.bytes.len()));
         if self.is_due(contact.expires_at) {
             return self.lose_leader();
@@ -87,14 +70,25 @@ impl Quorum {
         if !self.may_fetch() || !self.can_call(CallPurpose::Fetch, &address) {
             return;
         }
-        if let Some(advertised) = advertised {
-            self.seek_at(advertised);
+        if is_caught_up {
+            self.try_listed_addresses(&address);
         }
         if let Some((id, position)) = download {
             self.call(CallPurpose::FetchSnapshot, address, self.snapshot_call(id, position));
         } else {
             let call = self.fetch_call(self.fetch_wait(), self.settings.fetch_bytes_max);
             self.call(CallPurpose::Fetch, address, call);
+        }
+    }
+
+    /// A name other than the leader's own may lead to another node later, and new connections to the
+    /// controller would then fail. So the follower changes to a listed address once that responds.
+    fn try_listed_addresses(&mut self, in_use: &Address) {
+        let leader = self.election.leader.and_then(|leader| self.voters().get(leader));
+        let mut listed = leader.map(|voter| self.addresses_of(voter)).unwrap_or_default();
+        if !listed.contains(in_use) {
+            listed.retain(|at| Some(at) != self.own_address().as_ref());
+            self.seek_at(listed);
         }
     }
 
@@ -116,12 +110,14 @@ impl Quorum {
         // `possible_rivals` holds host names, and a call to a resolved IP address would not clear
         // an entry, so call the names too.
         addresses.extend(self.standing.possible_rivals.iter().cloned());
-        addresses.into_iter().for_each(|address| self.seek_at(address));
+        self.seek_at(addresses);
     }
 
-    fn seek_at(&mut self, address: Address) {
-        if self.can_call(CallPurpose::Seek, &address) {
-            self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
+    fn seek_at(&mut self, addresses: Vec<Address>) {
+        for address in addresses {
+            if self.can_call(CallPurpose::Seek, &address) {
+                self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
+            }
         }
     }
 
@@ -236,11 +232,11 @@ impl Quorum {
         {
             return;
         }
-        let hint = || only(response.node_endpoints).and_then(|at| address(at.host, at.port));
         if partition.error_code != 0 {
             self.fetch_refused(call, error_of(partition.error_code));
+            let hint = only(response.node_endpoints).and_then(|at| address(at.host, at.port));
             self.infer_pre_vote(call, leader_id);
-            return self.observe(leader_epoch, leader_id, hint());
+            return self.observe(leader_epoch, leader_id, hint);
         }
         let leader = NodeId::new(leader_id);
         if !call.is_current || leader_epoch != self.election.epoch || leader_id < 0 {
@@ -254,7 +250,7 @@ impl Quorum {
         self.calls.problems.clear();
         self.report_leader(leader);
         if call.purpose == CallPurpose::Seek {
-            self.found_leader(leader, &call.address, hint());
+            self.become_follower(leader, call.address.clone(), true);
         } else if self.copy_from_leader(&partition) {
             self.leader_answered(call);
         } else {
