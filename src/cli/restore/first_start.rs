@@ -2,10 +2,9 @@
 //! their offsets.
 
 use core::time::Duration;
-use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::env;
+use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
-use std::{env, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -13,7 +12,6 @@ use crate::cli::CliError;
 use crate::client::{Cluster, OffsetAt, groups, offsets};
 use crate::migration::RestorePlan;
 
-const POLL: Duration = Duration::from_millis(50);
 /// How long one request may be repeated.
 const TIMEOUT: Duration = Duration::from_secs(600);
 const SETTINGS: [&str; 5] = [
@@ -28,16 +26,14 @@ const SETTINGS: [&str; 5] = [
 
 pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), CliError> {
     let failed = |error: io::Error| CliError::io("the restored broker", &error);
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
-    let address = free.map_err(failed)?.to_string();
-    let mut broker = spawn(settings, data, &address).map_err(failed)?;
-    while TcpStream::connect(&address).is_err() {
-        if let Some(status) = broker.try_wait().map_err(failed)? {
-            return Err(CliError::Message(format!("the restored broker ended with {status}")));
-        }
-        thread::sleep(POLL);
-    }
-    let filled = fill(plan, &address);
+    let mut broker = spawn(settings, data).map_err(failed)?;
+    let mut lines = BufReader::new(broker.stdout.take().expect("it is piped")).lines();
+    let Some(port) = lines.by_ref().map_while(Result::ok).find_map(|it| it.parse::<u16>().ok())
+    else {
+        let status = broker.wait().map_err(failed)?;
+        return Err(CliError::Message(format!("the restored broker ended with {status}")));
+    };
+    let filled = fill(plan, &format!("127.0.0.1:{port}"));
     kill_process(Pid::from_child(&broker), Signal::TERM).map_err(|error| failed(error.into()))?;
     let status = broker.wait().map_err(failed)?;
     filled?;
@@ -48,12 +44,12 @@ pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), 
 }
 
 /// The settings go through a pipe, because they may have a secret.
-fn spawn(settings: &str, data: &str, address: &str) -> io::Result<Child> {
+fn spawn(settings: &str, data: &str) -> io::Result<Child> {
     let mut command = Command::new(env::current_exe()?);
     command.args(["serve", "--stop-with-parent", "--restoring", "--config", "/dev/stdin"]);
-    command.args(["--data", data, "--listen", address]);
+    command.args(["--data", data, "--listen", "127.0.0.1:0"]);
     command.args(SETTINGS.into_iter().flat_map(|setting| ["--set", setting]));
-    let mut broker = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
+    let mut broker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     broker.stdin.take().expect("it is piped").write_all(settings.as_bytes())?;
     Ok(broker)
 }

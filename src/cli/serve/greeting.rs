@@ -20,6 +20,8 @@ pub(super) enum Voice {
     Sentences,
     /// Structured log events, used when the log format is JSON.
     Events,
+    /// Only the port for clients, which `millstream restore` reads.
+    Port,
 }
 
 impl Voice {
@@ -34,7 +36,7 @@ impl Voice {
     pub(super) fn notice(self, notice: &str) {
         match self {
             // Ignore write errors: a closed terminal must not stop the broker.
-            Self::Sentences => drop(writeln!(io::stderr(), "{notice}")),
+            Self::Sentences | Self::Port => drop(writeln!(io::stderr(), "{notice}")),
             Self::Events => tracing::warn!("{notice}"),
         }
     }
@@ -51,6 +53,7 @@ impl Voice {
         let open = &all.for_clients;
         match self {
             Self::Sentences => greeting(start, all, admin, is_slow, took),
+            Self::Port => open.iter().for_each(|open| say(&format!("{}\n", open.port))),
             Self::Events => tracing::info!(
                 version = env!("CARGO_PKG_VERSION"),
                 node = start.settings.node_id.get(),
@@ -71,6 +74,7 @@ impl Voice {
         match self {
             Self::Sentences => say("Stopped: everything is on disk.\n"),
             Self::Events => tracing::info!("stopped"),
+            Self::Port => {}
         }
     }
 
@@ -81,6 +85,7 @@ impl Voice {
                 say("Stopped before it had started: nothing that was acknowledged is lost.\n");
             }
             Self::Events => tracing::info!("stopped before it had started"),
+            Self::Port => {}
         }
     }
 }

@@ -93,7 +93,7 @@ pub struct ServeArgs {
     /// Stop when the parent process ends; for the nodes of `cluster dev`
     #[arg(long, hide = true)]
     stop_with_parent: bool,
-    /// Accept a directory whose restore is incomplete; for `restore`
+    /// Accept a directory whose restore is incomplete, and print only the port; for `restore`
     #[arg(long, hide = true)]
     restoring: bool,
 }
@@ -125,18 +125,23 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         )));
     }
     logs::begin(&start.settings.operation);
+    let voice = if args.restoring { Voice::Port } else { Voice::of(&start) };
     if start.settings.operation.log_format == LogFormat::Text {
-        return serve(start, signals, begun);
+        return serve(start, voice, signals, begun);
     }
     // Log the error as an event, so that the JSON log contains no plain text.
-    serve(start, signals, begun).map_err(|error| {
+    serve(start, voice, signals, begun).map_err(|error| {
         tracing::error!(%error, "ended");
         ServeError::Logged
     })
 }
 
-fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), ServeError> {
-    let voice = Voice::of(&start);
+fn serve(
+    mut start: Start,
+    voice: Voice,
+    signals: Signals,
+    begun: Instant,
+) -> Result<(), ServeError> {
     start.notices.iter().for_each(|notice| voice.notice(notice));
     machine::raise_descriptor_limit();
     machine::reserve_descriptors();
