@@ -263,7 +263,8 @@ impl Run<'_> {
             self.fulfil_wishes(now)?;
             match self.news.recv_timeout(Duration::from_millis(50)) {
                 Ok((_, News::Ended)) => ended += 1,
-                Ok((_, News::Idle)) => idle += 1,
+                // Consumers can read the last records only from now on.
+                Ok((_, News::Idle)) => (idle, last_consumed_at) = (idle + 1, self.clock.now()),
                 Ok((_, News::Rejected(error))) => return Err(error),
                 Ok((driver, News::Wants(action))) => self.wish(driver, action),
                 Ok((_, News::Second { second, observed, cpu })) => {
