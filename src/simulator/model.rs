@@ -203,7 +203,9 @@ impl Model {
         let last =
             acknowledged.rfind(|(_, it)| it.client == records[0].client && **it < records[0]);
         let end = last.map_or(0, |(offset, _)| offset + 1) + records.len() as i64;
-        self.cluster.as_ref().and_then(|it| it.log_starts.get(&key)) >= Some(&end)
+        // Tiering moves local log starts too, but it keeps the producers in the bucket.
+        self.cleanup.moves_starts()
+            && self.cluster.as_ref().and_then(|it| it.log_starts.get(&key)) >= Some(&end)
     }
 
     /// Records an invalid response, unless there is an earlier violation.

@@ -259,7 +259,8 @@ impl Producer {
             && view.model.may_have_removed(batch.key, &batch.identities)
         {
             // A replica that began at the log start knows only the later batches, as in Kafka
-            // (`ProducerStateManager.truncateFullyAndStartAt`).
+            // (`ProducerStateManager.truncateFullyAndStartAt`). After a real gap, the newest batch
+            // is refused too, which fails the run.
             return Ok(());
         } else if !code.is_some_and(ErrorCode::is_retriable) {
             let numbers = (batch.identities[0], batch.key);

@@ -201,8 +201,14 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn stop(&mut self, node: usize, down_nanos: u64) {
+        let was_serving = self.nodes[node].is_serving();
         let Some(process) = &mut self.nodes[node].process else { return };
         if process.stopping.replace(down_nanos).is_none() {
+            // A stop during the start is not clean, as in Kafka: `BrokerServer.shutdown` then stores
+            // the broker epoch -1.
+            if !was_serving {
+                self.seen.crashes.crashed_at.insert(node, self.now);
+            }
             self.give_all(node, || Input::Stop);
         }
     }
