@@ -88,8 +88,8 @@ class VolatileDisk(Disk):
         print(command, file=self.server.stdin, flush=True)
         self.lost_sectors = int(self.server.stdout.readline())
 
-    def cut(self):
-        self.tell("cut")
+    def cut(self, tears=False):
+        self.tell("tear" if tears else "cut")
 
     @contextlib.contextmanager
     def stalled(self):

@@ -16,6 +16,7 @@ use fuser::{
 };
 use millstream::prng::Prng;
 use millstream_testing::broker::text;
+use millstream_testing::waiting::eventually;
 
 const NAME: &str = "disk.img";
 const SECTOR_BYTES: u64 = 512;
@@ -38,6 +39,8 @@ struct State {
     /// of its sectors.
     overwritten: Vec<(u64, Vec<u8>)>,
     powered: bool,
+    /// If set, the power fails at the next flush that has something to write.
+    fails_at_flush: bool,
     counts: Counts,
 }
 
@@ -59,7 +62,7 @@ impl State {
     }
 
     fn cut(&mut self, prng: &mut Prng) -> std::io::Result<()> {
-        self.powered = false;
+        (self.powered, self.fails_at_flush) = (false, false);
         // Sometimes nothing survives, sometimes nearly everything.
         let lost_percent = [100, 50, 50, 5][prng.below(4) as usize];
         let mut volatile = BTreeSet::new();
@@ -89,8 +92,13 @@ impl Disk {
     pub fn new(parent: &Path, bytes: u64) -> Result<Self, String> {
         let present = File::create_new(parent.join("present")).map_err(text)?;
         present.set_len(bytes).map_err(text)?;
-        let state =
-            State { present, overwritten: Vec::new(), powered: true, counts: Counts::default() };
+        let state = State {
+            present,
+            overwritten: Vec::new(),
+            powered: true,
+            fails_at_flush: false,
+            counts: Counts::default(),
+        };
         let state = Arc::new(Mutex::new(state));
         let folder = parent.join("fuse");
         std::fs::create_dir(&folder).map_err(text)?;
@@ -109,6 +117,13 @@ impl Disk {
     /// fail.
     pub fn cut(&self, prng: &mut Prng) -> Result<(), String> {
         lock(&self.state).cut(prng).map_err(text)
+    }
+
+    /// Cuts the power between a write and its flush. A cut at a random time rarely falls there.
+    fn tear(&self, prng: &mut Prng) -> Result<(), String> {
+        lock(&self.state).fails_at_flush = true;
+        eventually(|| lock(&self.state).powered, |powered| !powered);
+        self.cut(prng)
     }
 
     /// Restores the power.
@@ -131,13 +146,14 @@ impl Drop for Disk {
 }
 
 /// Serves a disk to `tests/chaos` until standard input ends. Prints the path of the disk, and
-/// responds to the lines `cut` and `on` with the number of sectors lost so far.
+/// responds to the lines `cut`, `tear` and `on` with the number of sectors lost so far.
 pub fn serve(folder: &Path, seed: u64) -> Result<(), String> {
     let (disk, mut prng) = (Disk::new(folder, 512 << 20)?, Prng::new(seed));
     println!("{}", disk.path().display());
     for line in std::io::stdin().lines() {
         match line.map_err(text)?.as_str() {
             "cut" => disk.cut(&mut prng)?,
+            "tear" => disk.tear(&mut prng)?,
             "on" => disk.power_on(),
             other => return Err(format!("unknown command: {other}")),
         }
@@ -254,6 +270,7 @@ impl Filesystem for Service {
         reply: ReplyEmpty,
     ) {
         let mut state = lock(&self.state);
+        state.powered &= !state.fails_at_flush || state.overwritten.is_empty();
         if state.powered {
             state.flush();
             reply.ok();

@@ -250,10 +250,10 @@ def restored_compacted_replica(cluster):
     return compare_replicas(cluster, ["table"])
 
 
-def cut_power(cluster, disks):
+def cut_power(cluster, disks, tears=False):
     say(f"cut the power of {list(disks)}")
     for node, disk in disks.items():
-        disk.cut()
+        disk.cut(tears)
         node.process.kill()
     for node in disks:
         node.kill()
@@ -264,15 +264,17 @@ def cut_power(cluster, disks):
 
 @case("chaos", ALL_SCRAM)
 def power_cuts(cluster, rounds=2):
-    """The active controller loses power, and then all nodes at once, right after a metadata change."""
+    """The active controller loses power in a write, and then all nodes at once, right after a metadata change."""
     disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
     cluster.start(*disks)
-    # A higher rate makes it likelier that a cut meets unflushed writes.
-    traffic = Traffic(cluster, load=("--rate", "500"))
+    traffic = Traffic(cluster)
     for number in range(rounds):
-        controller = cluster.controller()
-        cut_power(cluster, {controller: disks[controller]})
-        traffic.flows()
+        before = [disk.lost_sectors for disk in disks.values()]
+        # All sectors of a torn write may survive.
+        while before == [disk.lost_sectors for disk in disks.values()]:
+            controller = cluster.controller()
+            cut_power(cluster, {controller: disks[controller]}, tears=True)
+            traffic.flows()
         admin.create(cluster, f"last-{number}", [[1, 2, 3]])
         admin.write(cluster, f"last-{number}", "acknowledged")
         cut_power(cluster, disks)
