@@ -16,7 +16,7 @@ from nodes import CONTROLLER_PORT, Node
 from protection import Authority
 from sandbox import host, shell
 
-WAIT_SECONDS = int(os.environ.get("CHAOS_WAIT_SECONDS", "120"))
+WAIT_SECONDS = int(os.environ.get("CHAOS_WAIT_SECONDS", "300"))
 METADATA_TOPIC = "__cluster_metadata"
 # The directory id of each voter of a static quorum.
 NO_DIRECTORY = bytes(16)

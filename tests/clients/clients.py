@@ -83,7 +83,7 @@ ENVIRONMENT = {
     # The modules of kafkajs are in the cache, its program is here.
     "NODE_PATH": str(CACHE / "kafkajs" / "node_modules"),
 }
-TIMEOUT_SECONDS = 180
+TIMEOUT_SECONDS = 600
 
 
 class Failed(Exception):

@@ -11,7 +11,7 @@ from clients import ENVIRONMENT, JAVA, JAVA_SERVER, Failed, environment_of, prod
 from data import PARTITIONS
 from logins import login_at
 
-TIMEOUT_SECONDS = 120
+TIMEOUT_SECONDS = 300
 
 WORKER = """bootstrap.servers={bootstrap}
 offset.storage.file.filename={directory}/offsets

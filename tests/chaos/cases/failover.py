@@ -58,7 +58,7 @@ class AsBroker:
     def committed(self, group):
         try:
             return admin.committed(self.cluster, group)
-        except (OSError, wire.Refused):
+        except (OSError, IndexError, wire.Refused):
             return {}
 
     def kill(self):

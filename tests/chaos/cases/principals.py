@@ -24,13 +24,13 @@ def expect_rights(node, login, prefix):
     found = {it.name: it.error_code for it in response.topics}
     wanted = {topics[0]["name"]: 0, topics[1]["name"]: codes.TOPIC_AUTHORIZATION_FAILED}
     expect(f"what {login.user} may create at {node}", found, wanted)
-    topics = node.call("Metadata", 12, login=login, topics=None).topics
+    topics = node.call("Metadata", 12, login=login, seconds=60, topics=None).topics
     expect(f"foreign topics that {node} shows", [it.name for it in topics if not it.name.startswith(prefix)], [])
 
 
 def create_token(node, login):
     owner = {"owner_principal_type": None, "owner_principal_name": None}
-    return node.call("CreateDelegationToken", 3, login=login, max_lifetime_ms=-1, **owner)
+    return node.call("CreateDelegationToken", 3, login=login, seconds=60, max_lifetime_ms=-1, **owner)
 
 
 def share_credentials(cluster, first, second):

@@ -42,6 +42,7 @@ def random_faults(cluster):
     choices, end, counts = random.Random(seed), time.monotonic() + SECONDS, collections.Counter()
     cluster.settings["metadata.log.max.record.bytes.between.snapshots"] = 20_000
     cluster.settings["scrub.interval.ms"] = 30_000
+    cluster.settings |= {"leader.imbalance.check.interval.seconds": 30, "log.retention.check.interval.ms": 30_000}
     nodes = cluster.start(*map(cluster.add, (1, 2, 3)), cluster.add(4, "broker"))
     records = 0
     for number in itertools.count(1):

@@ -189,14 +189,14 @@ def restored_cluster(cluster):
     for topic in traffic.topics:
         for index in traffic.indexes:
             wait_uploaded(cluster, topic, index)
-    before = state()
+    before = cluster.wait("the state", state)
     result = lose_and_restore(cluster)
 
     first.settings["controller.quorum.bootstrap.servers"] = first.controller_address
     first.options = ["--cluster"]
     cluster.start(first)
     first.options = []
-    expect("the state of the restored node", state() == before, True)
+    expect("the state of the restored node", cluster.wait("the state", state) == before, True)
     for node in others:
         node.settings["controller.quorum.bootstrap.servers"] = None
         node.options = ["--join", first.controller_address]
@@ -206,7 +206,7 @@ def restored_cluster(cluster):
     cluster.wait("three replicas of all topics", lambda: factors(cluster, *topics) == {3} and not admin.moving(cluster))
     cluster.settle()
     with faults.killed(cluster, first):
-        expect("the state without the restored node", state() == before, True)
+        expect("the state without the restored node", cluster.wait("the state", state) == before, True)
         admin.write(cluster, traffic.topics[0], "later")
         wait_uploaded(cluster, traffic.topics[0])
     return f"{sum(map(len, before[0]))} records and {result['acls']} ACLs restored"

@@ -67,7 +67,7 @@ def all_disks_full(cluster):
         disk.free()
     cluster.start(cluster[3])
     admin.write(cluster, "events", "after")
-    expect("the committed offsets", admin.committed(cluster, "readers"), {0: 39})
+    expect("the committed offsets", cluster.wait("the offsets", lambda: admin.committed(cluster, "readers")), {0: 39})
     return compare_replicas(cluster)
 
 

@@ -12,7 +12,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 class Transact {
     @SuppressWarnings("removal")
     static void run(String bootstrap, String topic) throws Exception {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", topic);
+        Map<String, Object> settings =
+            Map.of("bootstrap.servers", bootstrap, "transactional.id", topic, "transaction.timeout.ms", 600_000);
         var text = new StringSerializer();
         try (var producer = new KafkaProducer<>(Login.addedTo(settings), text, text)) {
             producer.initTransactions();

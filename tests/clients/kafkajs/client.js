@@ -91,7 +91,9 @@ async function join(bootstrap, topic, groupId) {
 }
 
 async function transact(bootstrap, topic) {
-  const producer = client(bootstrap).producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 })
+  const producer = client(bootstrap).producer({
+    transactionalId: topic, transactionTimeout: 600000, idempotent: true, maxInFlightRequests: 1,
+  })
   await producer.connect()
   let open
   const steps = {

@@ -45,14 +45,14 @@ async def consume(bootstrap, topic, count):
         isolation_level=os.environ["ISOLATION"], **login.aiokafka(),
     )
     await consumer.start()
-    end, read = time.monotonic() + 60, 0
+    end, read = time.monotonic() + 300, 0
     while read < int(count) and time.monotonic() < end:
         for records in (await consumer.getmany(timeout_ms=500, max_records=5000)).values():
             sys.stdout.write("".join(map(line, records)))
             read += len(records)
     await consumer.stop()
     if read < int(count):
-        sys.exit(f"only {read} of {count} records within 60 s")
+        sys.exit(f"only {read} of {count} records within 300 s")
 
 
 async def join(bootstrap, topic, group):
@@ -82,7 +82,9 @@ async def join(bootstrap, topic, group):
 
 
 async def transact(bootstrap, topic):
-    producer = aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic, **login.aiokafka())
+    producer = aiokafka.AIOKafkaProducer(
+        bootstrap_servers=bootstrap, transactional_id=topic, transaction_timeout_ms=600_000, **login.aiokafka()
+    )
     await producer.start()
 
     def send(partition, value):

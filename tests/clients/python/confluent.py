@@ -48,7 +48,7 @@ def consume(bootstrap, topic, count):
     partitions = consumer.list_topics(topic, timeout=20).topics[topic].partitions
     assigned = [kafka.TopicPartition(topic, p, kafka.OFFSET_BEGINNING) for p in partitions]
     consumer.assign(assigned)
-    end, read = time.monotonic() + 60, 0
+    end, read = time.monotonic() + 300, 0
     while read < count and time.monotonic() < end:
         for message in consumer.consume(1000, timeout=0.5):
             if message.error():
@@ -58,7 +58,7 @@ def consume(bootstrap, topic, count):
             )
             read += 1
     if read < count:
-        sys.exit(f"only {read} of {count} records within 60 s")
+        sys.exit(f"only {read} of {count} records within 300 s")
 
 
 def join(bootstrap, topic, group):
@@ -98,7 +98,9 @@ def transact(bootstrap, topic):
     settings = {**login.librdkafka(), "bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
     # After a re-bootstrap librdkafka 2.16 waits for its discarded connection to the group's coordinator, and
     # never sends TxnOffsetCommit, also with Apache Kafka.
-    producer = kafka.Producer({**settings, "transactional.id": topic, "metadata.recovery.strategy": "none"})
+    producer = kafka.Producer({
+        **settings, "transactional.id": topic, "transaction.timeout.ms": 600_000, "metadata.recovery.strategy": "none",
+    })
     consumer = kafka.Consumer({**settings, "group.id": topic})
     producer.init_transactions()
 

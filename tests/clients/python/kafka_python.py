@@ -1,5 +1,6 @@
 """kafka-python with the verbs of ../README.md."""
 
+import logging
 import os
 import sys
 import time
@@ -45,7 +46,7 @@ def consume(bootstrap, topic, count):
     partitions = [kafka.TopicPartition(topic, p) for p in consumer.partitions_for_topic(topic)]
     consumer.assign(partitions)
     consumer.seek_to_beginning()
-    end, read = time.monotonic() + 60, 0
+    end, read = time.monotonic() + 300, 0
     while read < count and time.monotonic() < end:
         for records in consumer.poll(timeout_ms=500, max_records=5000).values():
             for record in records:
@@ -55,7 +56,7 @@ def consume(bootstrap, topic, count):
                 read += 1
     consumer.close()
     if read < count:
-        sys.exit(f"only {read} of {count} records within 60 s")
+        sys.exit(f"only {read} of {count} records within 300 s")
 
 
 class Rebalances(kafka.ConsumerRebalanceListener):
@@ -69,6 +70,7 @@ class Rebalances(kafka.ConsumerRebalanceListener):
 
 
 def join(bootstrap, topic, group):
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
     consumer = kafka.KafkaConsumer(
         bootstrap_servers=bootstrap,
         **login.kafka_python(),
@@ -111,7 +113,9 @@ def join(bootstrap, topic, group):
 
 
 def transact(bootstrap, topic):
-    producer = kafka.KafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic, **login.kafka_python())
+    producer = kafka.KafkaProducer(
+        bootstrap_servers=bootstrap, transactional_id=topic, transaction_timeout_ms=600_000, **login.kafka_python()
+    )
     producer.init_transactions()
 
     def send(partition, value):

@@ -143,6 +143,7 @@ func transact(bootstrap, topic string) (lines.Steps, error) {
 		kgo.SeedBrokers(bootstrap),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionalID(topic),
+		kgo.TransactionTimeout(10*time.Minute),
 	)
 	ctx := context.Background()
 	return lines.Steps{

@@ -182,6 +182,7 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 func transact(bootstrap, topic string) (lines.Steps, error) {
 	config := producerSettings("none")
 	config.Producer.Transaction.ID = topic
+	config.Producer.Transaction.Timeout = 10 * time.Minute
 	producer, err := sarama.NewSyncProducer([]string{bootstrap}, config)
 	return lines.Steps{
 		"begin": func(int32, []byte) error { return producer.BeginTxn() },
