@@ -1,4 +1,5 @@
 //! Short runs against this build of the broker. They check the counts, never the speed.
+//! Their brokers take two cores, since all processes of a user share one limit of locked memory.
 #![allow(clippy::unwrap_used)]
 
 mod turns;
@@ -43,7 +44,7 @@ asks = 'Does it count?'
 load = '--rate 1000 --partitions 3 --producers 2 --consumers 1'
 before = ['--topic before --flat-out --producers 1 --duration 0.2 --warm-up 0 --groups 0']
 restart = 'kill'
-settings = ['num.partitions=2']
+settings = ['cores=2', 'num.partitions=2']
 ";
     let peer = millstream("millstream");
     let figures = ["produced MB/s", "cores busy", "ack p99 ms"];
@@ -74,7 +75,8 @@ settings = ['num.partitions=2']
 #[test]
 fn the_figures_of_a_cluster_are_sums_over_its_nodes() {
     let directory = scratch("cluster");
-    let text = "asks = 'Are all counted?'\nload = '--rate 1000 --partitions 3 --groups 0'\n";
+    let text = "asks = 'Are all counted?'\nload = '--rate 1000 --partitions 3 --groups 0'\n\
+                settings = ['cores=2']\n";
     let (peer, figures) = (millstream("millstream-3-nodes"), ["ack max ms", "page faults per MiB"]);
     let (_, round) = run_until_counted(&directory, "three", text, &peer, &figures);
     assert!(round["device bytes per byte"].as_f64().unwrap() >= 3.0, "{round}");
@@ -96,7 +98,7 @@ fn a_group_rebalances_and_beats_in_both_protocols() {
     let directory = scratch("members");
     let text = format!(
         "asks = 'Does it rebalance?'\nload = 'members --rebalances 2'\n\
-         settings = ['group.initial.rebalance.delay.ms=10']\n{TOPICS}\
+         settings = ['cores=2', 'group.initial.rebalance.delay.ms=3000']\n{TOPICS}\
          [variants]\nclassic = '--protocol classic'\nconsumer = '--protocol consumer'\n"
     );
     run(&directory, "members", &text, &["--peers", &millstream("millstream"), "--seconds", "1"]);
@@ -113,7 +115,8 @@ fn groups_consume_beside_producers_to_the_same_topics() {
     let text = format!(
         "asks = 'Do they consume?'\nload = '--rate 1000 --producers 2 --groups 0'\neach = 4\n\
          beside = 'consumers --groups 2 --members 2 --stay 2 --pause 10'\n\
-         settings = ['group.initial.rebalance.delay.ms=0', 'offsets.topic.num.partitions=1']\n{TOPICS}"
+         settings = ['cores=2', 'group.initial.rebalance.delay.ms=0', 'offsets.topic.num.partitions=1']\n\
+         {TOPICS}"
     );
     let figures = ["records consumed a second", "members joined a second", "memory KiB each"];
     run_until_counted(&directory, "consumers", &text, &millstream("millstream"), &figures);

@@ -37,9 +37,8 @@ fn wal_flags(pid: u32, directory: &Path) -> Result<Vec<u32>, String> {
     Ok(all)
 }
 
-/// Every descriptor has O_DIRECT. All have O_DSYNC too, except for files that are being zeroed: at
-/// most one per core, and none once all are created. None has O_SYNC, which would make each commit
-/// wait for the file system's journal.
+/// Every descriptor has O_DIRECT. All have O_DSYNC too, except for files that are being zeroed.
+/// None has O_SYNC, which would make each commit wait for the file system's journal.
 pub fn the_log_is_written_past_the_cache(scratch: &Scratch) -> Result<String, String> {
     let directory = scratch.path("data");
     let broker = Broker::start(&directory, CORES, &scratch.path("broker.log"))?;
@@ -75,7 +74,6 @@ fn being_zeroed(all: &[u32]) -> usize {
         assert!(flags & libc::O_DIRECT as u32 != 0, "a WAL file has no O_DIRECT: {flags:o}");
         assert!(flags & with_metadata == 0, "a WAL file has O_SYNC, not O_DSYNC: {flags:o}");
     }
-    let zeroing = all.iter().filter(|flags| *flags & synchronous == 0).count();
-    assert!(zeroing <= CORES.into(), "{zeroing} of {} descriptors have no O_DSYNC", all.len());
-    zeroing
+    // A zeroed file stays open until the closing thread runs, so a core may have several.
+    all.iter().filter(|flags| *flags & synchronous == 0).count()
 }

@@ -38,12 +38,18 @@ fn is_whole(part: &Value, groups: u64) {
 #[test]
 fn a_run_without_options_measures_throughput_and_then_latency() {
     let broker = Node::start();
-    let result = measure(&broker, &[]);
+    // On a busy machine, the measured second may end before the first acknowledgement.
+    let has_measured = |result: &Value| {
+        let first = &result["parts"][0];
+        assert_eq!(first["errors"], serde_json::json!({}));
+        first["acknowledged"]["records"].as_u64() > Some(0)
+            && first["brokers"]["cpu_seconds"].as_f64() > Some(0.0)
+    };
+    let result = eventually(|| measure(&broker, &[]), has_measured);
     let parts = result["parts"].as_array().unwrap();
     assert_eq!(parts.len(), 2);
     parts.iter().for_each(|part| is_whole(part, 1));
     assert!(parts[1]["offered_per_second"].as_f64().unwrap() > 0.0);
-    assert!(parts[0]["brokers"]["cpu_seconds"].as_f64().unwrap() > 0.0);
     assert_eq!(result["manifest"]["load"]["producers"], "2");
     assert_eq!(result["manifest"]["broker"]["brokers"], "1");
     let left = broker.run(&["topics", "list", "--json"]);

@@ -169,7 +169,9 @@ fn health(node: &Node, options: &str) -> (Option<i32>, Value) {
 /// A throttle keeps a restarted node from catching up.
 fn gate_a_restart(nodes: &mut [Node; 3]) {
     let [node, _, third] = nodes;
-    run(node, "topics create slow -p 1 -r 3 --set follower.replication.throttled.replicas=*");
+    // The third node counts as cordoned until its next heartbeat.
+    let create = "topics create slow -p 1 -r 3 --set follower.replication.throttled.replicas=*";
+    eventually(|| finish(node.command(&words(create)), b""), |it| it.status.success());
     run(node, "configs set --all-brokers follower.replication.throttled.rate=1kB/s");
     run(node, "topics create pair -p 1 -r 2");
     run(node, "topics reassign pair --replicas 1,3 --execute");

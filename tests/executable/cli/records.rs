@@ -164,7 +164,12 @@ fn text_of_windows_is_reported_and_read_on_request() {
         assert_eq!(said.contains("--read-as text"), !warning.is_empty(), "{said}");
         assert_eq!(consumed(), plain, "{said}");
         let (succeeded, said) = produce(&["--key-separator", ",", "--read-as", "text"], input);
-        assert!(succeeded && said.starts_with("produced 2 records, 4 bytes"), "{said}");
+        assert!(
+            succeeded
+                && said.contains("produced 2 records, 4 bytes")
+                && !said.contains("--read-as"),
+            "{said}"
+        );
         assert_eq!(consumed(), "a=1|b=2|");
     }
     for (options, input, expected) in [
@@ -179,7 +184,7 @@ fn text_of_windows_is_reported_and_read_on_request() {
         assert_eq!(consumed(), expected, "{options:?}");
     }
     let (succeeded, said) = produce(&["--read-as", "bytes"], &utf16);
-    assert!(succeeded && said.starts_with("produced "), "{said}");
+    assert!(succeeded && said.contains("produced ") && !said.contains("--read-as"), "{said}");
 }
 
 #[test]

@@ -50,7 +50,8 @@ pub(super) fn start_in(folder: Folder, bucket: &Path) -> Node {
 
 impl Tiered {
     pub(super) fn start(segment_bytes: usize) -> Self {
-        let bucket = Folder::temporary();
+        // A stalled disk would hold up the heartbeats that `restore` looks for.
+        let bucket = Folder::in_memory();
         fs::create_dir(bucket.path().join("root")).unwrap();
         let node = start_in(Folder::temporary(), &bucket.path().join("root"));
         let tiered = Self { node, bucket, written: String::new() };
