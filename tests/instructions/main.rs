@@ -176,8 +176,12 @@ fn count() -> Result<Counts> {
     let directory = this.parent().ok_or("a program is in a directory")?;
     let name = this.file_name().ok_or("a program has a name")?;
     let program = Path::new(".").join(name);
+    // Without an environment, the search would cover only the system's directories.
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut candidates = std::env::split_paths(&path).map(|it| it.join("valgrind"));
+    let valgrind = candidates.find(|it| it.is_file()).ok_or("valgrind is not installed")?;
     let count = |(name, _): &(&str, fn())| {
-        let output = Command::new("valgrind")
+        let output = Command::new(&valgrind)
             .args(["--tool=callgrind", "--toggle-collect=*instructions*counted*"])
             .arg(format!("--callgrind-out-file=instructions.{name}.out"))
             .arg(&program)

@@ -17,6 +17,7 @@ WHOLE = "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
+CLIPPY = "cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask Kafka's own classes.
 ORACLES = (
     "protocol::definitions::", "protocol::hostile::", "protocol::judged::", "protocol::second_opinion::",
@@ -40,8 +41,11 @@ USUAL = [
     Stage("build", FOREGROUND, f"{RUST_TESTS} build", after=("tidy",)),
 
     # They begin after the foreground's builds, which would wait for the locks of an idle cargo.
-    Stage("clippy", BACKGROUND, "cargo clippy --workspace --locked --all-features --all-targets -- -D warnings",
-          after=(*BUILT, "install")),
+    Stage("clippy", BACKGROUND, f"""
+        {CLIPPY} --all-targets -- -D warnings
+        # The pattern adds the targets that have `test = false`.
+        {CLIPPY} --test '*' -- -D warnings
+    """, after=(*BUILT, "install")),
     Stage("simulation", BACKGROUND, "tests/simulate --ci", after=(*BUILT, "install")),
     Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*BUILT, "clippy"), programs=("valgrind",),
           counts_instructions=True),
@@ -67,7 +71,7 @@ USUAL = [
     Stage("chaos", FOREGROUND, "tests/chaos/run chaos", (*INSTALLED, "build"), RUST, root_for=NAMESPACES),
 ]
 LONG = [
-    Stage("planted", BACKGROUND, "tests/simulate --planted all"),
+    Stage("planted", BACKGROUND, "tests/simulate --planted all", after=(*BUILT, "install")),
     Stage("long_simulation", BACKGROUND, f"""
         GROUPS_SEEDS=200 {RUST_TESTS} run library groups::random_
         tests/simulate --from 1000001 --seeds 10000
