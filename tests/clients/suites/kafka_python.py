@@ -18,7 +18,7 @@ def run(bootstrap, scratch, left_out, only):
     output = scratch / "output"
     command = [
         PYTHON, "-m", "pytest", "-q", "-rpfE", "--tb=short", "--show-capture=no", "--timeout=60",
-        "--timeout-method=signal", "-p", "no:cacheprovider", "-p", "suites.tls_fixture",
+        "--timeout-method=signal", "-p", "no:cacheprovider", "-p", "suites.tls_fixture", "-p", "suites.metadata_fixture",
     ]
     command += ["test/integration", *(["-k", only] if only else [])]
     command += [f"--deselect=test/integration/{check.replace('::', '.py::', 1)}" for check in left_out]
