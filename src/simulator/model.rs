@@ -173,6 +173,8 @@ pub(super) struct Model {
     pub(super) violation: Option<Violation>,
     /// Number of acknowledged batches.
     pub(super) batches: u64,
+    /// Set when a consumer gets a record, until the world takes note.
+    pub(super) has_read: bool,
     /// Number of offsets that groups have committed.
     pub(super) commits: u64,
     /// How often a member left its group, died or froze.
@@ -250,6 +252,7 @@ impl Model {
 
     /// Records that a consumer saw a record, and checks it against the record known at that offset.
     pub(super) fn show(&mut self, key: Key, offset: i64, identity: Identity) {
+        self.has_read = true;
         let partition = self.partitions.entry(key).or_default();
         let acknowledged = partition.acknowledged.get(&offset).copied();
         let shown = partition.shown.insert(offset, identity);

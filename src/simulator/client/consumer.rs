@@ -49,8 +49,6 @@ pub(crate) struct Consumer {
     is_done: bool,
     session: (i32, i32),
     bytes_max: i32,
-    /// The number of fetches since the run began to wind down.
-    late_fetches: u32,
     /// Set if the metadata must be refreshed before the next fetch.
     refresh: bool,
 }
@@ -68,7 +66,6 @@ impl Consumer {
             is_done: false,
             session: (0, 0),
             bytes_max: 1000 + view.prng.below(60_000) as i32,
-            late_fetches: 0,
             refresh: true,
         }
     }
@@ -289,9 +286,7 @@ impl Consumer {
             self.at_end.retain(|key| self.positions.get(key) == Some(&0));
             self.positions.clear();
         }
-        // With small fetches, a long log would take more time than the end of a run allows.
-        self.late_fetches += u32::from(view.winding_down);
-        let bytes_max = if self.late_fetches > 100 { 60_000 } else { self.bytes_max };
+        let bytes_max = self.bytes_max;
         let positions = &self.positions;
         let lists: Vec<Vec<FetchPartition>> = self
             .topics

@@ -15,6 +15,8 @@ use crate::report::{RunReport, Violation};
 use crate::types::{NodeId, TopicPartition};
 
 const CHECK_NANOS: u64 = 50 * MILLISECOND;
+/// Consumers that have got no record for this long are done or stuck.
+const SILENCE_NANOS: u64 = 10_000 * MILLISECOND;
 
 /// A state that the cluster has to reach by itself.
 #[derive(Clone, Copy, Debug)]
@@ -49,12 +51,20 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn check_expectation(&mut self) {
-        let (expectation, deadline) = self.expected.expect("a check is planned only for one");
+        let (expectation, mut deadline) = self.expected.expect("a check is planned only for one");
         let result = match expectation {
             Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
             Expectation::GivenWay(_) => Ok(()),
             _ => self.check_health(),
         };
+        if std::mem::take(&mut self.model.has_read) {
+            self.seen.last_read_at = self.now;
+        }
+        // A consumer with small fetches may need minutes for its backlog.
+        if matches!(expectation, Expectation::End) && result.is_ok() {
+            let latest = deadline + 4 * healed::WITHIN_NANOS;
+            deadline = (self.seen.last_read_at + SILENCE_NANOS).clamp(deadline, latest);
+        }
         let result = result.map_err(Violation::of("healed")).and_then(|()| match expectation {
             Expectation::End => self.check_end(),
             Expectation::GivenWay(node) => {

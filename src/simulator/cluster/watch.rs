@@ -36,6 +36,8 @@ pub(super) struct Observations {
     pub(super) duties: LeaderDuties,
     /// When the replicas of any partition last changed.
     pub(super) last_move_at: u64,
+    /// When a check last found that a consumer had got a record.
+    pub(super) last_read_at: u64,
 }
 
 impl ClusterWorld<'_> {

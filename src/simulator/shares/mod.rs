@@ -17,6 +17,7 @@ use crate::client::{FLEETING, TOPICS};
 use crate::config::BrokerSettings;
 use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
+use crate::settings::loses_memory;
 
 /// The dead letter topic of all groups.
 pub(crate) const DEAD_LETTERS: &str = "dlq.all";
@@ -87,6 +88,8 @@ impl SharePlan {
         if prng.percent(20) {
             groups.push(ShareGroupPlan::new("jobs", 1, prng));
         }
+        // Other readers get records from memory, which a power cut of such a run may take back.
+        groups.iter_mut().for_each(|group| group.reads_committed |= loses_memory(plan));
         let durations = [
             ("group.share.session.timeout.ms", MEMBER_SESSION_MILLIS),
             ("group.share.min.session.timeout.ms", 1),
