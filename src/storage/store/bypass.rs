@@ -236,7 +236,10 @@ impl Store {
     /// segment's partial last block.
     pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
-        partition.needed_generation().is_some() && !partition.must_carry()
+        // A new partition writes no segment before its first commit, so a sync would never end. It
+        // may need a generation all the same, after a move or a transfer.
+        let is_new = partition.log.awaits_first_commit() && partition.end().offset == Offset::ZERO;
+        partition.needed_generation().is_some() && !partition.must_carry() && !is_new
     }
 
     /// Whether the bytes that wait for the partition's next segment sync have reached their limit.

@@ -92,6 +92,20 @@ fn each_disk_commits_the_appends_to_its_partitions() {
 }
 
 #[test]
+fn a_partition_that_changed_its_lane_while_empty_takes_a_large_first_batch() {
+    let mut it = TwoDisks::new();
+    let (store, slot) = (&mut it.world.store, it.slots[1]);
+    store.config.group_bytes_min = KIB;
+    store.partitions[slot as usize].log.hold_until_first_commit();
+    store.change_lane(slot, crate::store::lanes::LaneIndex::FIRST);
+    let (header, body) = it.world.batch_of(9, 0, &[7; 6 * KIB]);
+    let batch = Batch { header: &header, body: &body, log_append_time: None };
+    let reply = Reply::to_request(ShardId::FIRST, 0, 0);
+    it.world.store.append_or_queue(slot, &batch, &body, reply, it.world.now);
+    assert_eq!(it.answers(), [Ok(0)]);
+}
+
+#[test]
 fn a_lane_acknowledges_nothing_before_its_claim_is_durable() {
     let mut it = TwoDisks::recovered(TOTAL_BYTES);
     it.stalled = Some(Owner::Wal);
