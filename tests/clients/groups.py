@@ -108,15 +108,6 @@ class Commits:
         self.thread.join()
 
 
-def known_offsets(broker, group):
-    end = time.monotonic() + TIMEOUT_SECONDS
-    while not (committed := broker.committed(group)):
-        if time.monotonic() > end:
-            raise Failed("the group has no offsets")
-        time.sleep(0.2)
-    return committed
-
-
 def lives(team, broker, topic, data, scratch):
     """All of it for a team, whose group is named like the topic and whose members join in turn; answers
     what to tell."""
@@ -155,15 +146,11 @@ def lives(team, broker, topic, data, scratch):
         for member in (first, third, *others):
             member.leave()
         before = len(members)
-        # The thawed member's rebalance may have refused the last commits.
-        uncommitted = ROUNDS * data.count - sum(it or 0 for it in known_offsets(broker, topic).values())
-        if uncommitted > 2 * data.count:
-            raise Failed(f"{uncommitted} records were read and not committed")
         fill()
         last = join()
         wait_for(members, (ROUNDS + 1) * data.count, "by the next member")
         last.leave()
-        again = len(last.places()) - data.count - uncommitted
+        again = len(last.places()) - data.count
         if again:
             raise Failed(f"{again} records came again after an orderly end of {before} members")
     finally:
