@@ -38,12 +38,18 @@ class GoTests:
         return outcomes(output)
 
 
+def messages(text, name):
+    """The last lines that one test has logged. Go heads each piece of parallel tests' output with the name."""
+    pieces = re.findall(rf"^=== \w+ +{re.escape(name)}\n(.*?)(?=^=== |\Z)", text, re.M | re.S)
+    return "".join(f"\n{line[:500]}" for line in re.findall(r"^    .*", "".join(pieces), re.M)[-10:])
+
+
 def outcomes(output):
     text = output.read_text(errors="replace")
     said = dict(reversed(outcome) for outcome in OUTCOME.findall(text))
     # A test whose parts are told of fails with them.
     told = {
-        name: None if verdict == "PASS" else f"see {output}"
+        name: None if verdict == "PASS" else f"see {output}{messages(text, name)}"
         for name, verdict in said.items()
         if not any(other.startswith(f"{name}/") and said[other] == verdict for other in said)
     }

@@ -39,6 +39,8 @@ def for_franz_go():
         AUTHORIZER, "allow.everyone.if.no.acl.found=false", "super.users=User:admin", *tls_settings(),
         *listeners("SASL_SSL", "SASL_PLAINTEXT"), *sasl_settings("SASL_SSL", users),
         *sasl_settings("SASL_PLAINTEXT", users),
+        # As in its own CI: TestShareGroupETL may release a record five times, and expects it back.
+        "group.share.delivery.count.limit=10",
     ]
 
 
