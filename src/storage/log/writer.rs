@@ -434,7 +434,8 @@ impl SegmentWriter {
     pub(super) fn close_if_clean(&mut self) {
         if self.is_quiet() && !self.held && self.synced >= self.submitted {
             self.file = FileState::Closed;
-            self.kept = self.synced;
+            // `hold` rounds `synced` down, but a checkpoint may still rely on the partial block.
+            self.kept = self.kept.max(self.synced);
         }
     }
 }
@@ -488,6 +489,19 @@ mod tests {
         assert!((0..2).any(|_| reserve(&mut writer, &mut disk, false).is_some()));
         assert_eq!(disk.lengths[&*writer.take_stray().unwrap()], 0x77);
         assert_eq!(disk.lengths[&path], writer.allocated());
+    }
+
+    #[test]
+    fn the_last_block_of_a_clean_stop_stays_in_a_file_that_is_opened_again() {
+        let mut disk = AnsweringDisk::new(1 << 40);
+        let path = format!("t-0/{}", file_name(Offset::ZERO, FileKind::Log));
+        disk.lengths.insert(path.clone(), 10_000);
+        let mut writer = SegmentWriter::new(Offset::ZERO, 0, 10_000);
+        writer.hold();
+        writer.release();
+        writer.close_if_clean();
+        reserve(&mut writer, &mut disk, true);
+        assert_eq!(disk.lengths[&path], 10_000);
     }
 
     #[test]
