@@ -99,6 +99,9 @@ pub struct ReplicaFetcher {
     session: Map<TopicPartition, FetchPosition>,
     session_id: i32,
     session_epoch: i32,
+    /// Set if a partition of the session was followed anew, and so may have missed its offsets.
+    /// The leader repeats unchanged offsets only in a new session.
+    is_session_stale: bool,
     version: Option<i16>,
     in_flight: Option<CallInFlight>,
     retry_at: Instant,
@@ -126,6 +129,7 @@ impl ReplicaFetcher {
             self.partitions.insert(id, followed);
         }
         self.set_step(id, FollowerStep::Settle);
+        self.is_session_stale |= self.session.contains_key(&id);
         (self.retry_at, self.pause) = (now, RetryPause::default());
         self.eager_until = now.after(EAGER_FOR);
         self.hurry(now);
@@ -270,6 +274,9 @@ impl ReplicaFetcher {
     /// Collects the changes that the next fetch must make to the leader's session, and applies them
     /// to the local mirror. Returns `None` if no partition is left to fetch.
     fn session_changes(&mut self) -> Option<SessionChanges> {
+        if self.is_session_stale {
+            self.end_session();
+        }
         let (id, epoch) = (self.session_id, self.session_epoch);
         let mut changes = SessionChanges { id, epoch, ..SessionChanges::default() };
         while let Some(id) = self.changed.pop_first() {
@@ -294,7 +301,7 @@ impl ReplicaFetcher {
 
     /// Makes the next fetch a full one, which replaces the session at the leader.
     fn end_session(&mut self) {
-        (self.session_epoch, self.version) = (0, None);
+        (self.session_epoch, self.version, self.is_session_stale) = (0, None, false);
         self.changed.extend(self.session.drain().map(|(id, _)| id));
     }
 

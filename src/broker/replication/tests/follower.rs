@@ -246,3 +246,16 @@ fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_electe
     assert_eq!(repair(true, 6), Some(LogRepair::Truncate(Offset::new(6))));
     assert_eq!(repair(false, 3), Some(LogRepair::Truncate(Offset::new(3))));
 }
+
+#[test]
+fn a_partition_that_returns_during_a_fetch_is_told_its_offsets_again() {
+    let mut fetcher = parked();
+    fetcher.unfollow(partition(3));
+    fetcher.follow(at(1100), partition(3), LeaderEpoch::new(0));
+    respond(&mut fetcher, 7);
+    assert!(!fetcher.expects_records(partition(3)));
+    settle(&mut fetcher, 1101, 0);
+    assert_eq!(next_fetch(&mut fetcher, 1101), Some((0, 1000, 0, 10)));
+    respond(&mut fetcher, 8);
+    assert_eq!(next_fetch(&mut fetcher, 1102), Some((1, 0, 0, 10)), "the new session lasts");
+}
