@@ -27,6 +27,31 @@ pub struct ReplicaTier {
     pub compared_in: Option<LeaderEpoch>,
     /// Set on a follower that has just looked for uploaded records to skip.
     pub has_looked: bool,
+    /// The leader's log start for which a follower has asked the bucket. Cleared if the bucket may
+    /// have producers that the lookup did not yield.
+    pub asked_start: Option<Offset>,
+}
+
+/// The next step of a follower whose log ends before the leader's local log begins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GapStep {
+    AskBucket,
+    BackOff,
+    BeginWithoutProducers,
+}
+
+impl ReplicaTier {
+    /// A replica without the uploaded producers would, as leader, append their retries again.
+    pub fn gap_step(&mut self, leader_start: Offset) -> GapStep {
+        if !core::mem::take(&mut self.has_looked) {
+            self.asked_start = Some(leader_start);
+            GapStep::AskBucket
+        } else if self.asked_start.take() == Some(leader_start) {
+            GapStep::BeginWithoutProducers
+        } else {
+            GapStep::BackOff
+        }
+    }
 }
 
 impl Partition {
@@ -42,5 +67,23 @@ impl Partition {
     /// Whether a leader whose log may lack uploaded records has yet to compare it with the bucket.
     pub fn awaits_comparison(&self) -> bool {
         self.settings.tiering.is_on() && self.tier.compared_in != Some(self.leader_epoch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::GapStep::{AskBucket, BackOff, BeginWithoutProducers};
+    use super::*;
+
+    #[test]
+    fn a_follower_does_without_producers_only_if_the_bucket_has_none() {
+        let (mut tier, start) = (ReplicaTier::default(), Offset::new(16));
+        for (asked, step) in
+            [(None, BackOff), (Some(9), BackOff), (Some(16), BeginWithoutProducers)]
+        {
+            assert_eq!(tier.gap_step(start), AskBucket);
+            (tier.has_looked, tier.asked_start) = (true, asked.map(Offset::new));
+            assert_eq!(tier.gap_step(start), step);
+        }
     }
 }

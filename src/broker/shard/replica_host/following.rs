@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
+use crate::partition::GapStep;
 use crate::partitions::TierRequest;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
@@ -428,7 +429,12 @@ impl FetcherHost<'_> {
         for (id, lookup) in self.fetcher.sent_lookups() {
             let Some(slot) = self.slot(id) else { continue };
             match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
-                Some(Some(_)) if lookup == OffsetLookup::LogStart && self.skips(id, slot) => {}
+                Some(Some(LogRepair::BeginAnew(start)))
+                    if lookup == OffsetLookup::LogStart
+                        && self.parts.store.partition(slot).settings.tiering.is_on() =>
+                {
+                    self.cross_gap(id, slot, start);
+                }
                 Some(Some(repair)) => self.cut(id, slot, repair),
                 Some(None) if lookup == OffsetLookup::LogStart => {
                     self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogEnd));
@@ -445,7 +451,7 @@ impl FetcherHost<'_> {
             && state.is_some_and(|it| !it.in_sync_replicas.contains(&own))
     }
 
-    /// Pauses a replica that has to begin anew while the bucket is asked how many records it can
+    /// Pauses a replica with an empty log while the bucket is asked how many records it can
     /// skip. Returns `false` if it has to copy the leader's local log.
     #[cold]
     fn skips(&mut self, id: TopicPartition, slot: u32) -> bool {
@@ -454,9 +460,22 @@ impl FetcherHost<'_> {
         {
             return false;
         }
+        self.ask_bucket(id);
+        true
+    }
+
+    /// Restarts a tiered log that ends before `start`, where the leader's local log begins.
+    fn cross_gap(&mut self, id: TopicPartition, slot: u32, start: Offset) {
+        match self.parts.store.partition_mut(slot).tier.gap_step(start) {
+            GapStep::AskBucket => self.ask_bucket(id),
+            GapStep::BackOff => self.back_off(id, &"it needs the producers in tiered storage"),
+            GapStep::BeginWithoutProducers => self.repair(id, slot, LogRepair::BeginAnew(start)),
+        }
+    }
+
+    fn ask_bucket(&mut self, id: TopicPartition) {
         self.parts.outbound.tier_requests.push(TierRequest::SkipUploaded(id));
         self.fetcher.set_step(id, FollowerStep::Rest);
-        true
     }
 
     /// Repairs a log that has records which the leader lacks.

@@ -202,7 +202,7 @@ impl TieringHost<'_> {
             self.give_up(key);
         }
         while let Some(id) = pop_due(&mut self.tiering.restarts_due, now) {
-            self.end_restart(id, None);
+            self.fail_restart(id);
         }
         self.run_purge();
         self.run_backup();

@@ -6,8 +6,7 @@ use crate::tier::{BucketResult, EndLookup, EndStep, UploadedEnd};
 use crate::trace::Event;
 use crate::types::{Instant, LeaderEpoch, NodeId, TopicPartition};
 
-/// A follower waits this many times `remote.fetch.max.wait.ms`, and then copies the leader's local
-/// log.
+/// A follower gives a lookup this many times `remote.fetch.max.wait.ms`.
 const FETCH_WAITS: u32 = 10;
 
 #[derive(Debug)]
@@ -68,13 +67,21 @@ impl TieringHost<'_> {
                     id,
                     &format!("cannot begin a log after the uploaded records: {problem}"),
                 );
-                self.end_restart(id, None);
+                self.fail_restart(id);
             }
         }
     }
 
+    /// Ends a lookup that has failed or timed out.
+    pub(super) fn fail_restart(&mut self, id: TopicPartition) {
+        if let Some(slot) = self.parts.store.slot(id) {
+            self.parts.store.partition_mut(slot).tier.asked_start = None;
+        }
+        self.end_restart(id, None);
+    }
+
     /// Restarts the log at `end` if that is still right, and lets the replica go on.
-    pub(super) fn end_restart(&mut self, id: TopicPartition, end: Option<UploadedEnd>) {
+    fn end_restart(&mut self, id: TopicPartition, end: Option<UploadedEnd>) {
         let Some(PendingRestart { followed, .. }) = self.take_restart(id) else { return };
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
@@ -91,6 +98,9 @@ impl TieringHost<'_> {
         }
         let partition = self.parts.store.partition_mut(slot);
         partition.tier.has_looked = true;
+        if end.as_ref().is_some_and(|it| it.leader_epoch != epoch && it.producers.is_some()) {
+            partition.tier.asked_start = None;
+        }
         let (start, own_end) = (partition.log.start_offset(), partition.end().offset);
         // Only a manifest that the leader has claimed is known to agree with its log.
         let gains = |end: &UploadedEnd| {

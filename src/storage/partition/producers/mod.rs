@@ -408,7 +408,11 @@ impl Producers {
                     ..earlier
                 };
             } else if is_cut {
-                continue;
+                // A log that began after uploaded records has no file with the earlier batches.
+                let Some(last) = entry.batches.last() else { continue };
+                entry.last_timestamp = last.timestamp;
+                entry.transaction_first_offset.take_if(|first| *first >= offset);
+                entry.last_marker_offset.take_if(|marker| *marker >= offset);
             }
             self.restore(id, entry).expect("at most five batches");
         }
@@ -615,5 +619,15 @@ mod tests {
         }
         assert_eq!(restored.restore(ProducerId::new(-2), entry), Ok(()));
         assert!(restored.len() <= PRODUCERS_MAX);
+    }
+
+    #[test]
+    fn a_truncation_keeps_the_batches_before_the_local_log() {
+        let (mut producers, uploaded) = (Producers::default(), header(0, 8, 2, 14));
+        producers.appended(&uploaded, &[], at(1));
+        producers.appended(&header(0, 10, 1, 16), &[], at(1));
+        producers.truncate(Offset::new(16), Producers::default(), at(2));
+        let duplicate = SequenceCheck::Duplicate(ProducerBatch::of(&uploaded));
+        assert_eq!(producers.check(&uploaded), duplicate);
     }
 }
