@@ -35,6 +35,10 @@ DIFFERENCES = [
         "Kafka fails with UNKNOWN_SERVER_ERROR. Millstream answers as for any group that does not exist.",
     ),
     Difference(
+        "state_mistakes", [f"{verb} an unknown {it}" for verb in ("read", "write") for it in ("topic", "partition")],
+        "error_code=42", "error_code=3", "The consumers of a topic that is being deleted get a retriable error.",
+    ),
+    Difference(
         "state_epochs", ["read the start that was moved back", "summarize the start that was moved back"],
         "start_offset=11", "start_offset=17", "A write that arrives late must not bring acknowledged records back.",
     ),

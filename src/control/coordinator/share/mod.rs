@@ -189,17 +189,18 @@ impl ShareStates {
         self.appends.hold(reply, response, now.instant.after(self.settings.write_timeout));
     }
 
-    /// The checks are in Kafka's order.
+    /// Unlike in Kafka, the topic is checked before the state. A leader that has yet to learn of a
+    /// topic's deletion then has a retriable error for its consumers.
     fn serve(&mut self, now: Now, ShareRequest { key, call }: &ShareRequest) -> ShareResponse {
         if key.partition.partition.get() < 0 {
             return Err(ShareFailure::new(ErrorCode::InvalidRequest, "The partition is negative."));
         }
-        let entry = self.entries.get(key);
-        ShareEntry::check(entry, call)?;
         if self.image.partition(key.partition).is_none() {
             let message = "The share coordinator knows no such topic or partition.";
             return Err(ShareFailure::new(ErrorCode::UnknownTopicOrPartition, message));
         }
+        let entry = self.entries.get(key);
+        ShareEntry::check(entry, call)?;
         let record_of = |entry: &ShareEntry, change: ShareState| {
             if entry.updates < self.settings.updates_per_snapshot && !self.in_doubt.contains(key) {
                 return entry.update(change);

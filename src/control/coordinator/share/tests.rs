@@ -233,6 +233,8 @@ fn records_are_framed_as_kafkas() {
 fn calls_are_fenced_by_both_epochs() {
     let mut bench = Bench::new();
     for call in [read(0), write((0, 0), 0, &[])] {
+        let unknown = bench.ask(key(PARTITIONS), call.clone());
+        assert_eq!(unknown, Err(ErrorCode::UnknownTopicOrPartition));
         assert_eq!(bench.ask(key(0), call), Err(ErrorCode::InvalidRequest));
     }
     assert_eq!(bench.ask(key(0), ShareCall::Summary), Ok(Some(uninitialized())));
