@@ -1,7 +1,7 @@
 //! Inspects a shard after each of its event loop turns, to check the properties that no client can
 //! observe.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::layout::{node_id, node_index};
@@ -15,7 +15,7 @@ use crate::check::{decided, decisions, memory, partitions_in, repaired, replicat
 use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::model::CLUSTER_PACE;
-use crate::types::{NodeId, TopicPartition, Uuid};
+use crate::types::{NodeId, Offset, TopicPartition, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct Observations {
@@ -23,6 +23,10 @@ pub(super) struct Observations {
     leaders: QuorumLeaders,
     pub(super) committed: CommittedEnds,
     pub(super) crashes: CrashHistory,
+    /// How far the leaders of each partition have compacted it.
+    compacted: BTreeMap<TopicPartition, Offset>,
+    /// Each replica's log end, and the value of `compacted` when that end last rose.
+    copied: BTreeMap<(NodeId, TopicPartition), (Offset, Offset)>,
     /// All topics that have appeared in committed metadata.
     topics: BTreeSet<Uuid>,
     /// A node that may have lost records without noticing, and so remains an eligible leader. Until
@@ -76,6 +80,17 @@ impl ClusterWorld<'_> {
             self.seen.duties.note(place.node, partition, has_session, self.now);
             let id = partition.id;
             let Some(state) = image.partition(id) else { continue };
+            if self.layout.elects_uncleanly && self.nodes[place.node].is_serving() {
+                let compacted = self.seen.compacted.entry(id).or_default();
+                if partition.is_leader() && partition.leader_epoch == state.leader_epoch {
+                    *compacted = partition.first_dirty_offset.max(*compacted);
+                }
+                let (end, source) = self.seen.copied.entry((node, id)).or_default();
+                if partition.end().offset > *end {
+                    *source = *compacted;
+                }
+                *end = partition.end().offset;
+            }
             if let (start @ 1.., Some(model)) =
                 (partition.log_start().get(), &mut self.model.cluster)
             {
@@ -183,8 +198,12 @@ impl ClusterWorld<'_> {
                 self.report.cluster.replacements +=
                     u64::from(leaves_fenced && self.layout.balances_replicas);
             }
-            if is_elected && state.is_recovering && self.layout.elects_uncleanly {
-                self.elected_uncleanly(id, state);
+            let elected = if is_elected { Some(state.leader) } else { unseen_leader(old, state) };
+            if let Some(node) = elected
+                && state.is_recovering
+                && self.layout.elects_uncleanly
+            {
+                self.elected_uncleanly(id, state, node);
             }
             if self.layout.acknowledges_from_memory {
                 self.model.judge("eligible", self.check_eligible_kept(id, old, state));
@@ -198,14 +217,27 @@ impl ClusterWorld<'_> {
 
     /// Handles an unclean election: removes from the model the acknowledged records that the new
     /// leader may lack.
-    fn elected_uncleanly(&mut self, id: TopicPartition, state: &PartitionState) {
+    fn elected_uncleanly(&mut self, id: TopicPartition, state: &PartitionState, node: NodeId) {
         self.report.cluster.unclean_elections += 1;
-        let leader = node_index(state.leader).and_then(|node| self.nodes[node].replica(id));
+        let leader = node_index(node).and_then(|index| self.nodes[index].replica(id));
         let kept = self.seen.committed.elected_uncleanly(id, state.leader_epoch, leader);
         let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
-        known.acknowledged.retain(|offset, _| *offset < kept.get());
+        // A partial copy of a compacted log lacks the records that the rest has replaced.
+        let (end, source) = self.seen.copied.get(&(node, id)).copied().unwrap_or_default();
+        let rest = known.acknowledged.range(end.get()..source.max(end).get());
+        let replaced: BTreeSet<_> = rest.map(|(_, record)| record.key()).collect();
+        known.acknowledged.retain(|at, it| *at < kept.get() && !replaced.contains(&it.key()));
+        self.seen.compacted.entry(id).and_modify(|it| *it = end.min(*it));
         // Disconnect all clients. Otherwise an acknowledgement of the old leader that is still in
         // flight could add a lost record to the model again.
         (0..self.clients.len()).for_each(|client| self.disconnect_client(client));
     }
+}
+
+/// The out-of-sync replica that was elected and deposed again between two images.
+fn unseen_leader(old: &PartitionState, new: &PartitionState) -> Option<NodeId> {
+    let last = new.last_known_eligible.first().or(new.in_sync_replicas.first())?;
+    let was_complete = old.in_sync_replicas.contains(last) || old.eligible_leaders.contains(last);
+    let skips_epoch = new.leader_epoch.get() - old.leader_epoch.get() > 1;
+    (new.leader == NO_LEADER && skips_epoch && !was_complete).then_some(*last)
 }
