@@ -33,6 +33,8 @@ pub enum TierRequest {
     Ask(TopicPartition, TierAsk, Reply),
     /// Let a resting follower begin after the uploaded records, and then fetch again.
     SkipUploaded(TopicPartition),
+    /// Claim the manifest soon: a follower that is behind the local log waits for that.
+    Claim(TopicPartition),
 }
 
 impl Partitions<'_> {
@@ -58,7 +60,13 @@ impl Partitions<'_> {
             (TierBoundary::LogStart, true) if partition.log_start() < start => {
                 return self.ask_tier(slot, TierAsk::Boundary(boundary), reply);
             }
-            (TierBoundary::LogStart | TierBoundary::LocalLogStart, _) => {
+            (TierBoundary::LogStart | TierBoundary::LocalLogStart, is_tiered) => {
+                if is_tiered
+                    && boundary == TierBoundary::LocalLogStart
+                    && partition.tier.extent.uploaded_end < start
+                {
+                    self.outbound.tier_requests.push(TierRequest::Claim(partition.id));
+                }
                 Some(FoundRecord::at(start, partition.epochs.epoch_at(start)))
             }
             (_, true) => return self.ask_tier(slot, TierAsk::Boundary(boundary), reply),

@@ -19,7 +19,7 @@ pub use self::producers::{
     TooMany, VerificationGuard,
 };
 pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
-pub use self::tier::{GapStep, ReplicaTier, TierExtent};
+pub use self::tier::{ReplicaTier, TierExtent};
 pub use self::waiting::{Waiter, Waiting};
 
 /// Number of low bits of a partition sequence number that count changes; the high bits hold the

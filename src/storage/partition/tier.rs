@@ -27,30 +27,19 @@ pub struct ReplicaTier {
     pub compared_in: Option<LeaderEpoch>,
     /// Set on a follower that has just looked for uploaded records to skip.
     pub has_looked: bool,
-    /// The leader's log start for which a follower has asked the bucket. Cleared if the bucket may
-    /// have producers that the lookup did not yield.
-    pub asked_start: Option<Offset>,
-}
-
-/// The next step of a follower whose log ends before the leader's local log begins.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GapStep {
-    AskBucket,
-    BackOff,
-    BeginWithoutProducers,
+    /// Set on a follower whose log ends before the leader's local log begins, to the start of that
+    /// log. The follower cannot go on without the bucket's answer.
+    pub gap_end: Option<Offset>,
 }
 
 impl ReplicaTier {
-    /// A replica without the uploaded producers would, as leader, append their retries again.
-    pub fn gap_step(&mut self, leader_start: Offset) -> GapStep {
-        if !core::mem::take(&mut self.has_looked) {
-            self.asked_start = Some(leader_start);
-            GapStep::AskBucket
-        } else if self.asked_start.take() == Some(leader_start) {
-            GapStep::BeginWithoutProducers
-        } else {
-            GapStep::BackOff
-        }
+    /// Whether a follower has to ask the bucket before it begins at `leader_start`. Without the
+    /// uploaded producers it would, as leader, append their retries again.
+    pub fn must_ask_before(&mut self, leader_start: Offset) -> bool {
+        let has_answer =
+            core::mem::take(&mut self.has_looked) && self.gap_end == Some(leader_start);
+        self.gap_end = (!has_answer).then_some(leader_start);
+        !has_answer
     }
 }
 
@@ -72,18 +61,16 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
-    use super::GapStep::{AskBucket, BackOff, BeginWithoutProducers};
     use super::*;
 
     #[test]
-    fn a_follower_does_without_producers_only_if_the_bucket_has_none() {
-        let (mut tier, start) = (ReplicaTier::default(), Offset::new(16));
-        for (asked, step) in
-            [(None, BackOff), (Some(9), BackOff), (Some(16), BeginWithoutProducers)]
-        {
-            assert_eq!(tier.gap_step(start), AskBucket);
-            (tier.has_looked, tier.asked_start) = (true, asked.map(Offset::new));
-            assert_eq!(tier.gap_step(start), step);
-        }
+    fn a_follower_asks_until_the_bucket_has_answered_for_this_gap() {
+        let (mut tier, [earlier, start]) = (ReplicaTier::default(), [9, 16].map(Offset::new));
+        assert!(tier.must_ask_before(earlier));
+        assert!(tier.must_ask_before(earlier), "the lookup has failed");
+        tier.has_looked = true;
+        assert!(tier.must_ask_before(start), "more was uploaded since");
+        tier.has_looked = true;
+        assert!(!tier.must_ask_before(start));
     }
 }

@@ -6,7 +6,6 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
-use crate::partition::GapStep;
 use crate::partitions::TierRequest;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
@@ -59,6 +58,17 @@ impl Following {
         if let Some((leader, _)) = self.leaders.remove(&id) {
             self.fetchers.get_mut(&leader).expect("it has a partition").unfollow(id);
         }
+    }
+
+    /// Fetches a resting partition again after a pause. Returns whether its failures are persistent.
+    pub(in crate::shard) fn back_off(
+        &mut self,
+        now: Instant,
+        id: TopicPartition,
+        pause_max: Duration,
+    ) -> bool {
+        let fetcher = self.leaders.get(&id).and_then(|(leader, _)| self.fetchers.get_mut(leader));
+        fetcher.is_some_and(|it| it.back_off(now, id, pause_max))
     }
 
     /// Stops following a partition that is moving to another shard. The leader notifies only one
@@ -455,6 +465,7 @@ impl FetcherHost<'_> {
     /// skip. Returns `false` if it has to copy the leader's local log.
     #[cold]
     fn skips(&mut self, id: TopicPartition, slot: u32) -> bool {
+        self.parts.store.partition_mut(slot).tier.gap_end = None;
         if !self.may_restart_tiered(id, slot)
             || core::mem::take(&mut self.parts.store.partition_mut(slot).tier.has_looked)
         {
@@ -466,10 +477,10 @@ impl FetcherHost<'_> {
 
     /// Restarts a tiered log that ends before `start`, where the leader's local log begins.
     fn cross_gap(&mut self, id: TopicPartition, slot: u32, start: Offset) {
-        match self.parts.store.partition_mut(slot).tier.gap_step(start) {
-            GapStep::AskBucket => self.ask_bucket(id),
-            GapStep::BackOff => self.back_off(id, &"it needs the producers in tiered storage"),
-            GapStep::BeginWithoutProducers => self.repair(id, slot, LogRepair::BeginAnew(start)),
+        if self.parts.store.partition_mut(slot).tier.must_ask_before(start) {
+            self.ask_bucket(id);
+        } else {
+            self.repair(id, slot, LogRepair::BeginAnew(start));
         }
     }
 

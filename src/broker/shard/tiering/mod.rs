@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use self::leading::HostedLeader;
 use self::questions::TierQuestion;
-use self::restarts::PendingRestart;
+use self::restarts::{PendingRestart, Unanswered};
 use super::coordinators::Coordinators;
 use super::images::partitions_of;
 use super::replica_host::{Following, Roles};
@@ -187,6 +187,7 @@ impl TieringHost<'_> {
             match request {
                 TierRequest::Ask(id, ask, reply) => self.asked(id, ask, reply),
                 TierRequest::SkipUploaded(id) => self.begin_skip(id),
+                TierRequest::Claim(id) => self.hurry_leader(id),
             }
         }
     }
@@ -202,7 +203,7 @@ impl TieringHost<'_> {
             self.give_up(key);
         }
         while let Some(id) = pop_due(&mut self.tiering.restarts_due, now) {
-            self.fail_restart(id);
+            self.end_restart(id, Err(Unanswered));
         }
         self.run_purge();
         self.run_backup();

@@ -6,8 +6,15 @@ use crate::tier::{BucketResult, EndLookup, EndStep, UploadedEnd};
 use crate::trace::Event;
 use crate::types::{Instant, LeaderEpoch, NodeId, TopicPartition};
 
-/// A follower gives a lookup this many times `remote.fetch.max.wait.ms`.
+/// A follower that can copy the leader's local log instead waits this many times
+/// `remote.fetch.max.wait.ms`.
 const FETCH_WAITS: u32 = 10;
+
+/// The lookup has failed or timed out.
+#[derive(Debug)]
+pub(super) struct Unanswered;
+
+type LookupResult = Result<Option<UploadedEnd>, Unanswered>;
 
 #[derive(Debug)]
 pub(super) struct PendingRestart {
@@ -41,7 +48,10 @@ impl TieringHost<'_> {
         let (serial, until) = (self.tiering.next_number(), self.now.instant.after(wait));
         self.take_restart(id);
         self.tiering.restarts.insert(id, PendingRestart { lookup, serial, until, followed });
-        self.tiering.restarts_due.insert((until, id));
+        // A lookup that was given up and repeated would only lengthen the bucket's queue.
+        if followed.is_none() || !self.has_gap(id) {
+            self.tiering.restarts_due.insert((until, id));
+        }
         self.ask_bucket(Recipient::Restart(id, serial), op);
     }
 
@@ -61,46 +71,69 @@ impl TieringHost<'_> {
         match restart.map(|it| it.lookup.completed(result, self.now)) {
             None => {}
             Some(EndStep::Ask(op)) => self.ask_bucket(Recipient::Restart(id, serial), op),
-            Some(EndStep::Done(Ok(end))) => self.end_restart(id, end),
+            Some(EndStep::Done(Ok(end))) => self.end_restart(id, Ok(end)),
             Some(EndStep::Done(Err(problem))) => {
                 self.report(
                     id,
                     &format!("cannot begin a log after the uploaded records: {problem}"),
                 );
-                self.fail_restart(id);
+                self.end_restart(id, Err(Unanswered));
             }
         }
     }
 
-    /// Ends a lookup that has failed or timed out.
-    pub(super) fn fail_restart(&mut self, id: TopicPartition) {
-        if let Some(slot) = self.parts.store.slot(id) {
-            self.parts.store.partition_mut(slot).tier.asked_start = None;
-        }
-        self.end_restart(id, None);
+    fn has_gap(&self, id: TopicPartition) -> bool {
+        let store = &self.parts.store;
+        store.slot(id).is_some_and(|slot| store.partition(slot).tier.gap_end.is_some())
     }
 
-    /// Restarts the log at `end` if that is still right, and lets the replica go on.
-    fn end_restart(&mut self, id: TopicPartition, end: Option<UploadedEnd>) {
+    /// Pauses a follower with a gap, if the bucket may have producers that the lookup did not yield.
+    fn defers(&mut self, id: TopicPartition, epoch: LeaderEpoch, found: &LookupResult) -> bool {
+        let claimed_in = match found {
+            _ if !self.has_gap(id) => return false,
+            Err(Unanswered) => None,
+            Ok(Some(end)) if end.producers.is_some() && end.leader_epoch != epoch => {
+                Some(end.leader_epoch)
+            }
+            Ok(_) => return false,
+        };
+        let pause_max = self.parts.settings.replication.fetch_backoff;
+        if !self.following.back_off(self.now.instant, id, pause_max) {
+            return true;
+        }
+        // If no metadata explains a later epoch, the leader is fenced and will never claim.
+        if claimed_in > Some(epoch) {
+            return false;
+        }
+        self.report(
+            id,
+            "a replica waits for the producer state: check that this broker can read the bucket, \
+             and that the leader can write to it",
+        );
+        true
+    }
+
+    /// Restarts the log at the uploaded end if that is still right, and lets the replica go on.
+    pub(super) fn end_restart(&mut self, id: TopicPartition, found: LookupResult) {
         let Some(PendingRestart { followed, .. }) = self.take_restart(id) else { return };
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
         let Some((_, epoch)) = followed else {
             let is_held = self.tiering.leaders.get(&id).is_some_and(|it| it.held_until.is_some());
-            if let Some(end) = end.filter(|_| is_held && self.hosted_slot(id).is_some()) {
+            if let Ok(Some(end)) = found
+                && is_held
+                && self.hosted_slot(id).is_some()
+            {
                 self.restart_log(id, slot, end);
                 self.hurry_leader(id);
             }
             return;
         };
-        if self.following.leader_of(id) != followed {
+        if self.following.leader_of(id) != followed || self.defers(id, epoch, &found) {
             return;
         }
         let partition = self.parts.store.partition_mut(slot);
         partition.tier.has_looked = true;
-        if end.as_ref().is_some_and(|it| it.leader_epoch != epoch && it.producers.is_some()) {
-            partition.tier.asked_start = None;
-        }
         let (start, own_end) = (partition.log.start_offset(), partition.end().offset);
         // Only a manifest that the leader has claimed is known to agree with its log.
         let gains = |end: &UploadedEnd| {
@@ -110,7 +143,7 @@ impl TieringHost<'_> {
                 && partition.settings.tiering.is_on()
         };
         let now = self.now;
-        match end.filter(gains) {
+        match found.ok().flatten().filter(gains) {
             Some(end) => self.restart_log(id, slot, end),
             None => _ = self.roles().truncated(now, id),
         }
