@@ -57,11 +57,12 @@ impl ClusterWorld<'_> {
             Expectation::GivenWay(_) => Ok(()),
             _ => self.check_health(),
         };
-        if std::mem::take(&mut self.model.has_read) {
+        if result.is_ok() && std::mem::take(&mut self.model.has_read) {
             self.seen.last_read_at = self.now;
         }
-        // A consumer with small fetches may need minutes for its backlog.
-        if matches!(expectation, Expectation::End) && result.is_ok() {
+        // A consumer with small fetches may need minutes for its backlog. Balancing may meanwhile
+        // move a replica, so the cluster need not be healthy at every moment.
+        if matches!(expectation, Expectation::End) {
             let latest = deadline + 4 * healed::WITHIN_NANOS;
             deadline = (self.seen.last_read_at + SILENCE_NANOS).clamp(deadline, latest);
         }

@@ -9,7 +9,7 @@ use super::{ClusterWorld, ShardPlace};
 use crate::check::complete::Holding;
 use crate::client::is_of_clients;
 use crate::metadata::{NO_LEADER, PartitionState};
-use crate::types::{Offset, TopicPartition};
+use crate::types::{NodeId, Offset, TopicPartition};
 
 /// The state of a replica when its node last served clients.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,8 +95,13 @@ impl ClusterWorld<'_> {
     /// Handles the re-election of a partition's previous leader after all eligible replicas have
     /// crashed. Removes from the model the records that this leader had not synced before its
     /// crash.
-    pub(super) fn elected_last_leader(&mut self, id: TopicPartition, state: &PartitionState) {
-        let leader = node_index(state.leader).expect("a leader was elected");
+    pub(super) fn elected_last_leader(
+        &mut self,
+        id: TopicPartition,
+        state: &PartitionState,
+        node: NodeId,
+    ) {
+        let leader = node_index(node).expect("a leader was elected");
         let synced = self.seen.crashes.replica(leader, id).durable_end;
         let committed = self.seen.committed.end(id);
         let has_crashed = self.seen.crashes.has_crashed_since_in_sync(leader, id);

@@ -40,7 +40,7 @@ pub(super) struct Observations {
     pub(super) duties: LeaderDuties,
     /// When the replicas of any partition last changed.
     pub(super) last_move_at: u64,
-    /// When a check last found that a consumer had got a record.
+    /// When a check last found the cluster healthy, and that a consumer had got a record.
     pub(super) last_read_at: u64,
 }
 
@@ -207,8 +207,10 @@ impl ClusterWorld<'_> {
             }
             if self.layout.acknowledges_from_memory {
                 self.model.judge("eligible", self.check_eligible_kept(id, old, state));
-                if is_elected && state.is_recovering {
-                    self.elected_last_leader(id, state);
+                if let Some(node) = elected
+                    && state.is_recovering
+                {
+                    self.elected_last_leader(id, state, node);
                 }
             }
             self.model.judge("complete", self.check_complete(id, state, None));
