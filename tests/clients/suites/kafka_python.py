@@ -11,7 +11,8 @@ OUTCOME = re.compile(r"^(PASSED|FAILED|ERROR) test/integration/(\S+?)\.py::(\S+)
 
 
 def settings():
-    return security.OPEN
+    # As in the broker that the suite starts by itself.
+    return [*security.OPEN, "node.id=0", "group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=2"]
 
 
 def run(bootstrap, scratch, left_out, only):

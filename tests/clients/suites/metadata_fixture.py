@@ -7,4 +7,4 @@ minutes.
 
 from kafka import KafkaConsumer
 
-KafkaConsumer.DEFAULT_CONFIG["metadata_max_age_ms"] = 500
+KafkaConsumer.DEFAULT_CONFIG["metadata_max_age_ms"] = 200

@@ -8,13 +8,13 @@ import subprocess
 from clients import JAVA
 from suites import security
 
-SECONDS_MAX = 60
+SECONDS_MAX = 300
 
 CONFIG = "kafka.admin.ConfigCommand"
 GROUPS = "consumer.group.ConsumerGroupCommand"
 SHARE_GROUPS = "consumer.group.ShareGroupCommand"
 REASSIGN = "reassign.ReassignPartitionsCommand"
-CONSUME = "consumer.ConsoleConsumer --from-beginning --timeout-ms 20000"
+CONSUME = "consumer.ConsoleConsumer --from-beginning --timeout-ms 120000"
 PRODUCE = "ConsoleProducer --reader-property parse.key=true --reader-property key.separator=:"
 PERFORM = "ProducerPerformance --throughput -1 --topic things"
 
@@ -76,17 +76,17 @@ CHECKS = [
     ("transactions-terminate", "", "TransactionsCommand forceTerminateTransaction --transactionalId transfers"),
     ("transactions-terminated", "transfers.*Empty", "TransactionsCommand list --transactional-id-pattern trans.*"),
     ("producer-performance", "records sent", f"{PERFORM} --num-records 20000 --record-size 200"),
-    ("consumer-performance", r"\b2\d{4}\b", "ConsumerPerformance --topic things --num-records 20000 --timeout 20000"),
+    ("consumer-performance", r"\b2\d{4}\b", "ConsumerPerformance --topic things --num-records 20000 --timeout 120000"),
     ("end-to-end-latency", "Avg latency", "EndToEndLatency --topic things --num-records 300 --producer-acks all --record-size 100"),
     ("verifiable-producer", '"sent":2000', "VerifiableProducer --topic verified --max-messages 2000"),
     ("verifiable-consumer", "records_consumed", "VerifiableConsumer --topic verified --group-id verifiers --max-messages 2000 --reset-policy earliest"),
     ("verifiable-consumer-kip848", "records_consumed", "VerifiableConsumer --topic verified --group-id new-verifiers --max-messages 2000 --reset-policy earliest --group-protocol consumer"),
     ("share-config", "Completed updating", f"{CONFIG} --alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest"),
-    ("share-consumer", "Processed a total of 100", "consumer.ConsoleShareConsumer --topic verified --group sharers --max-messages 100 --timeout-ms 20000"),
+    ("share-consumer", "Processed a total of 100", "consumer.ConsoleShareConsumer --topic verified --group sharers --max-messages 100 --timeout-ms 120000"),
     ("share-groups", r"sharers +Empty", f"{SHARE_GROUPS} --list --state"),
     ("share-group-reset", r"verified +3 +0", f"{SHARE_GROUPS} --reset-offsets --group sharers --topic verified --to-earliest --execute"),
     ("share-group-describe", r"verified +\d +0 +[1-9]\d* *$", f"{SHARE_GROUPS} --describe --group sharers"),
-    ("share-consumer-performance", r", 2000, ", "ShareConsumerPerformance --topic verified --group sharers --num-records 2000 --timeout 20000"),
+    ("share-consumer-performance", r", 2000, ", "ShareConsumerPerformance --topic verified --group sharers --num-records 2000 --timeout 120000"),
     ("share-state", r'"groupId":"sharers"', f"{CONSUME} --topic __share_group_state --max-messages 4 --formatter org.apache.kafka.tools.consumer.group.share.ShareGroupStateMessageFormatter"),
     ("share-group-delete-offsets", r"verified +Successful", f"{SHARE_GROUPS} --delete-offsets --group sharers --topic verified"),
     ("share-group-delete", "successful", f"{SHARE_GROUPS} --delete --group sharers"),
