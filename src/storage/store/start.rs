@@ -306,6 +306,9 @@ impl Store {
             let bytes = returning.source.entries.iter().filter_map(replayed_bytes).collect();
             let settings = returning.settings.log;
             let mut machine = LogRecovery::new(log, checkpoint, bytes, settings);
+            if returning.source.ends_with_truncation() {
+                machine.follow_truncation();
+            }
             let key = recovery.next_key;
             recovery.next_key += 1;
             machine.start(&mut DiskQueue::new(Owner::Recovery(key).encode(), &mut self.requests));

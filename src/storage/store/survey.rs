@@ -97,19 +97,25 @@ impl PartitionSource {
         self.record_bytes.is_none() && self.entries.is_empty()
     }
 
+    /// Whether the last change is a truncation, which may be unfinished.
+    pub(super) fn ends_with_truncation(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| {
+            record.truncation_sequence > first_sequence(self.generation)
+                && record.truncation_sequence == record.sequence
+                && self.entries.iter().all(|entry| entry.meta.sequence <= record.sequence)
+        })
+    }
+
     /// Creates the check of the files in the partition's `directory`. Call
     /// [`PartitionSource::keep_generation`] first.
     pub fn survey(&self, directory: FileName, topic: Uuid, last_use: LastUse) -> LogSurvey {
         let entries = || self.entries.iter().filter_map(replayed_bytes);
         let (record, first) = (self.record.as_ref(), first_sequence(self.generation));
         let was_truncated = record.is_some_and(|it| it.truncation_sequence > first);
-        let is_truncating = was_truncated
-            && record.is_some_and(|it| it.truncation_sequence == it.sequence)
-            && self.entries.iter().all(|it| Some(it.meta.sequence) <= record.map(|it| it.sequence));
         let checkpoint = record.map(|record| record.log).unwrap_or_default();
         let is_unwritten =
             !was_truncated && checkpoint.end_offset == Offset::ZERO && entries().next().is_none();
-        let leftovers = if is_truncating || (self.generation > 0 && self.is_empty()) {
+        let leftovers = if self.ends_with_truncation() || (self.generation > 0 && self.is_empty()) {
             Leftovers::Anything
         } else if last_use.is_closed || last_use.has_kafka_run || is_unwritten {
             Leftovers::Nothing

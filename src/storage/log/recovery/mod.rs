@@ -13,7 +13,7 @@ use super::offset_index::OffsetIndex;
 use super::segment::{FileKind, INDEX_BYTES_MAX, SealedSegment, file_name, parse_file_name};
 use super::swap::Swap;
 use super::time_index::TimeIndex;
-use super::{Chunks, Directory, Log, LogSettings, Place, ReadError};
+use super::{Chunks, Directory, Log, LogSettings, METADATA_FILE, Place, ReadError};
 use crate::io::{
     BLOCK_BYTES, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind,
     FileHandle, MemoryRange, OpenMode, round_down_to_block,
@@ -28,7 +28,7 @@ const TOKEN_TIMES: u32 = 2;
 const TOKEN_OPEN: u32 = 3;
 const TOKEN_BLOCK: u32 = 4;
 const TOKEN_REMOVE: u32 = 5;
-const TOKEN_SHORTEN: u32 = 6;
+const TOKEN_REWRITE: u32 = 6;
 const TOKEN_SWAP: u32 = 7;
 const TOKEN_NAMES: u32 = 8;
 const TOKEN_CUT: u32 = 9;
@@ -176,6 +176,12 @@ impl LogRecovery {
         }
     }
 
+    /// Notes that the log's last change was a truncation. A kill may have left its removals
+    /// unsynced, and a power cut would then bring those segments back among new records.
+    pub fn follow_truncation(&mut self) {
+        self.has_removed = true;
+    }
+
     /// Queues the first disk request.
     pub fn start(&mut self, queue: &mut DiskQueue<'_>) {
         queue.push(TOKEN_LIST, DiskOp::List { path: self.log.directory.clone() });
@@ -208,9 +214,9 @@ impl LogRecovery {
             (TOKEN_LIST, Ok(DiskDone::Listed(entries))) => self.listed(&entries, queue)?,
             (TOKEN_LIST, Err(DiskError::NotFound)) => self.without_directory()?,
             (TOKEN_REMOVE, Ok(_) | Err(DiskError::NotFound)) => self.removing -= 1,
-            // If the device is full, the rewritten index merely lacks some entries. That is
-            // harmless.
-            (TOKEN_SHORTEN, Ok(_) | Err(DiskError::Full)) => self.removing -= 1,
+            // If the device is full, an index merely lacks some entries, and the topic id is
+            // written at the next start.
+            (TOKEN_REWRITE, Ok(_) | Err(DiskError::Full)) => self.removing -= 1,
             (TOKEN_OFFSETS | TOKEN_TIMES, Err(DiskError::NotFound)) => {
                 self.take_index(token, &[]);
             }
@@ -261,6 +267,7 @@ impl LogRecovery {
         if self.checkpoint.is_some_and(|it| it.needs_directory()) {
             return Err(RecoveryError::SegmentLost(self.synced()));
         }
+        self.has_removed = false;
         self.offsets = Some(OffsetIndex::default());
         self.times = Some(TimeIndex::default());
         Ok(())
@@ -311,6 +318,7 @@ impl LogRecovery {
             let segment = SealedSegment::new(base, end, Position::new(size));
             self.log.sealed.push_back(SealedSegment { aborted, ..segment });
         }
+        self.restore_topic_id(entries, queue);
         stale.extend(self.stale_segments.pop());
         stale.iter().for_each(|name| self.remove(name, queue));
         for (kind, token) in
@@ -320,6 +328,17 @@ impl LogRecovery {
             queue.push(token, DiskOp::ReadFile { path, bytes_max: INDEX_BYTES_MAX });
         }
         Ok(())
+    }
+
+    /// A crash just after the directory was created may have left it without the topic id. After
+    /// the topic's deletion, only that id tells its segments from a new topic's of the same name.
+    fn restore_topic_id(&mut self, entries: &[DirectoryEntry], queue: &mut DiskQueue<'_>) {
+        let whole = self.log.metadata.trim_ascii_end().len() as u64;
+        if !entries.iter().any(|entry| entry.name == METADATA_FILE && entry.len >= whole) {
+            let (path, bytes) = (self.log.directory.join(METADATA_FILE), self.log.metadata.clone());
+            queue.push(TOKEN_REWRITE, DiskOp::WriteFile { path, bytes });
+            self.removing += 1;
+        }
     }
 
     fn remove(&mut self, name: &str, queue: &mut DiskQueue<'_>) {
@@ -396,7 +415,7 @@ impl LogRecovery {
         for (kind, bytes, file_bytes) in believed {
             if bytes.len() < file_bytes {
                 let path = self.log.directory.join(&file_name(base, kind));
-                queue.push(TOKEN_SHORTEN, DiskOp::WriteFile { path, bytes });
+                queue.push(TOKEN_REWRITE, DiskOp::WriteFile { path, bytes });
                 self.removing += 1;
             }
         }
@@ -583,175 +602,4 @@ impl Log {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::io::{AnsweringDisk, DiskRequest, FileName};
-    use crate::log::LogDirectory;
-    use crate::record::{BatchBuilder, BatchOptions, NewRecord};
-    use crate::types::Uuid;
-
-    const LOG: &str = "d/t-0/00000000000000000000.log";
-
-    /// A checkpoint that ends at offset 10 and is synced up to `synced`.
-    fn synced_to(synced: Place) -> LogCheckpoint {
-        let largest = Some((Timestamp::new(500), Offset::new(9)));
-        LogCheckpoint {
-            synced,
-            logged: synced,
-            start_offset: Offset::ZERO,
-            end_offset: Offset::new(10),
-            largest,
-            first_timestamp: Some(Timestamp::new(300)),
-        }
-    }
-
-    const TWO_BLOCKS: Place =
-        Place { segment_base_offset: Offset::ZERO, position: Position::new(8192) };
-
-    /// Recovers a log with the given indexes. Its first segment file is 64 KiB long.
-    fn recovered(
-        disk: &mut AnsweringDisk,
-        (checkpoint, entries): (LogCheckpoint, Vec<ReplayedBytes>),
-        (offsets, times): (&OffsetIndex, &TimeIndex),
-    ) -> Log {
-        let mut requests = Vec::new();
-        let directory = LogDirectory { index: 0, id: Uuid::ZERO, path: FileName::new("d") };
-        disk.lengths.insert(LOG.to_owned(), 1 << 16);
-        let new = Log::new(&directory, "t-0", Vec::new());
-        let mut recovery = LogRecovery::new(new, Some(checkpoint), entries, SETTINGS);
-        let mut chunks = Chunks::new(1 << 24);
-        recovery.start(&mut DiskQueue::new(0, &mut requests));
-        loop {
-            let DiskRequest { token, op, .. } = requests.pop().expect("it is not done");
-            let result = match op {
-                DiskOp::List { .. } => {
-                    let name = "00000000000000000000.log".to_owned();
-                    let entry = DirectoryEntry { name, kind: EntryKind::File, len: 1 << 16 };
-                    Ok(DiskDone::Listed(vec![entry]))
-                }
-                DiskOp::ReadFile { .. } if token == TOKEN_OFFSETS => {
-                    Ok(DiskDone::Bytes(offsets.encode(0..offsets.entries().len())))
-                }
-                DiskOp::ReadFile { .. } => Ok(DiskDone::Bytes(times.encode(0..times.len()))),
-                op => disk.answer(op),
-            };
-            let mut queue = DiskQueue::new(0, &mut requests);
-            if let Some(log) = recovery.completed(token, result, &mut chunks, &mut queue).unwrap() {
-                return log;
-            }
-        }
-    }
-
-    const SETTINGS: LogSettings = LogSettings {
-        segment_bytes: 1 << 20,
-        segment_age_max: core::time::Duration::MAX,
-        index_interval_bytes: 4096,
-        index_bytes_max: 1 << 20,
-    };
-
-    /// A killed broker leaves reserved space after its last block. If the records end at a block
-    /// boundary, the next stop has nothing to write but must still release that space.
-    #[test]
-    fn room_that_an_earlier_life_reserved_goes_when_the_broker_stops() {
-        let (mut disk, mut requests) = (AnsweringDisk::new(1 << 30), Vec::new());
-        let indexes = (&OffsetIndex::default(), &TimeIndex::default());
-        let mut log = recovered(&mut disk, (synced_to(TWO_BLOCKS), Vec::new()), indexes);
-        log.stop(None, &mut DiskQueue::new(0, &mut requests));
-        while let Some(DiskRequest { token, op, .. }) = requests.pop() {
-            let result = disk.answer(op);
-            log.completed(token, result, &mut DiskQueue::new(0, &mut requests)).unwrap();
-        }
-        assert!(log.is_synced());
-        assert_eq!(disk.lengths[LOG], 8192);
-    }
-
-    #[test]
-    #[should_panic(expected = "Gap")]
-    fn a_log_without_the_bytes_that_its_checkpoint_counts_on_is_not_served() {
-        let logged = Place { position: Position::new(8192 + 100), ..TWO_BLOCKS };
-        let checkpoint = LogCheckpoint { logged, ..synced_to(TWO_BLOCKS) };
-        let indexes = (&OffsetIndex::default(), &TimeIndex::default());
-        recovered(&mut AnsweringDisk::new(1 << 30), (checkpoint, Vec::new()), indexes);
-    }
-
-    /// `segment.ms` counts from the first batch, across restarts.
-    #[test]
-    fn a_segment_stays_as_old_as_it_is() {
-        let (mut builder, mut bytes) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
-        let (timestamp, value) = (Timestamp::new(0), Some(&b"value"[..]));
-        builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
-        builder.finish(&mut bytes).unwrap();
-        let mut header = BatchHeader::decode(&bytes).unwrap();
-        let settings =
-            LogSettings { segment_age_max: core::time::Duration::from_millis(50), ..SETTINGS };
-        let mut times = TimeIndex::default();
-        times.push(Offset::ZERO, Timestamp::new(290), Offset::new(4));
-        for (first_timestamp, first) in [(Some(Timestamp::new(300)), 300), (None, 290)] {
-            let mut disk = AnsweringDisk::new(1 << 30);
-            let checkpoint = LogCheckpoint { first_timestamp, ..synced_to(TWO_BLOCKS) };
-            let mut offsets = OffsetIndex::default();
-            offsets.push(Offset::ZERO, Offset::new(4), Position::new(2000));
-            let log = recovered(&mut disk, (checkpoint, Vec::new()), (&offsets, &times));
-            let active = log.active.expect("it has bytes");
-            for (age, is_full) in [(50, false), (51, true)] {
-                header.max_timestamp = Timestamp::new(first + age);
-                header.base_offset = Offset::new(10);
-                assert_eq!(active.is_full_for(&header, &settings), is_full, "{first} {age}");
-            }
-        }
-    }
-
-    /// After a clean stop, the next run copies the partial last block into the write-ahead log
-    /// before it rewrites that block in the segment.
-    #[test]
-    fn the_last_block_of_a_clean_stop_is_taken_from_the_log_where_that_has_it_again() {
-        let (mut disk, block) = (AnsweringDisk::new(1 << 30), [7; 100]);
-        let indexes = (&OffsetIndex::default(), &TimeIndex::default());
-        let end = Place { position: Position::new(8192 + 100), ..TWO_BLOCKS };
-        let bytes = MemoryRange::copy_of(&block);
-        let carried = ReplayedBytes { place: TWO_BLOCKS, bytes, is_batch: false };
-        // The segment file has zeros in that block, so the bytes must come from the logged copy.
-        let log = recovered(&mut disk, (synced_to(end), vec![carried]), indexes);
-        assert_eq!(log.partial_block(), Some((TWO_BLOCKS, block.to_vec())));
-    }
-
-    /// A crash, a copy or an operator may leave index files that do not match the segment.
-    #[test]
-    fn index_entries_behind_the_end_of_the_log_are_not_believed() {
-        for (offsets_to, timestamps_to) in [(9, 500), (1000, 500), (9, 9000)] {
-            let (mut offsets, mut times) = (OffsetIndex::default(), TimeIndex::default());
-            for (offset, position, timestamp) in [(4, 2000, 400), (offsets_to, 4096, timestamps_to)]
-            {
-                let offset = Offset::new(offset);
-                offsets.push(Offset::ZERO, offset, Position::new(position));
-                times.push(Offset::ZERO, Timestamp::new(timestamp), offset);
-            }
-            let mut disk = AnsweringDisk::new(1 << 30);
-            let checkpoint = synced_to(TWO_BLOCKS);
-            let log = recovered(&mut disk, (checkpoint, Vec::new()), (&offsets, &times));
-            let mut active = log.active.expect("it has bytes");
-            let lengths = (active.offsets.entries().len(), active.times.len());
-            let expected = match (offsets_to, timestamps_to) {
-                (9, 500) => (2, 2),
-                (9, _) => (2, 0),
-                _ => (1, 1),
-            };
-            assert_eq!(lengths, expected, "{offsets_to} {timestamps_to}");
-            // The next entry can be added after the remaining ones.
-            active.offsets.push(Offset::ZERO, Offset::new(10), Position::new(8192));
-        }
-    }
-    /// The write-ahead log still has batches of a segment that was sealed before the broker was
-    /// killed.
-    #[test]
-    fn entries_of_a_segment_that_has_ended_begin_none() {
-        let synced = Place { segment_base_offset: Offset::new(10), ..Place::default() };
-        let bytes = MemoryRange::copy_of(&[0; 4096]);
-        let entry = ReplayedBytes { place: Place::default(), bytes, is_batch: true };
-        let mut disk = AnsweringDisk::new(1 << 30);
-        let indexes = (&OffsetIndex::default(), &TimeIndex::default());
-        let log = recovered(&mut disk, (synced_to(synced), vec![entry]), indexes);
-        assert!(log.active.is_none(), "the next append would seal an empty one of the same name");
-        assert_eq!((log.sealed.len(), log.end()), (1, synced));
-    }
-}
+mod tests;
