@@ -165,9 +165,14 @@ fn configure_topic(
 fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
     let reserve_bytes = eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
     world.producers[0].produce(broker.address, 7 * BATCHES_BEFORE)?;
+    let directory = world.directory();
+    let usage = || {
+        let du = std::process::Command::new("du").args(["-ak", "-t64K"]).arg(&directory).output();
+        du.map_or_else(text, |du| String::from_utf8_lossy(&du.stdout).into_owned())
+    };
     let succeeds = |broker: &Broker, what: &str, result: Result<i16, Broken>| match result {
         Ok(0) => Ok(()),
-        other => Err(format!("{what} got {other:?}: {}", broker.last_words())),
+        other => Err(format!("{what} got {other:?}: {}\n{}", broker.last_words(), usage())),
     };
     let ballast = world.fill("ballast", 0)?;
     for round in 0..BULKY_CHANGES {
