@@ -161,6 +161,39 @@ fn configure_topic(
     Ok(client.call(2, &request)?.responses.iter().next().map_or(-1, |topic| topic.error_code))
 }
 
+fn make_bulky_change(address: SocketAddr, round: usize) -> Result<i16, Broken> {
+    let value = vec![format!("1000000000:{}", 1_000_000_000 + round); 1400].join(",");
+    configure_topic(address, TOPIC, BULKY_SETTING, &value)
+}
+
+/// Any writer on the disk can take the space that the metadata log frees for itself.
+pub fn a_controller_without_its_reserve_still_deletes(scratch: &Scratch) -> Result<String, String> {
+    const CHANGES: usize = 30;
+    let (mut world, broker) =
+        World::with_options(scratch, Kind::Ext4, LARGE_IMAGE_BYTES, CONTROLLER)?;
+    eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
+    // Records that wait for space in their segments would release the core's reserve themselves.
+    broker.stop()?;
+    let broker = world.start()?;
+    let reserve = world.directory().join("__cluster_metadata-0/reserve");
+    File::options().write(true).truncate(true).open(reserve).map_err(text)?;
+    world.fill("ballast", 0)?;
+    for round in 0..CHANGES {
+        let code = make_bulky_change(broker.address, round);
+        if !matches!(code, Ok(0)) {
+            return Err(format!("AlterConfigs got {code:?}: {}", broker.last_words()));
+        }
+    }
+    let checked = world.check(&broker, true)?;
+    let codes = delete_topics(broker.address, &[TOPIC]).map_err(text)?;
+    if codes != [0] {
+        return Err(format!("DeleteTopics got {codes:?}: {}", broker.last_words()));
+    }
+    broker.kill()?;
+    world.mount.unmount()?;
+    Ok(format!("{checked} comparisons and {CHANGES} changes on a full disk"))
+}
+
 /// On a disk without a free block, a killed broker starts, serves, and changes its metadata.
 fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
     let reserve_bytes = eventually(|| world.reserve_bytes(), |bytes| *bytes > 0);
@@ -176,12 +209,7 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
     };
     let ballast = world.fill("ballast", 0)?;
     for round in 0..BULKY_CHANGES {
-        let value = vec![format!("1000000000:{}", 1_000_000_000 + round); 1400].join(",");
-        succeeds(
-            &broker,
-            "AlterConfigs",
-            configure_topic(broker.address, TOPIC, BULKY_SETTING, &value),
-        )?;
+        succeeds(&broker, "AlterConfigs", make_bulky_change(broker.address, round))?;
     }
     std::fs::remove_file(ballast).map_err(text)?;
     eventually(|| world.reserve_bytes(), |bytes| *bytes == reserve_bytes);

@@ -79,6 +79,10 @@ const TESTS: &[(&str, Test)] = &[
         "a_full_disk_of_a_controller_refuses_and_recovers",
         full::a_full_disk_of_a_controller_refuses_and_recovers,
     ),
+    (
+        "a_controller_without_its_reserve_still_deletes",
+        full::a_controller_without_its_reserve_still_deletes,
+    ),
     ("a_full_disk_is_freed_by_a_deletion", full::a_full_disk_is_freed_by_a_deletion),
     (
         "a_full_disk_of_a_controller_is_freed_by_a_deletion",

@@ -313,6 +313,7 @@ impl Shard {
                 let owner = Owner::Outside(QUORUM_DISK).encode();
                 DiskQueue::new(owner, &mut self.effects.disk_requests).push(token, op);
             }
+            NodeOutput::ReleaseReserves => self.parts.store.release_reserves_of_full_directories(),
             NodeOutput::Call { lane, address, call, timeout, token } => {
                 self.caller().call(now, lane, &address, call, timeout, token);
             }

@@ -17,7 +17,7 @@ use super::voter_list::VoterListWatch;
 use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, endpoint};
 use super::{Quorum, QuorumPhase, QuorumRole};
 use crate::config::{ClusterSettings, Endpoint};
-use crate::io::{DiskOp, DiskResult, FileName};
+use crate::io::{DiskError, DiskOp, DiskResult, FileName};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::protocol::Call;
@@ -82,6 +82,8 @@ pub enum QuorumEvent {
         token: u32,
         op: DiskOp,
     },
+    /// The disk is full and the log's reserve is used up. Repeated until the write succeeds.
+    OutOfSpace,
     /// Store this id, then call [`Quorum::cluster_id_stored`]. The quorum writes nothing until
     /// then.
     ClusterId(ClusterId),
@@ -128,6 +130,7 @@ impl fmt::Debug for QuorumEvent {
             Self::Log(event) => write!(f, "Log({event:?})"),
             Self::Failed(reason) => write!(f, "Failed({reason:?})"),
             Self::Formatted => f.write_str("Formatted"),
+            Self::OutOfSpace => f.write_str("OutOfSpace"),
             Self::Stopped => f.write_str("Stopped"),
         }
     }
@@ -282,6 +285,9 @@ impl Quorum {
         }
         let Some(outcome) = self.storage.answered(now.instant, result) else { return };
         let directory = self.storage.directory.clone();
+        let delayed = |error| {
+            format!("could not write the metadata log in {directory}: {error}; trying again")
+        };
         match outcome {
             StorageOutcome::SnapshotWritten => self.snapshot_written(),
             StorageOutcome::SnapshotFailed(error) => self.snapshot_failed(error),
@@ -289,9 +295,11 @@ impl Quorum {
                 "could not store the committed offset of {directory}: {error}; damage to the \
                  newest records may go unnoticed"
             )),
-            StorageOutcome::Delayed(error) => self.warn(format!(
-                "could not write the metadata log in {directory}: {error}; trying again"
-            )),
+            StorageOutcome::Delayed(error) => self.warn(delayed(error)),
+            StorageOutcome::OutOfSpace => {
+                self.warn(delayed(DiskError::Full));
+                self.events.push_back(QuorumEvent::OutOfSpace);
+            }
             StorageOutcome::Broken(error) => {
                 self.fail(format!("could not write the metadata log in {directory}: {error}"));
             }

@@ -66,6 +66,8 @@ pub(super) enum StorageOutcome {
     MarkFailed(DiskError),
     /// The disk request failed and will be retried.
     Delayed(DiskError),
+    /// The disk is full and the reserve is used up. The request will be retried.
+    OutOfSpace,
     Broken(DiskError),
 }
 
@@ -413,9 +415,11 @@ impl QuorumStorage {
                 self.reserve_parts_left -= 1;
                 self.is_making_room = true;
             }
-            DiskError::Full | DiskError::TooManyOpenFiles => {
+            DiskError::Full => {
                 self.retry_at = Some(now.after(RETRY_AFTER));
+                return Some(StorageOutcome::OutOfSpace);
             }
+            DiskError::TooManyOpenFiles => self.retry_at = Some(now.after(RETRY_AFTER)),
             _ => return Some(StorageOutcome::Broken(error)),
         }
         Some(StorageOutcome::Delayed(error))

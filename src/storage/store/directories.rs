@@ -147,6 +147,16 @@ impl Store {
         })
     }
 
+    /// Makes room for a writer outside the store. These directories keep refusing appends until
+    /// their reserves are allocated again.
+    pub fn release_reserves_of_full_directories(&mut self) {
+        let full = self.directories().filter(|it| it.is_full).map(|it| it.directory.index);
+        for index in full.collect::<Vec<_>>() {
+            let (space, mut queue) = self.directories.space(index, &mut self.requests);
+            space.release(&mut queue);
+        }
+    }
+
     /// The log directory with this id, if it is online.
     pub fn log_directory(&self, id: Uuid) -> Option<&LogDirectory> {
         self.directories.online().map(|directory| &directory.place).find(|place| place.id == id)

@@ -176,7 +176,7 @@ impl Space {
         self.release(queue);
     }
 
-    fn release(&mut self, queue: &mut DiskQueue<'_>) {
+    pub(super) fn release(&mut self, queue: &mut DiskQueue<'_>) {
         if let (Some(file), Reserve::Held) = (&self.file, self.reserve) {
             self.reserve = Reserve::Changing;
             queue.push(TOKEN_RELEASE, DiskOp::SetLength { file: file.clone(), len: 0 });

@@ -41,6 +41,9 @@ pub enum NodeOutput {
         token: u32,
         op: DiskOp,
     },
+    /// Release the shard's reserves on full disks. Without a writable metadata log, not even a
+    /// deletion could free space.
+    ReleaseReserves,
     /// A call to another node. Its result goes to the quorum or to [`ClusterNode::probe_answered`],
     /// according to the lane.
     Call {

@@ -56,6 +56,7 @@ impl ClusterNode {
             QuorumEvent::Disk { token, op } => {
                 self.outputs.push_back(NodeOutput::Disk { token, op })
             }
+            QuorumEvent::OutOfSpace => self.outputs.push_back(NodeOutput::ReleaseReserves),
             QuorumEvent::ClusterId(id) => {
                 self.loader = Loader::new(id);
                 self.outputs.push_back(NodeOutput::ClusterId(id));
