@@ -140,7 +140,7 @@ impl ListOffsets {
             EARLIEST_PENDING_UPLOAD => boundary(TierBoundary::FirstPendingUpload),
             MAX_TIMESTAMP => Ask::Find { target: TimestampTarget::Largest, current_leader_epoch },
             _ => {
-                let target = TimestampTarget::AtOrAfter(Timestamp::new(timestamp));
+                let target = TimestampTarget::since(Timestamp::new(timestamp));
                 Ask::Find { target, current_leader_epoch }
             }
         };

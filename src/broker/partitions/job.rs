@@ -6,7 +6,7 @@ use super::dead_letters::{LetterBatch, LetterOrder};
 use super::questions::{Ask, AskError, FoundRecord};
 use super::topics::Topics;
 use crate::io::MemoryRange;
-use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges};
+use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges, TimestampTarget};
 use crate::record::{
     Batch, BatchHeader, Codec, Compression, DecompressError, HEADER_BYTES, Invalid, Rules,
     SECTION_BYTES_MAX, SkimError, Skimmer, TimestampType, Validated, decompress, recompress,
@@ -65,6 +65,8 @@ impl Prepared {
 pub enum JobResult {
     /// The result of a search by timestamp.
     Found(Result<Option<FoundRecord>, AskError>),
+    /// The batch has no matching record. The search continues with this target.
+    NotInBatch(TimestampTarget),
     LoadedBatches(LoadedBatches),
     /// A batch to be appended.
     Prepared {
@@ -152,7 +154,10 @@ impl Job {
     pub fn run(self) -> JobResult {
         let working_bytes_max = self.working_bytes_max();
         match self.work {
-            Work::FindRecord(found) => JobResult::Found(find_record(&found)),
+            Work::FindRecord(found) => match find_record(&found) {
+                Ok(None) => JobResult::NotInBatch(found.next_target()),
+                result => JobResult::Found(result),
+            },
             Work::LoadedBatches(bytes) => {
                 JobResult::LoadedBatches(coordinator_log::load_batches(&bytes))
             }

@@ -382,16 +382,16 @@ impl Partitions<'_> {
         reply: Reply,
         found: FoundBatch,
     ) -> Option<Answer> {
-        let job = Job::find_record(id, reply, found);
-        if !job.is_small() {
-            self.outbound.jobs.push(job);
-            self.outbound.record_searches += 1;
-            return None;
+        let job = Job::find_record(id, reply, found.clone());
+        if job.is_small()
+            && let JobResult::Found(found) = job.run()
+        {
+            return Some(self.record_found(id, found));
         }
-        match job.run() {
-            JobResult::Found(found) => Some(self.record_found(id, found)),
-            other => unreachable!("a record was looked for, not {other:?}"),
-        }
+        // A small batch without a match takes this way too, so that a run of them cannot recurse.
+        self.outbound.jobs.push(Job::find_record(id, reply, found));
+        self.outbound.record_searches += 1;
+        None
     }
 
     /// Converts the result of a record search into an answer, hiding records at or above the high

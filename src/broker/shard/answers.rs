@@ -10,13 +10,13 @@ use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
 use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK, QUORUM_DISK};
 use crate::partitions::{
-    Answer, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
+    Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
 };
 use crate::protocol::ApiKey;
 use crate::record::Invalid;
 use crate::store::{Destination, Owner, Reply, StoreEvent};
 use crate::tier::BucketResult;
-use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
+use crate::types::{ConnectionId, LeaderEpoch, Now, ShardId, TopicPartition};
 
 impl Shard {
     /// Processes store events and outbound work until none is left. This runs after every input and
@@ -260,6 +260,13 @@ impl Shard {
                 self.parts.outbound.record_searches -= 1;
                 let answer = self.parts.partitions(now).record_found(id, found);
                 self.deliver(now, reply, answer);
+            }
+            JobResult::NotInBatch(target) => {
+                self.parts.outbound.record_searches -= 1;
+                let ask = Ask::Find { target, current_leader_epoch: LeaderEpoch::UNKNOWN };
+                if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+                    self.deliver(now, reply, answer);
+                }
             }
             JobResult::LoadedBatches(read) => {
                 self.with_coordinators(now, move |host| host.batches_loaded(now, reply.key, read))

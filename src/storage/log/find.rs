@@ -11,13 +11,28 @@ use crate::types::{Offset, Position, Timestamp};
 /// The record that a timestamp search looks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampTarget {
-    /// The first record with this timestamp or a later one.
-    AtOrAfter(Timestamp),
+    /// The first record with this timestamp or a later one, at or after this offset.
+    AtOrAfter(Timestamp, Offset),
     /// The first record with the largest timestamp of all.
     Largest,
 }
 
-/// The batch that contains the record searched for.
+impl TimestampTarget {
+    /// The first record of the whole log with this timestamp or a later one.
+    pub fn since(timestamp: Timestamp) -> Self {
+        Self::AtOrAfter(timestamp, Offset::ZERO)
+    }
+
+    fn first_offset(self, log: &Log) -> Offset {
+        match self {
+            Self::AtOrAfter(_, offset) => offset.max(log.start_offset()),
+            Self::Largest => log.start_offset(),
+        }
+    }
+}
+
+/// A batch whose header matches the search. Its records may not: the matching ones can be before
+/// the log start offset.
 #[derive(Clone, Debug)]
 pub struct FoundBatch {
     pub header: BatchHeader,
@@ -26,6 +41,13 @@ pub struct FoundBatch {
     pub timestamp: Timestamp,
     /// Records before this offset are deleted.
     pub log_start: Offset,
+}
+
+impl FoundBatch {
+    /// The rest of the search, if none of the batch's records matches.
+    pub fn next_target(&self) -> TimestampTarget {
+        TimestampTarget::AtOrAfter(self.timestamp, self.header.next_offset())
+    }
 }
 
 /// A timestamp search in progress.
@@ -76,8 +98,8 @@ impl TimestampSearch {
                     cursor.place.position = Position::ZERO;
                     continue;
                 }
-                // The scan reached the segment's end, so any match in it lies below the log start
-                // offset. Try the next segment.
+                // The scan reached the segment's end, so its matching records are deleted.
+                // Try the next segment.
                 let next = log.segment_after(base);
                 let next = next.filter(|_| self.target != TimestampTarget::Largest);
                 let Some(next) = next else { return Ok(Step::Done(None)) };
@@ -98,8 +120,10 @@ impl TimestampSearch {
                 cursor.place.position = Position::ZERO;
                 continue;
             }
-            let is_match =
-                header.max_timestamp >= timestamp && header.next_offset() > log.start_offset();
+            // A batch that compaction has emptied keeps its timestamp.
+            let is_match = header.max_timestamp >= timestamp
+                && header.record_count > 0
+                && header.next_offset() > self.target.first_offset(log);
             if is_match && landing.give_up() {
                 cursor.place.position = Position::ZERO;
                 continue;
@@ -144,9 +168,9 @@ impl TimestampSearch {
     /// Returns the segment to walk, the offset to start at, and the timestamp to look for.
     fn candidate(&self, log: &Log) -> Step<Option<(Offset, Offset, Timestamp)>> {
         let mut best: Option<(Offset, Offset, Timestamp)> = None;
-        let mut bases = log.segment_bases().peekable();
+        let (mut bases, first) = (log.segment_bases().peekable(), self.target.first_offset(log));
         while let Some(base) = bases.next() {
-            let deleted = bases.peek().is_some_and(|next| *next <= log.start_offset());
+            let deleted = bases.peek().is_some_and(|next| *next <= first);
             if base < self.from || deleted {
                 continue;
             }
@@ -159,16 +183,16 @@ impl TimestampSearch {
                 // missing. Unless a scan has already verified the segment, search it.
                 let is_unknown = log.sealed_segment(base).is_some_and(|it| !it.is_verified);
                 match self.target {
-                    TimestampTarget::AtOrAfter(wanted) if is_unknown => {
+                    TimestampTarget::AtOrAfter(wanted, _) if is_unknown => {
                         return Step::Done(Some((base, base, wanted)));
                     }
                     _ => continue,
                 }
             };
             match self.target {
-                TimestampTarget::AtOrAfter(wanted) if largest >= wanted => {
+                TimestampTarget::AtOrAfter(wanted, _) if largest >= wanted => {
                     return match log.time_floor(base, wanted) {
-                        Step::Done(offset) => Step::Done(Some((base, offset, wanted))),
+                        Step::Done(offset) => Step::Done(Some((base, offset.max(first), wanted))),
                         Step::Load(load) => Step::Load(load),
                     };
                 }
@@ -222,16 +246,22 @@ mod tests {
     use crate::record::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
     use crate::types::Instant;
 
-    /// A log with one record for each timestamp, two records per segment.
+    /// A log with one record for each timestamp, two records per segment. A negated timestamp
+    /// stands for a batch without records.
     fn log(timestamps: &[i64]) -> Log {
         let mut chunks = Chunks::new(1 << 20);
         let mut log = Log::new(&LogDirectory::only("/data"), "a-0", Vec::new());
         for (offset, timestamp) in (0..).zip(timestamps) {
             let options = BatchOptions { base_offset: Offset::new(offset), ..Default::default() };
             let mut builder = BatchBuilder::new(options);
-            let timestamp = Timestamp::new(*timestamp);
+            let (is_empty, timestamp) = (*timestamp < 0, Timestamp::new(timestamp.abs()));
             let record = NewRecord { timestamp, key: None, value: Some(b"v"), headers: &[] };
-            builder.append(&record).unwrap();
+            if is_empty {
+                builder.extend_max_timestamp(timestamp);
+                builder.extend_to(Offset::new(offset)).unwrap();
+            } else {
+                builder.append(&record).unwrap();
+            }
             let mut bytes = Vec::new();
             builder.finish(&mut bytes).unwrap();
             let settings = LogSettings {
@@ -265,15 +295,25 @@ mod tests {
             let mut index = OffsetIndex::default();
             index.push(Offset::ZERO, Offset::ZERO, Position::new(position));
             log.active.as_mut().unwrap().offsets = index;
-            let first = TimestampTarget::AtOrAfter(Timestamp::new(50));
+            let first = TimestampTarget::since(Timestamp::new(50));
             assert_eq!(find(&log, first), Some(0), "{position}");
         }
     }
 
     #[test]
+    fn a_search_passes_empty_batches_and_continues_after_an_offset() {
+        let log = log(&[-500, -600, -700, 100, 550, 560, -900]);
+        let at = |(time, offset)| {
+            find(&log, TimestampTarget::AtOrAfter(Timestamp::new(time), Offset::new(offset)))
+        };
+        assert_eq!([(0, 0), (500, 0), (600, 0)].map(at), [Some(3), Some(4), None]);
+        assert_eq!([(0, 4), (0, 5), (0, 6), (0, 7)].map(at), [Some(4), Some(5), None, None]);
+    }
+
+    #[test]
     fn what_is_deleted_does_not_hide_what_follows_in_later_segments() {
         let mut log = log(&[700, 100, 900, 200, 800, 300]);
-        let at = |timestamp| TimestampTarget::AtOrAfter(Timestamp::new(timestamp));
+        let at = |timestamp| TimestampTarget::since(Timestamp::new(timestamp));
         assert_eq!(
             [0, 500, 800, 901].map(|it| find(&log, at(it))),
             [Some(0), Some(0), Some(2), None]

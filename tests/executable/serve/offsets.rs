@@ -23,9 +23,10 @@ use millstream::protocol::messages::produce::{
 use millstream::protocol::{Array, ErrorCode, Records};
 use millstream::record::{BatchBuilder, BatchOptions, Batches, NewRecord, Producer};
 use millstream::types::{ProducerEpoch, ProducerId, Timestamp};
-use millstream_testing::client::{ask, decode};
+use millstream_testing::client::{Client, ask, decode};
 use millstream_testing::folder::Folder;
-use millstream_testing::requests::create_topic;
+use millstream_testing::requests::{create_new_topic, create_topic, delete_topics};
+use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 
 use super::starting::started;
@@ -34,6 +35,7 @@ const ONE_CORE: [&str; 2] = ["--cores", "1"];
 const TOPIC: &str = "t";
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 /// The timestamp of the first record; each further record is one second later.
 const START: i64 = 1_700_000_000_000;
 
@@ -72,8 +74,8 @@ fn list(
     let topics = Array::new(&topics);
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
-    let frame = ask(address, 7, &request);
-    let response: ListOffsetsResponse<'_> = decode(&frame, 7);
+    let frame = ask(address, 8, &request);
+    let response: ListOffsetsResponse<'_> = decode(&frame, 8);
     let topic = response.topics.iter().next().unwrap();
     let found = topic.partitions.iter().next().unwrap();
     if found.error_code == 0 {
@@ -109,6 +111,55 @@ fn read(address: SocketAddr, fetch_offset: i64) -> Vec<i64> {
         let header = batch.header();
         (header.base_offset.get()..header.next_offset().get()).collect()
     })
+}
+
+/// Returns the new log start offset.
+fn delete_before(address: SocketAddr, offset: i64) -> i64 {
+    let partitions = [DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = [DeleteRecordsTopic { name: TOPIC, partitions: Array::new(&partitions) }];
+    let request = DeleteRecordsRequest { topics: Array::new(&topics), timeout_ms: 30_000 };
+    let frame = ask(address, 2, &request);
+    let response: DeleteRecordsResponse<'_> = decode(&frame, 2);
+    let topic = response.topics.iter().next().unwrap();
+    topic.partitions.iter().next().unwrap().low_watermark
+}
+
+#[test]
+fn a_lookup_by_time_passes_a_batch_whose_matching_records_are_deleted() {
+    let (folder, bucket) = (Folder::on_disk(), Folder::on_disk());
+    let options = super::tiering::options(bucket.path());
+    let options: Vec<_> = options.iter().map(String::as_str).chain(ONE_CORE).collect();
+    let broker = started(&folder, &options);
+    let address = broker.address;
+    // A small batch is searched by the shard, a large one by a worker.
+    for (bytes, tiered) in [(10, "false"), (300_000, "false"), (300_000, "true")] {
+        let settings = [
+            ("retention.ms", "-1"),
+            ("segment.bytes", "1048576"),
+            ("remote.storage.enable", tiered),
+            ("local.retention.bytes", "1"),
+        ];
+        create_new_topic(address, TOPIC, 1, &settings).unwrap();
+        let mut client = Client::open(address).unwrap();
+        for times in [[900, 100], [200, 600], [300, 800]] {
+            let (mut builder, value) = (BatchBuilder::new(BatchOptions::default()), vec![7; bytes]);
+            for timestamp in times.map(|time| Timestamp::new(START + time)) {
+                let record = NewRecord { timestamp, key: None, value: Some(&value), headers: &[] };
+                builder.append(&record).unwrap();
+            }
+            let mut batch = Vec::new();
+            builder.finish(&mut batch).unwrap();
+            client.produce(TOPIC, Some(&batch));
+        }
+        if tiered == "true" {
+            eventually(|| list(address, EARLIEST_LOCAL, 0, -1).unwrap().0, |start| *start >= 4);
+        }
+        assert_eq!(delete_before(address, 1), 1);
+        let offsets = [0, 500, 700, 850].map(|time| list(address, START + time, 0, -1).unwrap().0);
+        assert_eq!(offsets, [1, 3, 5, -1], "{bytes} bytes, tiered: {tiered}");
+        assert_eq!(delete_topics(address, &[TOPIC]).unwrap(), [0]);
+    }
+    broker.stop_cleanly();
 }
 
 #[test]
@@ -202,13 +253,7 @@ fn a_retry_of_what_is_deleted_by_now_is_no_error() {
     for number in 0..4 {
         assert_eq!(produce(address, number, 600_000), (0, i64::from(number)));
     }
-    let partitions = [DeleteRecordsPartition { partition_index: 0, offset: -1 }];
-    let topics = [DeleteRecordsTopic { name: TOPIC, partitions: Array::new(&partitions) }];
-    let request = DeleteRecordsRequest { topics: Array::new(&topics), timeout_ms: 30_000 };
-    let frame = ask(address, 2, &request);
-    let response: DeleteRecordsResponse<'_> = decode(&frame, 2);
-    let topic = response.topics.iter().next().unwrap();
-    assert_eq!(topic.partitions.iter().next().unwrap().low_watermark, 4);
+    assert_eq!(delete_before(address, LATEST), 4);
     assert_eq!(produce(address, 1, 600_000), (0, 1), "as it was answered at first");
     broker.stop_cleanly();
     // After a restart, those batches are known only from the checkpoint.

@@ -193,7 +193,7 @@ impl DeliveryHost<'_> {
             OffsetReset::ByDuration(age) => {
                 let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
                 let since = Timestamp::new(self.now.timestamp.get().saturating_sub(age).max(0));
-                let target = TimestampTarget::AtOrAfter(since);
+                let target = TimestampTarget::since(since);
                 let ask = Ask::Find { target, current_leader_epoch };
                 match self.parts.partitions(self.now).serve(id, ask, reply) {
                     Some(answer) => return self.searched(share, at_end, &answer),

@@ -35,9 +35,9 @@ impl TieringHost<'_> {
             segments.take_while(move |segment| segment.name.base_offset < local_start)
         };
         let source = match question.ask.as_ref().expect("it is not being read") {
-            TierAsk::Find(TimestampTarget::AtOrAfter(wanted)) => {
-                let target = TimestampTarget::AtOrAfter(*wanted);
-                match remote(question.searched).find(|it| it.largest_timestamp >= *wanted) {
+            &TierAsk::Find(target @ TimestampTarget::AtOrAfter(wanted, first)) => {
+                let mut unsearched = remote(question.searched.max(first));
+                match unsearched.find(|it| it.largest_timestamp >= wanted) {
                     Some(segment) => {
                         question.searched = segment.end_offset;
                         ReadSource::Bucket(segment, LogQuery::Search(TimestampSearch::new(target)))
@@ -111,7 +111,7 @@ impl TieringHost<'_> {
         let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
         match (&question.ask, largest.max().filter(|largest| *largest >= local)) {
             (Some(TierAsk::Find(TimestampTarget::Largest)), Some(largest)) => {
-                question.ask = Some(TierAsk::Find(TimestampTarget::AtOrAfter(largest)));
+                question.ask = Some(TierAsk::Find(TimestampTarget::since(largest)));
                 self.evaluate(key);
             }
             _ => self.answer(key, Some(Answer::Found(Ok(found)))),

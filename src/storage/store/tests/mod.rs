@@ -654,7 +654,7 @@ fn segments_whose_records_have_no_timestamp_are_not_read_for_one() {
     world.settle();
     world.store.relieve();
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);
-    let wanted = TimestampTarget::AtOrAfter(Timestamp::new(0));
+    let wanted = TimestampTarget::since(Timestamp::new(0));
     assert!(matches!(world.store.search(slot, wanted, reply), ReadOutcome::Done(_)));
 }
 
