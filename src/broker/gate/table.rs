@@ -26,7 +26,8 @@ use crate::handlers::{
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
     offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_delivery,
     share_groups, share_state, streams_group_describe, streams_group_heartbeat, sync_group,
-    telemetry, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    telemetry, topology_description, txn_offset_commit, unregister_broker, update_features,
+    write_txn_markers,
 };
 use crate::peers::ServedVersions;
 use crate::protocol::ApiKey;
@@ -315,7 +316,7 @@ static TABLE: &[Row] = &[
         .local(1..=2, write_txn_markers::handle),
     row(ApiKey::TxnOffsetCommit, Changes)
         .needs(Write, TransactionalId)
-        .local(0..=5, txn_offset_commit::handle),
+        .local(0..=6, txn_offset_commit::handle),
     row(ApiKey::DescribeAcls, Neither)
         .needs(Describe, Cluster)
         .local(1..=3, acls::describe)
@@ -459,10 +460,13 @@ static TABLE: &[Row] = &[
     row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
         .data_path()
         .needs(Read, Group)
-        .local(0..=0, streams_group_heartbeat::handle),
+        .local(0..=1, streams_group_heartbeat::handle),
     row(ApiKey::StreamsGroupDescribe, Reads(Groups))
         .needs(Describe, Group)
-        .local(0..=0, streams_group_describe::handle),
+        .local(0..=1, streams_group_describe::handle),
+    row(ApiKey::StreamsGroupTopologyDescriptionUpdate, Neither)
+        .needs(Read, Group)
+        .local(0..=0, topology_description::handle),
     // A request of a share session must find the acquisitions and acknowledgements of earlier ones.
     row(ApiKey::ShareFetch, Changes)
         .data_path()

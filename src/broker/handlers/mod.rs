@@ -59,6 +59,7 @@ pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;
 pub(crate) mod telemetry;
+pub(crate) mod topology_description;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod update_features;

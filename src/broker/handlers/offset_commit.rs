@@ -34,7 +34,7 @@ pub(super) struct CommitOutline {
 #[derive(Clone, Debug)]
 pub(super) struct OutlinedTopic {
     pub(super) name: String,
-    id: Uuid,
+    pub(super) id: Uuid,
     /// Each partition's index, with an error code if it is rejected without asking the coordinator.
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }

@@ -16,6 +16,11 @@ use crate::request::coordinator_call::{Caller, Respond, in_order};
 use crate::request::error::group_error_code;
 use crate::types::Requester;
 
+const ASSIGNOR: &str = "sticky";
+/// The statuses of a topology description (KIP-1331).
+const NOT_REQUESTED: i8 = 0;
+const NOT_STORED: i8 = 1;
+
 type Described = (String, Result<DescribedStreamsGroup, Refused>);
 
 #[derive(Debug)]
@@ -23,6 +28,7 @@ struct StreamsGroupDescribe {
     places: Vec<usize>,
     requester: Requester,
     has_operations: bool,
+    description_status: i8,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -31,7 +37,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let (requester, has_operations) =
         (frame.requester.clone(), request.include_authorized_operations);
-    let api = |places| StreamsGroupDescribe { places, requester, has_operations };
+    let description_status =
+        if request.include_topology_description { NOT_STORED } else { NOT_REQUESTED };
+    let api =
+        |places| StreamsGroupDescribe { places, requester, has_operations, description_status };
     let groups = request.group_ids.iter().map(str::to_owned);
     if !ctx.serves_streams_groups() {
         let refused = || Err(GroupError::UnsupportedVersion.into());
@@ -216,6 +225,8 @@ fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &StreamsGroupDescri
                     subtopologies: Some(subtopologies.into()),
                 }),
                 members: members.into(),
+                topology_description_status: api.description_status,
+                assignor_name: Some(ASSIGNOR),
                 authorized_operations: ctx.authorized_operations(
                     &api.requester,
                     api.has_operations,

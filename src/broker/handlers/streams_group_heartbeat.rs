@@ -29,6 +29,9 @@ use crate::types::{CollectTree as _, Requester};
 
 /// Maximum number of topic creation errors listed in the status.
 const ERRORS_SHOWN: usize = 3;
+/// Kafka's default. The assignor does not use task offsets, but members that are given no interval
+/// send them with every heartbeat.
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
 #[derive(Debug)]
 struct Call(Requester);
@@ -75,7 +78,6 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         process_id: request.process_id.map(str::to_owned),
         endpoint: request.user_endpoint.map(|it| (it.host.to_owned(), it.port)),
         client_tags: tags,
-        has_task_offsets: request.task_offsets.is_some() || request.task_end_offsets.is_some(),
         shutdown: request.shutdown_application,
     };
     let id = ctx.partition_of_group(request.group_id);
@@ -333,6 +335,7 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
         member_epoch: beat.epoch,
         heartbeat_interval_ms: i32::try_from(beat.heartbeat_interval.as_millis())
             .unwrap_or(i32::MAX),
+        task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
         status: Some((&statuses).into()),
         active_tasks,
         standby_tasks,

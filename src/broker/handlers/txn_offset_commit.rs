@@ -23,6 +23,9 @@ use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 
 /// The first version that adds the group to the transaction (KIP-890).
 const ADDS_GROUP_FROM: i16 = 5;
+/// The first version that names topics by id, and knows GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH
+/// (KIP-1319).
+const TOPIC_IDS_FROM: i16 = 6;
 
 /// A request that waits for the transaction coordinator's verification.
 #[derive(Debug)]
@@ -52,7 +55,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
             metadata: partition.committed_metadata.map(str::to_owned),
         });
-        outline.look_up(ctx, who, (topic.name, None), partitions)
+        let id = (frame.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
+        outline.look_up(ctx, who, (topic.name, id), partitions)
     });
     let commit = CommitRequest {
         group: request.group_id.to_owned(),
@@ -123,6 +127,11 @@ impl Respond for VerifiedCommit {
                 ApiKey::TxnOffsetCommit,
                 to.version,
             ),
+            GroupError::GroupIdNotFound | GroupError::StaleMemberEpoch
+                if to.version < TOPIC_IDS_FROM =>
+            {
+                ErrorCode::IllegalGeneration
+            }
             error => group_error_code(error),
         });
         write(ctx, &self.0, codes, to);
@@ -140,7 +149,7 @@ fn write(
     });
     let topics = outline.topics.iter().zip(&partitions).map(|(topic, partitions)| {
         let partitions = Array::new(partitions);
-        TxnOffsetCommitResponseTopic { name: &topic.name, partitions, ..Default::default() }
+        TxnOffsetCommitResponseTopic { name: &topic.name, topic_id: topic.id, partitions }
     });
     let topics: Vec<_> = topics.collect();
     let response = TxnOffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };

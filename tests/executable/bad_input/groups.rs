@@ -1,5 +1,6 @@
 //! Valid requests of the group APIs and of DeleteRecords.
 
+use millstream::protocol::messages::streams_group_topology_description_update as description;
 use millstream::protocol::messages::{
     alter_share_group_offsets, consumer_group_describe, consumer_group_heartbeat, delete_groups,
     delete_records, delete_share_group_offsets, describe_groups, describe_share_group_offsets,
@@ -69,6 +70,8 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             OffsetCommit: offset_commit::OffsetCommitRequest,
             OffsetDelete: offset_delete::OffsetDeleteRequest,
             OffsetFetch: offset_fetch::OffsetFetchRequest,
+            StreamsGroupTopologyDescriptionUpdate:
+                description::StreamsGroupTopologyDescriptionUpdateRequest,
             SyncGroup: sync_group::SyncGroupRequest,
         ),
     })

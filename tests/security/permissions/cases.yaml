@@ -255,8 +255,9 @@ cases:
     show: [subscribed_topic_names]
     hide: [topic_id]
   - api: StreamsGroupDescribe
-    request: {group_ids: [in-streams, in-streams-of-out, in-missing, out-missing], include_authorized_operations: true}
-    show: [source_topics]
+    request: {group_ids: [in-streams, in-streams-of-out, in-missing, out-missing], include_authorized_operations: true, include_topology_description: true}
+    show: [source_topics, topology_description_status, assignor_name]
+  - {api: StreamsGroupTopologyDescriptionUpdate, request: {group_id: in-streams, member_id: m}}
   - api: OffsetFetch
     what: by topic
     show: [committed_offset]
@@ -334,6 +335,12 @@ cases:
           partitions: &accepted [{acknowledgement_batches: [{acknowledge_types: [1]}]}]
         - {topic_id: $out-topic, partitions: *accepted}
   - {api: StreamsGroupHeartbeat, request: {<<: *streams, group_id: in-$unique}, hide: [status]}
+  - api: StreamsGroupHeartbeat
+    what: with task offsets
+    by: [consumer]
+    hide: [status]
+    show: [task_offset_interval_ms, topology_description_required]
+    request: {<<: *streams, group_id: in-$unique, task_offsets: [{subtopology_id: s, offset: 1}], task_end_offsets: []}
   - api: StreamsGroupHeartbeat
     what: with a hidden topic
     hide: [status]
@@ -424,10 +431,27 @@ cases:
       producer_id: $producer
       producer_epoch: $epoch
       topics:
-        - {name: in-topic, partitions: [{committed_offset: 1}]}
-        - {name: out-topic, partitions: [{committed_offset: 1}]}
-        - {name: in-missing, partitions: [{committed_offset: 1}]}
-        - {name: out-missing, partitions: [{committed_offset: 1}]}
+        - {name: in-topic, topic_id: $in-topic, partitions: [{committed_offset: 1}]}
+        - {name: out-topic, topic_id: $out-topic, partitions: [{committed_offset: 1}]}
+        - {name: in-missing, topic_id: dead, partitions: [{committed_offset: 1}]}
+        - {name: out-missing, topic_id: beef, partitions: [{committed_offset: 1}]}
+  - api: TxnOffsetCommit
+    what: with a wrong member epoch
+    from: 5
+    by: [processor]
+    request: &wrong-epoch
+      transactional_id: in-txn
+      group_id: in-streams
+      member_id: m
+      generation_id_or_member_epoch: 99
+      producer_id: $producer
+      producer_epoch: $epoch
+      topics: [{name: in-topic, topic_id: $in-topic, partitions: [{committed_offset: 1}]}]
+  - api: TxnOffsetCommit
+    what: to a missing group
+    from: 5
+    by: [processor]
+    request: {<<: *wrong-epoch, group_id: in-missing}
   - {api: EndTxn, request: {transactional_id: in-txn, producer_id: 999999}}
   - api: WriteTxnMarkers
     what: that aborts

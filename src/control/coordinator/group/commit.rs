@@ -99,8 +99,7 @@ impl Group {
     }
 
     /// Validates a `TxnOffsetCommit`. A request that names no member is accepted, because producers
-    /// before KIP-447 send none. Errors about rebalances and member epochs are dropped or
-    /// translated, because producers do not handle them.
+    /// before KIP-447 send none. A rebalance is not an error, because producers cannot handle it.
     fn check_transactional_commit(
         &self,
         turn: &Turn<'_>,
@@ -111,7 +110,6 @@ impl Group {
         }
         match self.check_commit(turn, request) {
             Err(GroupError::RebalanceInProgress) => Ok(()),
-            Err(GroupError::StaleMemberEpoch) => Err(GroupError::IllegalGeneration),
             result => result,
         }
     }

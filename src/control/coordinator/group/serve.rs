@@ -142,7 +142,6 @@ impl Groups {
             None if request.generation < 0 => {
                 Ok(groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone())))
             }
-            None if producer.is_some() => Err(GroupError::IllegalGeneration),
             None => Err(GroupError::GroupIdNotFound),
         };
         match group {

@@ -33,7 +33,6 @@ impl StreamsHeartbeatRequest {
                 self.instance_id.is_some(),
                 "There are no static members of streams groups yet: leave InstanceId out.",
             ),
-            (self.has_task_offsets, "TaskOffsets are not supported yet."),
             (has_warmups, "WarmupTasks are not supported yet."),
             (
                 subtopologies.any(|it| !it.source_expressions.is_empty()),

@@ -41,8 +41,6 @@ pub struct StreamsHeartbeatRequest {
     pub endpoint: Option<(String, u16)>,
     /// Tags that describe the process's location.
     pub client_tags: Option<BTreeMap<String, String>>,
-    /// The request has task offsets, which are not supported yet.
-    pub has_task_offsets: bool,
     /// The member requests a shutdown of the whole application.
     pub shutdown: bool,
 }
