@@ -62,7 +62,12 @@ pub struct AclPolicy {
 impl AclPolicy {
     /// Parses the value of `super.users`. Its separator is `;`, since names may contain commas.
     pub fn parse_super_users(text: &str) -> BTreeSet<String> {
-        text.split(';').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+        // As in Java, a space outside ASCII is part of the name.
+        text.split(';')
+            .map(str::trim_ascii)
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     #[inline]

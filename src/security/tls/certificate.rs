@@ -26,6 +26,10 @@ pub struct CertificateFacts {
     pub version: u32,
     /// Whether the certificate may sign others: `CA:TRUE`, or self-signed with version 1.
     pub is_authority: bool,
+    /// False if `keyUsage` lacks `digitalSignature`.
+    pub(super) may_sign: bool,
+    /// False if `keyUsage` lacks `keyCertSign`.
+    pub(super) may_issue: bool,
     pub(super) has_name_constraints: bool,
     /// The SubjectPublicKeyInfo in DER.
     pub(super) public_key: Vec<u8>,
@@ -54,6 +58,8 @@ impl CertificateFacts {
             expires: millis(parsed.validity().not_after),
             version,
             is_authority: version < 3 && parsed.subject().as_raw() == parsed.issuer().as_raw(),
+            may_sign: true,
+            may_issue: true,
             has_name_constraints: false,
             public_key: parsed.public_key().raw.to_vec(),
             raw_subject: parsed.subject().as_raw().to_vec(),
@@ -69,6 +75,9 @@ impl CertificateFacts {
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::BasicConstraints(it) => self.is_authority = it.ca,
+                ParsedExtension::KeyUsage(it) => {
+                    (self.may_sign, self.may_issue) = (it.digital_signature(), it.key_cert_sign());
+                }
                 ParsedExtension::NameConstraints(_) => self.has_name_constraints = true,
                 ParsedExtension::SubjectKeyIdentifier(id) => self.key_id = Some(id.0.to_vec()),
                 ParsedExtension::AuthorityKeyIdentifier(it) => {

@@ -4,9 +4,16 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
 use super::certificate::from_seconds;
+use super::limits::{CRITICAL_EXTENSION, FOREIGN_NAME};
 
+/// The kinds of client certificate that log in at Kafka and not here.
+pub const ONLY_JAVA_ACCEPTS: &str = "X.509 version 1, CA:TRUE, a SHA-1 signature, a DSA key or an RSA \
+    key below 2048 bits, critical certificatePolicies, or an issuer whose extendedKeyUsage lacks \
+    clientAuth";
 pub(super) const REISSUE_AS_VERSION_3: &str = "sign it again with an extension, as in `openssl \
     x509 -req -in REQUEST -CA ca.pem -CAkey ca.key -extfile <(echo subjectAltName=DNS:HOST)`";
+const OLD_ALGORITHM: &str = "is signed by an unsupported algorithm such as SHA-1 or DSA: sign it \
+    again with `openssl x509 -req -sha256` and an RSA or ECDSA authority";
 const NO_VERSION: &str = "have no TLS version in common: compare ssl.enabled.protocols; only TLS \
     1.2 and 1.3 are supported";
 const NO_SUITE: &str = "have no cipher suite, key exchange or signature scheme in common: compare \
@@ -60,14 +67,15 @@ fn certificate_problem(error: &CertificateError, is_server: bool) -> String {
         }
         CertificateError::UnknownIssuer => {
             "is not trusted, because its issuer is unknown: add the authority's certificate (with \
-             CA:TRUE) to the trust store (ssl.truststore.location), as in `keytool -importcert \
-             -file ca.pem -keystore STORE`, and check that the chain is sent in full"
+             CA:TRUE and keyCertSign) to the trust store (ssl.truststore.location), as in `keytool \
+             -importcert -file ca.pem -keystore STORE`, and check that the chain is sent in full"
                 .to_owned()
         }
         CertificateError::BadSignature => {
             "is not trusted, because its signature does not match: the trust store \
              (ssl.truststore.location) has another authority of the same name; compare `openssl \
-             x509 -in ca.pem -noout -fingerprint` on both sides"
+             x509 -in ca.pem -noout -fingerprint` on both sides. An RSA key below 2048 bits fails \
+             in the same way"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { expected, presented } => format!(
@@ -78,28 +86,39 @@ fn certificate_problem(error: &CertificateError, is_server: bool) -> String {
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             let usage = if is_server { "clientAuth" } else { "serverAuth" };
-            format!("lacks the usage {usage}: issue it with extendedKeyUsage=serverAuth,clientAuth")
+            format!(
+                "lacks the usage {usage}, or an issuer in its chain does: issue it with \
+                 extendedKeyUsage=serverAuth,clientAuth"
+            )
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "is signed by an unsupported algorithm such as SHA-1 or DSA: sign it again with \
-             `openssl x509 -req -sha256` and an RSA or ECDSA authority"
-                .to_owned()
+            OLD_ALGORITHM.to_owned()
         }
-        // rustls passes these on as values of a type that it does not export.
-        CertificateError::Other(cause) => match format!("{:?}", cause.0).as_str() {
-            "UnsupportedCertVersion" => {
-                format!("has X.509 version 1, which is not accepted: {REISSUE_AS_VERSION_3}")
-            }
-            "CaUsedAsEndEntity" => "has CA:TRUE, like an authority: issue it with \
-                 basicConstraints=CA:FALSE, or add this very certificate to the trust store"
-                .to_owned(),
-            "EndEntityUsedAsCa" => "is signed by a certificate without CA:TRUE: issue that one \
-                 with basicConstraints=CA:TRUE"
-                .to_owned(),
-            cause => format!("is invalid ({cause}): see `openssl x509 -in FILE -noout -text`"),
-        },
+        CertificateError::Other(cause) => {
+            cause.0.downcast_ref().map_or_else(|| cause.0.to_string(), chain_problem)
+        }
         other => format!("is invalid ({other}): see `openssl x509 -in FILE -noout -text`"),
+    }
+}
+
+fn chain_problem(error: &webpki::Error) -> String {
+    use webpki::Error as Cause;
+    match error {
+        Cause::UnsupportedCertVersion => {
+            format!("has X.509 version 1, which is not accepted: {REISSUE_AS_VERSION_3}")
+        }
+        Cause::CaUsedAsEndEntity => "has CA:TRUE, like an authority: issue it with \
+             basicConstraints=CA:FALSE, or add this very certificate to the trust store"
+            .to_owned(),
+        Cause::EndEntityUsedAsCa => "is signed by a certificate without CA:TRUE: issue that one \
+             with basicConstraints=CA:TRUE"
+            .to_owned(),
+        Cause::UnsupportedSignatureAlgorithmContext(_)
+        | Cause::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => OLD_ALGORITHM.to_owned(),
+        Cause::UnsupportedCriticalExtension => CRITICAL_EXTENSION.to_owned(),
+        Cause::NameConstraintViolation => FOREIGN_NAME.to_owned(),
+        other => format!("is invalid ({other:?}): see `openssl x509 -in FILE -noout -text`"),
     }
 }
 

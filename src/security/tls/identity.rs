@@ -10,6 +10,7 @@ use rustls::sign::CertifiedKey;
 
 use super::certificate::{self, CertificateFacts};
 use super::explain::REISSUE_AS_VERSION_3;
+use super::limits::MAY_NOT_SIGN;
 use super::store::{self, StoredCertificate, StoredKey};
 use crate::SecurityError;
 use crate::config::SecurityOptions;
@@ -124,6 +125,9 @@ impl Identity {
             }
         }
         let CertificateFacts { subject, issuer, version, is_authority, .. } = &self.chain[0];
+        if !self.chain[0].may_sign && subject != issuer {
+            doubts.push(format!("the certificate {subject:?} {MAY_NOT_SIGN}"));
+        }
         if *version < 3 {
             doubts.push(format!(
                 "the certificate {subject:?} has X.509 version {version}, which Millstream's nodes \

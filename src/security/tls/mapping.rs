@@ -12,6 +12,8 @@ const SYNTAX: &str = "expected DEFAULT or RULE:pattern/replacement/, with an opt
     the end and commas between rules";
 /// Limit on the memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// The Kelvin sign and the long s, which `(?i)`, `L` or `U` would take for the ASCII letters k and s.
+const FOLDED_TO_ASCII: [char; 2] = ['\u{212a}', '\u{17f}'];
 
 type CaseChange = fn(&str) -> String;
 
@@ -59,9 +61,11 @@ impl MappingRules {
         }
     }
 
-    /// The user name by the first rule that matches the whole subject.
+    /// The user name by the first rule that matches the whole subject. A subject that a rule
+    /// could confuse with another one has no name.
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(subject))
+        let name = self.0.iter().find_map(|rule| rule.apply(subject))?;
+        (name == subject || !subject.contains(FOLDED_TO_ASCII)).then_some(name)
     }
 }
 

@@ -2,8 +2,10 @@
 
 pub mod authority;
 mod certificate;
+mod chain;
 mod explain;
 mod identity;
+mod limits;
 mod mapping;
 pub mod store;
 mod subject;
@@ -19,7 +21,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ClientConnection, ServerConfig};
 
 pub use self::certificate::CertificateFacts;
-pub use self::explain::explain;
+pub use self::explain::{ONLY_JAVA_ACCEPTS, explain};
 use self::identity::Identities;
 pub use self::mapping::MappingRules;
 use self::suites::Suites;
@@ -89,7 +91,7 @@ impl TlsServer {
                                    public authority is accepted";
                     warnings.push(refuse(options, CLIENT_AUTH, problem).0);
                 }
-                let check = ClientCheck::new(trust, provider, client_auth == "required");
+                let check = ClientCheck::new(trust, client_auth == "required");
                 builder.with_client_cert_verifier(Arc::new(check))
             }
             _ => return Err(refuse(options, CLIENT_AUTH, "expected required, requested or none")),

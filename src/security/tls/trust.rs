@@ -1,22 +1,23 @@
-//! Checks of a peer's certificate. rustls verifies chains and signatures. This file adds two rules
-//! of Java: a certificate that is itself in the trust store needs no chain, and the common name
-//! stands in for missing DNS names.
+//! Checks of a peer's certificate. Besides the check of its chain, two rules of Java apply: a
+//! certificate that is itself in the trust store needs no chain, and the common name stands in for
+//! missing DNS names.
 
 use core::time::Duration;
-use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
 
 use super::certificate::CertificateFacts;
+use super::chain::PeerChain;
+use super::limits::PeerRole;
 use super::store::{self, StoredCertificate};
 use crate::SecurityError;
 use crate::config::SecurityOptions;
@@ -29,7 +30,7 @@ const ISSUER_NAMES_BYTES_MAX: usize = 24 << 10;
 #[derive(Debug)]
 pub(super) struct Trust {
     /// Only authorities: the owner of another trusted certificate must not be able to issue more.
-    roots: Arc<RootCertStore>,
+    roots: RootCertStore,
     /// The whole trust store; empty for the system's bundle.
     listed: Vec<StoredCertificate>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -46,15 +47,49 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         let Some((origin, listed)) = store::trusted(options)? else {
             roots.add_parsable_certificates(store::system_bundle()?);
-            let roots = Arc::new(roots);
             return Ok(Self { roots, listed: Vec::new(), algorithms, is_of_system: true });
         };
         for StoredCertificate { der, facts } in listed.iter().filter(|it| it.facts.is_authority) {
-            if let Err(error) = roots.add(der.clone()) {
+            if !facts.may_issue {
+                warnings.push(format!(
+                    "{origin}: {:?} is not trusted as an issuer: issue it with keyUsage=keyCertSign",
+                    facts.subject
+                ));
+            } else if let Err(error) = roots.add(der.clone()) {
                 warnings.push(format!("{origin}: {:?} is ignored: {error}", facts.subject));
             }
         }
-        Ok(Self { roots: Arc::new(roots), listed, algorithms, is_of_system: false })
+        Ok(Self { roots, listed, algorithms, is_of_system: false })
+    }
+
+    fn verify(&self, chain: &PeerChain<'_>, now: UnixTime) -> Result<(), Error> {
+        self.check_listed(chain.leaf, now).unwrap_or_else(|| {
+            let verdict = chain.verify(&self.roots, &self.algorithms, now);
+            verdict.map_err(|error| blame_issuer(error.into(), chain.leaf))
+        })
+    }
+
+    /// The key of a certificate that is itself in the trust store. Handshakes are verified by this
+    /// key, because webpki does not parse every certificate, such as one of version 1.
+    fn listed_key(&self, leaf: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'_>> {
+        Some(self.listed.iter().find(|it| it.der == *leaf)?.facts.public_key.as_slice().into())
+    }
+
+    /// rustls verifies by a bare key only in TLS 1.3.
+    fn verify_tls12_by_key(
+        &self,
+        message: &[u8],
+        key: &SubjectPublicKeyInfoDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key =
+            webpki::RawPublicKeyEntity::try_from(key).map_err(|_| CertificateError::BadEncoding)?;
+        let of_scheme = self.algorithms.mapping.iter().filter(|it| it.0 == signed.scheme);
+        let mut algorithms = of_scheme.flat_map(|it| it.1);
+        match algorithms.any(|it| key.verify_signature(*it, message, signed.signature()).is_ok()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
     }
 
     /// The verdict on a certificate that is itself in the trust store; `None` for any other.
@@ -85,7 +120,7 @@ impl Trust {
     }
 }
 
-/// rustls looks at `CA:TRUE` before the issuer. The usual cause is a self-signed certificate from
+/// webpki looks at `CA:TRUE` before the issuer. The usual cause is a self-signed certificate from
 /// `openssl req -x509` that the trust store lacks, and the peer should get that alert.
 fn blame_issuer(error: Error, leaf: &CertificateDer<'_>) -> Error {
     let is_self_signed = |it: CertificateFacts| it.version == 3 && it.subject == it.issuer;
@@ -108,7 +143,11 @@ macro_rules! handshake_signatures {
             leaf: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            crypto::verify_tls12_signature(message, leaf, signature, &self.trust.algorithms)
+            let algorithms = &self.trust.algorithms;
+            match self.trust.listed_key(leaf) {
+                Some(key) => self.trust.verify_tls12_by_key(message, &key, signature),
+                None => crypto::verify_tls12_signature(message, leaf, signature, algorithms),
+            }
         }
 
         fn verify_tls13_signature(
@@ -117,7 +156,11 @@ macro_rules! handshake_signatures {
             leaf: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            crypto::verify_tls13_signature(message, leaf, signature, &self.trust.algorithms)
+            let algorithms = &self.trust.algorithms;
+            let Some(key) = self.trust.listed_key(leaf) else {
+                return crypto::verify_tls13_signature(message, leaf, signature, algorithms);
+            };
+            crypto::verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -142,13 +185,8 @@ impl ServerCertVerifier for ServerCheck {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Trust { roots, algorithms, .. } = &self.trust;
         let parsed = ParsedCertificate::try_from(leaf)?;
-        self.trust.check_listed(leaf, now).unwrap_or_else(|| {
-            let all = algorithms.all;
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)
-                .map_err(|error| blame_issuer(error, leaf))
-        })?;
+        self.trust.verify(&PeerChain { role: PeerRole::Server, leaf, intermediates }, now)?;
         if self.checks_host && verify_server_name(&parsed, host).is_err() {
             let facts = CertificateFacts::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
             let is_covered = facts.dns_names.is_empty()
@@ -173,16 +211,13 @@ impl ServerCertVerifier for ServerCheck {
 #[derive(Debug)]
 pub(super) struct ClientCheck {
     trust: Trust,
-    /// `None` if the trust store has no authority.
-    chains: Option<Arc<dyn ClientCertVerifier>>,
     /// Java clients send a certificate only if its issuer is among these.
     issuers: Vec<DistinguishedName>,
     is_required: bool,
 }
 
 impl ClientCheck {
-    pub(super) fn new(trust: Trust, provider: Arc<CryptoProvider>, is_required: bool) -> Self {
-        let chains = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider);
+    pub(super) fn new(trust: Trust, is_required: bool) -> Self {
         let facts = trust.listed.iter().map(|it| &it.facts);
         let mut names: Vec<_> = facts
             .map(|it| if it.is_authority { &it.raw_subject } else { &it.raw_issuer })
@@ -193,7 +228,7 @@ impl ClientCheck {
             names.clear();
         }
         let issuers = names.into_iter().cloned().map(DistinguishedName::from).collect();
-        Self { trust, chains: chains.build().ok(), issuers, is_required }
+        Self { trust, issuers, is_required }
     }
 }
 
@@ -212,13 +247,8 @@ impl ClientCertVerifier for ClientCheck {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match (self.trust.check_listed(leaf, now), &self.chains) {
-            (Some(verdict), _) => verdict.map(|()| ClientCertVerified::assertion()),
-            (None, Some(chains)) => chains
-                .verify_client_cert(leaf, intermediates, now)
-                .map_err(|error| blame_issuer(error, leaf)),
-            (None, None) => Err(CertificateError::UnknownIssuer.into()),
-        }
+        self.trust.verify(&PeerChain { role: PeerRole::Client, leaf, intermediates }, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     handshake_signatures!();

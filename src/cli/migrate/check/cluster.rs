@@ -155,6 +155,7 @@ fn towards_millstream(
         if node.software.is_ok() {
             let (owner, set) =
                 (format!("node {id}"), nodes::own_settings(cluster, (id, &node.address), None)?);
+            set.iter().for_each(|(name, value)| super::certificates::warn(warnings, name, value));
             obstacles.extend(
                 set.iter().filter_map(|(name, value)| refused_setting(&owner, name, value)),
             );

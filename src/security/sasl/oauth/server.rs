@@ -121,8 +121,9 @@ impl TokenValidator {
     ) -> Result<(Principal, Timestamp), TokenFault> {
         let parsed = (token.len() <= TOKEN_BYTES_MAX).then(|| Jwt::parse(token)).flatten();
         let token = parsed.ok_or_else(|| TokenFault::invalid("the token is not a JWT", None))?;
-        let user = token.claims[&self.subject_claim].as_str().map(str::trim);
-        let user = user.filter(|user| !user.is_empty());
+        // The name is not trimmed: to the provider, "admin " is another account than "admin".
+        let user = token.claims[&self.subject_claim].as_str();
+        let user = user.filter(|user| !user.trim().is_empty());
         let invalid = |cause: String| TokenFault::invalid(&cause, user);
         self.check_origin(&token).map_err(invalid)?;
         let expires = self.check_times(&token).map_err(invalid)?;

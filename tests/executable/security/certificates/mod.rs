@@ -3,6 +3,7 @@
 mod admin_port;
 mod handshakes;
 mod init;
+mod java;
 mod principals;
 mod stores;
 

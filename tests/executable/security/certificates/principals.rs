@@ -37,6 +37,9 @@ fn rules_map_as_in_kafka() {
         (r"RULE:^CN=(?<host>\w+)\/(\d)$/${host}\/\$$2/", "CN=db/1", Some("db/$1")),
         (r"RULE:^CN=(\w+)$/$1/", "CN=Zoë", None),
         (r"RULE:^CN=\Q*.\E([\w-.]+)\\\<\p{Digit}$/$1/", r"CN=*.a-b.c\<1", Some("a-b.c")),
+        ("RULE:(?i)^CN=kafka$/node/,DEFAULT", "CN=\u{212a}afka", None),
+        ("RULE:^CN=(.*)$/$1/U", "CN=op\u{17f}", None),
+        ("DEFAULT", "CN=op\u{17f}", Some("CN=op\u{17f}")),
         ("RULE:^CN=.*$//", "CN=a", Some("")),
     ] {
         let mapped = MappingRules::parse(rules).unwrap().apply(subject);

@@ -84,3 +84,10 @@ fn a_profile_with_tls_reaches_an_admin_port_without_it() {
     broker.admin("millstream slowlog");
     broker.fails("millstream slowlog --admin $ADMIN --tls-ca ca.pem", "does not speak TLS");
 }
+
+#[test]
+fn migrate_check_names_the_client_certificates_that_only_kafka_accepts() {
+    let broker = SecuredBroker::start("");
+    let report = broker.succeeds("millstream migrate check --config server.properties");
+    assert!(report.contains("X.509 version 1, CA:TRUE"), "{report}");
+}

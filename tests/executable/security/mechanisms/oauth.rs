@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Instant;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use millstream::acl::AclPolicy;
 use millstream::security::sasl::oauth::jwt::Jwt;
 use millstream_testing::folder::Folder;
 use millstream_testing::waiting::eventually;
@@ -149,6 +152,19 @@ fn unsigned_tokens_need_the_settings_of_kafkas_unsecured_validator() {
     let without_keys = format!("{lines}\n{prefix}.server.callback.handler.class={handler}");
     assert_has(&refusal(&without_keys), "jwks.endpoint.url");
     assert_has(&refusal(ENABLED), "jwks.endpoint.url");
+}
+
+#[test]
+fn spaces_are_part_of_a_users_name() {
+    let jaas = "listener.name.outer.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required;";
+    let server = server(&format!("{ENABLED}\n{jaas}"));
+    for name in ["admin", "admin ", "\tadmin", "admin\u{a0}", "\u{2003}admin", "admin\u{3000}"] {
+        let parts = [json!({"alg": "none"}), json!({"sub": name, "exp": 4_102_444_800_u64})];
+        let token = parts.map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".") + ".";
+        assert_eq!(log_in(&server, &bearer(&token.into())).unwrap().0, Principal::user(name));
+    }
+    let super_users = AclPolicy::parse_super_users("User:admin\u{a0}; User:node ");
+    assert_eq!(Vec::from_iter(super_users), ["User:admin\u{a0}", "User:node"]);
 }
 
 #[test]
