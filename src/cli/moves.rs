@@ -264,6 +264,12 @@ fn check(
                 units::ids(from)
             )));
         }
+        if replicas < from.len() && !minimums.contains_key(topic) {
+            return Err(CliError::Message(format!(
+                "could not read min.insync.replicas of topic {topic}: lowering its number of replicas \
+                 needs DESCRIBE_CONFIGS on the topic"
+            )));
+        }
         if let Some(min) = minimums.get(topic).filter(|min| replicas < from.len().min(**min)) {
             return Err(CliError::Message(format!(
                 "topic {topic} has min.insync.replicas={min}: lower it first with `millstream configs \

@@ -16,6 +16,7 @@ use crate::client::transactions::{
     PartitionTransaction, TransactionInfo, abort_hanging, describe, fence, hanging_in, list,
     open_in,
 };
+use crate::client::visibility::all_topics;
 use crate::client::{Cluster, TransactionOptions, nodes};
 use crate::types::Timestamp;
 
@@ -242,7 +243,7 @@ fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.cluster()?;
     let topics = match &args.topic {
         Some(name) => vec![cluster.topic(name, false)?],
-        None => cluster.topics()?,
+        None => all_topics(&mut cluster)?,
     };
     let (mut progress, mut hanging) = (Progress::new(), Vec::new());
     for (at, topic) in topics.iter().enumerate() {

@@ -11,6 +11,7 @@ use crate::cli::{Bootstrap, CliError, units};
 use crate::client::configs::{self, Resource};
 use crate::client::nodes::{self, RegisteredBroker};
 use crate::client::reassignments::elect_leaders;
+use crate::client::visibility::all_topics;
 use crate::client::{ClientError, Cluster, PartitionInfo, TopicInfo, quorum};
 
 /// The broker setting that excludes log directories from new replica placement (KIP-1066).
@@ -104,7 +105,7 @@ pub(super) fn move_replicas_off(
     nodes: &[i32],
     options: MoveOptions,
 ) -> Result<bool, CliError> {
-    let mut topics = cluster.topics()?;
+    let mut topics = all_topics(cluster)?;
     for node in nodes.iter().filter(|node| replicas_on(&topics, **node) == 0) {
         find(cluster, *node)?;
     }
@@ -116,7 +117,7 @@ pub(super) fn move_replicas_off(
     };
     if !has_replicas(&topics) {
         cordon_once(cluster)?;
-        topics = cluster.through_failover(Cluster::topics)?;
+        topics = cluster.through_failover(all_topics)?;
     }
     // Repeat, since topics created before the cordon took effect may have replicas on the brokers.
     while has_replicas(&topics) {
@@ -129,7 +130,7 @@ pub(super) fn move_replicas_off(
             return Ok(false);
         }
         options.follow_earlier(cluster, |it| it.from.iter().any(|at| nodes.contains(at)))?;
-        topics = cluster.through_failover(Cluster::topics)?;
+        topics = cluster.through_failover(all_topics)?;
     }
     Ok(true)
 }
@@ -188,7 +189,7 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
 }
 
 pub(super) fn remove_registration(cluster: &mut Cluster, node: i32) -> Result<(), CliError> {
-    let replicas = replicas_on(&cluster.through_failover(Cluster::topics)?, node);
+    let replicas = replicas_on(&cluster.through_failover(all_topics)?, node);
     if replicas > 0 {
         let replicas = units::count(replicas as u64, "replica");
         return Err(CliError::Message(format!(
@@ -219,7 +220,7 @@ pub(super) fn remove_registration(cluster: &mut Cluster, node: i32) -> Result<()
 pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
     let cluster = &mut args.bootstrap.cluster()?;
     let topics = match args.topics.names().next() {
-        None => cluster.topics()?,
+        None => all_topics(cluster)?,
         Some(_) => args.topics.resolve(cluster, |cluster, name| Ok(cluster.topic(name, false)?))?,
     };
     let in_maintenance = if args.unclean { Vec::new() } else { maintenance::brokers(cluster)? };

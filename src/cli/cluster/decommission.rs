@@ -10,6 +10,7 @@ use crate::cli::moves::{self, MoveOptions};
 use crate::cli::output::print;
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::reassignments::THROTTLED;
+use crate::client::visibility::all_topics;
 use crate::client::{Cluster, configs, features, nodes, quorum};
 use crate::metadata::KRAFT_VERSION;
 
@@ -54,8 +55,8 @@ pub(super) fn run(args: &DecommissionArgs) -> Result<(), CliError> {
     }
     if options.throttle.is_some() {
         // An earlier run may have left its throttle behind.
-        let topics = cluster.topics()?;
-        let mut throttled = configs::topic_values(cluster, &topics, THROTTLED[0])?;
+        let topics = all_topics(cluster)?;
+        let mut throttled = configs::readable_topic_values(cluster, &topics, THROTTLED[0])?;
         throttled.retain(|_, replicas| !replicas.is_empty() && replicas != "*");
         moves::unthrottle(cluster, throttled.keys())?;
     }
@@ -100,7 +101,7 @@ fn leaving_brokers(
     nodes: &[i32],
     voters: &[i32],
 ) -> Result<Vec<i32>, CliError> {
-    let (registered, topics) = (nodes::registered(cluster)?, cluster.topics()?);
+    let (registered, topics) = (nodes::registered(cluster)?, all_topics(cluster)?);
     let mut leaving = Vec::new();
     for &node in nodes {
         if registered.contains_key(&node) || brokers::replicas_on(&topics, node) > 0 {

@@ -10,7 +10,8 @@ use crate::insight::doctor::{Evidence, Severity, diagnose, text};
 
 /// Look for everything that is wrong or will go wrong, and name the remedy
 ///
-/// It changes nothing. The exit code is 3 if there is a problem, and with --strict also if there is a warning.
+/// It changes nothing. The exit code is 3 if there is a problem or ACLs hide topics, and with --strict also
+/// if there is a warning.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -35,6 +36,7 @@ pub(super) fn run(args: &DoctorArgs) -> Result<(), CliError> {
     // A closed stdout must not hide the verdict.
     match diagnose(&evidence).first() {
         Some(worst) if args.strict || worst.severity == Severity::Problem => Err(CliError::Refuted),
+        _ if evidence.overview.gap.is_some() => Err(CliError::Refuted),
         _ => printed,
     }
 }

@@ -69,6 +69,8 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
     loop {
         let verdict = check(&mut cluster);
         let obstacle = match &verdict {
+            // Waiting brings no permissions.
+            Ok(verdict) if verdict.overview.gap.is_some() => None,
             Ok(verdict) => verdict.problems.first().cloned(),
             Err(error) if error.is_denial() => None,
             Err(error) => Some(error.cause()),

@@ -11,6 +11,7 @@ use crate::cli::{Bootstrap, CliError, moves, units};
 use crate::client::configs::{self, Resource};
 use crate::client::groups::NamedPartition;
 use crate::client::reassignments::elect_leaders;
+use crate::client::visibility::all_topics;
 use crate::client::{ClientError, Cluster, PartitionInfo, Patience, nodes};
 use crate::config::MAINTENANCE;
 
@@ -46,6 +47,8 @@ pub(super) fn run(args: &MaintenanceArgs) -> Result<(), CliError> {
     let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
     let begins = args.mode == MaintenanceMode::On;
     brokers::find(cluster, node)?;
+    // Hidden topics are refused before the mode changes.
+    all_topics(cluster)?;
     if begins {
         check_support(cluster)?;
     }
@@ -133,7 +136,7 @@ fn move_leaderships(
 ) -> Result<Vec<(NamedPartition, PartitionInfo)>, CliError> {
     let patience = Patience::new(ELECTION_TIME_MAX);
     loop {
-        let partitions = moves::by_name(cluster.through_failover(Cluster::topics)?);
+        let partitions = moves::by_name(cluster.through_failover(all_topics)?);
         let is_due = |info: &PartitionInfo| {
             let next =
                 preferred(info, in_maintenance).filter(|it| info.in_sync_replicas.contains(it));

@@ -25,8 +25,8 @@ const NO_CONTROLLER: &str = "none: a majority of the voters must be running and 
 
 /// Show nodes, voters, leaders, unhealthy partitions and moves
 ///
-/// The exit code is 3 when a node is down or cannot vote, there is no controller, or a partition is offline.
-/// `cluster health` also fails while replicas catch up.
+/// The exit code is 3 when a node is down or cannot vote, there is no controller, a partition is offline,
+/// or ACLs hide topics. `cluster health` also fails while replicas catch up.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -50,7 +50,8 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), CliError> {
     if !args.watch {
         overview.measure_again(cluster);
         if args.json { print_json(&as_json(&overview)) } else { print(text(&overview)) }?;
-        return if overview.is_available() { Ok(()) } else { Err(CliError::Refuted) };
+        let is_good = overview.is_available() && overview.gap.is_none();
+        return if is_good { Ok(()) } else { Err(CliError::Refuted) };
     }
     let (refresher, mut latest) = (Refresher::new()?, Ok(overview));
     loop {

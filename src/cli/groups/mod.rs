@@ -14,7 +14,7 @@ use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError};
 use crate::client::groups::{NamedPartition, delete, list};
-use crate::client::{ClientError, Cluster};
+use crate::client::{ClientError, Cluster, visibility};
 use crate::insight::positions;
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
@@ -128,6 +128,9 @@ pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
                 true => list(&mut cluster)?.into_iter().map(|group| group.id).collect(),
                 false => groups.names()?,
             };
+            if *all_groups && let Some(gap) = visibility::group_gap(&mut cluster)? {
+                eprintln!("millstream: groups may be missing, since {gap}");
+            }
             let mut leaders = Leaders::new(bootstrap, admin.as_deref());
             let standings = ids.iter().map(|id| Standing::of(&mut cluster, id, &mut leaders));
             let standings = standings.collect::<Result<Vec<_>, _>>()?;

@@ -16,7 +16,7 @@ use crate::cli::names::{GroupArg, complete_topic};
 use crate::cli::output::{print, print_rows};
 use crate::cli::{Bootstrap, CliError, text, timestamp};
 use crate::client::groups::{NamedPartition, commit, committed, describe};
-use crate::client::{ClientError, Cluster, OffsetAt, offsets, share_groups};
+use crate::client::{ClientError, Cluster, OffsetAt, offsets, share_groups, visibility};
 use crate::protocol::ErrorCode;
 use crate::types::{CollectTree as _, Offset, Timestamp};
 
@@ -300,6 +300,9 @@ fn partitions(
     before: &BTreeMap<NamedPartition, Option<Offset>>,
 ) -> Result<Vec<NamedPartition>, CliError> {
     if args.all_topics {
+        if let Some(gap) = visibility::topic_gap(cluster)? {
+            eprintln!("millstream: offsets in hidden topics stay as they are. {gap}");
+        }
         return Ok(before.keys().cloned().collect());
     }
     if args.topic.is_empty() {

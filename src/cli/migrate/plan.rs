@@ -7,6 +7,7 @@ use super::fleet::{Fleet, FleetNode};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError, units};
+use crate::client::visibility;
 
 const FILE: &str = "server.properties";
 const HEALTH: &str = "millstream cluster health --wait";
@@ -63,6 +64,7 @@ impl PlanStep {
 
 pub(super) fn run(args: &PlanArgs) -> Result<(), CliError> {
     let fleet = &Fleet::gather(&mut args.bootstrap.cluster()?, args.to)?;
+    visibility::require_complete(fleet.overview.gap)?;
     let steps = steps(fleet, args.by)?;
     if args.json {
         let steps = steps.iter().map(|PlanStep { text, node, commands }| {

@@ -8,6 +8,7 @@ use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::table::Table;
 use crate::cli::{Bootstrap, CliError, stalls, units};
+use crate::client::visibility;
 
 /// Show which node runs which program, and what is left to move
 #[derive(Debug, Args)]
@@ -29,6 +30,7 @@ pub(super) struct MigrationStatusArgs {
 pub(super) fn run(args: &MigrationStatusArgs) -> Result<(), CliError> {
     let cluster = &mut args.bootstrap.cluster()?;
     let mut fleet = Fleet::gather(cluster, args.to)?;
+    visibility::require_complete(fleet.overview.gap)?;
     fleet.overview.measure_again(cluster);
     let (overview, left) = (&fleet.overview, Vec::from_iter(fleet.left().map(|node| node.id)));
     let replicas: usize = fleet.left().map(|node| node.replicas).sum();

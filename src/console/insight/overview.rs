@@ -12,6 +12,7 @@ use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{self, ClusterStatus, NodeStatus};
 use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
+use crate::client::visibility::{self, ListGap};
 use crate::client::{
     ClientError, Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses,
 };
@@ -62,6 +63,8 @@ impl NodeProblem {
 pub struct Overview {
     pub status: ClusterStatus,
     pub partitions: BTreeMap<NamedPartition, PartitionInfo>,
+    /// Set if ACLs may have filtered the nodes or the partitions. No verdict is then good.
+    pub gap: Option<ListGap>,
     internal_topics: BTreeSet<String>,
     /// `min.insync.replicas` by topic.
     pub minimums: BTreeMap<String, usize>,
@@ -87,6 +90,7 @@ impl Overview {
             status,
             internal_topics: internal.map(|topic| topic.name.clone()).collect(),
             partitions: by_name(topics),
+            gap: None,
             minimums,
             ailing: Vec::new(),
             moves: Vec::new(),
@@ -103,13 +107,13 @@ impl Overview {
         // `node_problems` reports shared addresses, so suppress the client's own warning.
         cluster.set_warns_of_shared_address(false);
         let status = nodes::status(cluster)?;
-        let topics = cluster.topics()?;
+        let (topics, gap) = (cluster.topics()?, visibility::topic_gap(cluster)?);
         let (minimums, moves) = nodes::briefly(cluster, |cluster| {
             let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
             let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
             (minimums, moves.unwrap_or_default())
         });
-        let mut overview = Self { moves, meter, ..Self::new(status, topics, minimums) };
+        let mut overview = Self { gap, moves, meter, ..Self::new(status, topics, minimums) };
         let internal = &overview.internal_topics;
         overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
         overview.ailing = overview.ailing_among(&overview.partitions);
@@ -153,13 +157,14 @@ impl Overview {
         self.internal_topics.contains(topic)
     }
 
-    /// Describes each node problem, with its cause or remedy.
+    /// Describes each node problem and the gap, with the cause or remedy.
     pub fn node_problems(&self) -> Vec<String> {
         let line = |NodeProblem { problem, remedy, .. }| match remedy {
             Remedy::Steps(remedy) => format!("{problem}: {remedy}"),
             Remedy::Start(_) => problem,
         };
-        self.each_node_problem().into_iter().map(line).collect()
+        let gap = self.gap.map(|gap| format!("the cluster cannot be judged, since {gap}"));
+        gap.into_iter().chain(self.each_node_problem().into_iter().map(line)).collect()
     }
 
     pub fn each_node_problem(&self) -> Vec<NodeProblem> {

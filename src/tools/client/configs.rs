@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::admin::{outcome, persist};
-use super::{ClientError, Cluster, TopicInfo};
+use super::{Answer, ClientError, Cluster, TopicInfo};
 use crate::config::NO_EFFECT;
-use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
@@ -13,6 +12,7 @@ use crate::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use crate::protocol::{Array, ErrorCode};
 use crate::types::CollectTree as _;
 
 /// The IncrementalAlterConfigs operation that sets a value.
@@ -161,7 +161,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
 ///
 /// # Errors
 ///
-/// Fails if no broker responds.
+/// Fails if no broker responds, or the client may not read the settings of a topic.
 pub fn topic_values(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
@@ -175,12 +175,41 @@ pub fn topic_values(
 ///
 /// # Errors
 ///
-/// Fails if no broker responds.
+/// Fails if no broker responds, or the client may not read the settings of a topic.
 pub fn topic_settings(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
     name: &str,
 ) -> Result<BTreeMap<String, (String, bool)>, ClientError> {
+    let answer = ask_topics(cluster, topics, name)?;
+    let response: DescribeConfigsResponse<'_> = answer.decode()?;
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    if let Some(result) = response.results.iter().find(|it| it.error_code == denied) {
+        let what = format!("could not read {name} of topic {}", result.resource_name);
+        return Err(answer.refused(what, denied, None));
+    }
+    Ok(settings_in(&response, name))
+}
+
+/// Like [`topic_values`], but leaves out the topics whose settings the client may not read.
+///
+/// # Errors
+///
+/// Fails if no broker responds.
+pub fn readable_topic_values(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+    name: &str,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    let settings = settings_in(&ask_topics(cluster, topics, name)?.decode()?, name);
+    Ok(settings.into_iter().map(|(topic, (value, _))| (topic, value)).collect_tree())
+}
+
+fn ask_topics(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+    name: &str,
+) -> Result<Answer, ClientError> {
     let (names, resource_type) = ([name], Resource::Topic(String::new()).kind());
     let resources = topics.iter().map(|topic| DescribeConfigsResource {
         resource_type,
@@ -190,17 +219,22 @@ pub fn topic_settings(
     let resources: Vec<_> = resources.collect();
     let request =
         DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
-    let answer = cluster.ask_any(&request)?;
-    let response: DescribeConfigsResponse<'_> = answer.decode()?;
+    cluster.ask_any(&request)
+}
+
+fn settings_in(
+    response: &DescribeConfigsResponse<'_>,
+    name: &str,
+) -> BTreeMap<String, (String, bool)> {
     let values = response.results.iter().filter_map(|result| {
         let config = result.configs.iter().find(|config| config.name == name)?;
         let value = (config.value?.to_owned(), config.config_source == TOPIC_SOURCE);
         Some((result.resource_name.to_owned(), value))
     });
-    Ok(values.collect_tree())
+    values.collect_tree()
 }
 
-/// Returns `min.insync.replicas` for each of these topics.
+/// Returns `min.insync.replicas` for each of these topics whose settings the client may read.
 ///
 /// # Errors
 ///
@@ -209,7 +243,7 @@ pub fn in_sync_minimums(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
 ) -> Result<BTreeMap<String, usize>, ClientError> {
-    let values = topic_values(cluster, topics, "min.insync.replicas")?.into_iter();
+    let values = readable_topic_values(cluster, topics, "min.insync.replicas")?.into_iter();
     Ok(values.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect_tree())
 }
 

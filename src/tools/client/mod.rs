@@ -38,6 +38,7 @@ mod tls;
 pub mod transactions;
 mod transactor;
 pub mod users;
+pub mod visibility;
 mod waiting;
 
 pub use self::cluster::{Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses};

@@ -194,7 +194,9 @@ pub fn unthrottle(
 ) -> Result<Vec<String>, ClientError> {
     let mut removed = Vec::new();
     let (moving, all) = (list(cluster)?, cluster.topics()?);
-    let mut throttled = configs::topic_values(cluster, &all, THROTTLED[0])?;
+    let mut throttled = configs::readable_topic_values(cluster, &all, THROTTLED[0])?;
+    // The list of moves also has the topics that ACLs hide. Their throttles need the rates too.
+    let knows_all_moves = moving.iter().all(|it| throttled.contains_key(&it.partition.0));
     throttled.retain(|_, replicas| !replicas.is_empty());
     let is_done = |name: &&String| moving.iter().all(|it| it.partition.0 != **name);
     let exists = |name: &&String| all.iter().any(|topic| topic.name == **name);
@@ -204,7 +206,7 @@ pub fn unthrottle(
         cluster.through_failover(|cluster| configs::alter(cluster, &topic, &changes, false))?;
         removed.extend(throttled.remove(name).map(|_| name.clone()));
     }
-    if throttled.is_empty() {
+    if throttled.is_empty() && knows_all_moves {
         set_rates(cluster, None)?;
     }
     Ok(removed)

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::coordinator::{Coordinated, find_coordinator};
 use super::groups::NamedPartition;
 use super::transactor::Transactor;
-use super::{ClientError, Cluster, TopicInfo, TransactionOptions};
+use super::{ClientError, Cluster, TopicInfo, TransactionOptions, visibility};
+use crate::acl::AclResource;
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
@@ -148,6 +149,10 @@ fn coordinated(
     let request = DescribeTransactionsRequest { transactional_ids: Array::new(ids) };
     let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
     let response: DescribeTransactionsResponse<'_> = answer.decode()?;
+    let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
+    let is_denied = response.transaction_states.iter().any(|it| it.error_code == denied);
+    let gap = visibility::ListGap::DeniedNames(AclResource::TransactionalId);
+    visibility::require_complete(is_denied.then_some(gap))?;
     let served = [0, ErrorCode::TransactionalIdNotFound.code()];
     let states = response.transaction_states.iter().filter(|it| served.contains(&it.error_code));
     Ok(states.map(|it| it.transactional_id.to_owned()).collect_tree())
@@ -257,7 +262,7 @@ pub fn open_in(
 ///
 /// # Errors
 ///
-/// Fails if a broker or coordinator does not respond.
+/// Fails if a broker or coordinator does not respond, or ACLs may hide transactional ids.
 pub fn hanging_in(
     cluster: &mut Cluster,
     topic: &str,
@@ -273,6 +278,10 @@ pub fn hanging_in(
     let mut still_open = open_in(cluster, topic)?;
     let place = |open: &PartitionTransaction| (open.partition.1, open.start_offset);
     still_open.retain(|open| suspects.iter().any(|suspect| place(suspect) == place(open)));
+    if !still_open.is_empty() {
+        // A running transaction whose id is hidden looks the same, and must not be aborted.
+        visibility::require_complete(cluster.through_failover(visibility::probe_transactions)?)?;
+    }
     Ok(still_open)
 }
 

@@ -6,6 +6,7 @@
 //! first occurrence of a repeated resource is described.
 
 mod figures;
+mod hidden_topics;
 mod id_shortage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         Ok(request) if let Some(query) = figures::query(ctx, &request) => {
             figures::handle(ctx, frame, query)
         }
+        Ok(request) if hidden_topics::is_asked(&request) => hidden_topics::handle(ctx, frame),
         _ => serve(ctx, frame, ctx.settings),
     }
 }

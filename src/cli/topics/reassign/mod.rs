@@ -16,6 +16,7 @@ use crate::cli::output::print;
 use crate::cli::question::Consent;
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::reassignments::{self, ReplicaMove};
+use crate::client::visibility::all_topics;
 use crate::client::{Cluster, TopicInfo};
 
 /// Move partitions to other brokers
@@ -176,7 +177,7 @@ fn may_keep(args: &ReassignArgs, topics: &[TopicInfo], node: i32) -> bool {
 
 fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, CliError> {
     if args.all {
-        return Ok(cluster.topics()?);
+        return Ok(all_topics(cluster)?);
     }
     let mut topics = args.topics.resolve(cluster, |cluster, name| {
         cluster.topic(name, false).map_err(|error| with_remedy(name, error))

@@ -12,6 +12,7 @@ use crate::cli::{CliError, moves, units};
 use crate::client::groups::NamedPartition;
 use crate::client::placement::PartitionWeights;
 use crate::client::reassignments::ReplicaMove;
+use crate::client::visibility::all_topics;
 use crate::client::{Cluster, PartitionInfo, TopicInfo, log_directories};
 
 /// Retention and compaction hide the growth of a partition between two samples, so a rate is taken
@@ -44,7 +45,7 @@ impl Measure {
             Self::Bytes => sizes(cluster)?,
             Self::Load => rates(cluster)?,
         };
-        let topics = cluster.topics()?;
+        let topics = all_topics(cluster)?;
         let partitions = moves::by_name(moves::settled(cluster, topics)?);
         Ok(Some(Scale { measure: self, weights, partitions }))
     }

@@ -63,6 +63,8 @@ impl Evidence {
     pub fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
         let overview = Overview::gather(cluster, meter)?;
         let (mut evidence, topics) = (Self::new(timestamp::now(), overview), cluster.topics()?);
+        let gap = evidence.overview.gap;
+        evidence.unchecked.extend(gap.map(|gap| format!("the whole cluster, since {gap}")));
         let running = evidence.overview.status.nodes.iter();
         let running = running.filter(|it| it.is_broker && it.details.is_ok());
         let running: Vec<(i32, String)> = running.map(|it| (it.id, it.address.clone())).collect();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::optional_figures;
 use crate::client::groups::{self, Group};
-use crate::client::{self, Cluster, share_groups};
+use crate::client::{self, Cluster, share_groups, visibility};
 use crate::insight::positions::{self, Position};
 use crate::insight::timestamp;
 use crate::runtime::{FigureQuery, GroupFigures, GroupLag};
@@ -20,7 +20,8 @@ const NAMED_PARTITIONS_MAX: usize = 8;
 
 pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
     let groups = groups::list(cluster)?;
-    let nodes = optional_figures::<BTreeMap<String, GroupLag>>(cluster, &FigureQuery::Groups);
+    let mut nodes = optional_figures::<BTreeMap<String, GroupLag>>(cluster, &FigureQuery::Groups);
+    nodes.gaps.extend(visibility::group_gap(cluster)?.map(|gap| gap.to_string()));
     let rows = groups.iter().map(|it| {
         let lag = nodes.answers.iter().find_map(|(_, all)| all.get(&it.id));
         let (records, seconds) = (lag.and_then(|it| it.records), lag.and_then(|it| it.seconds));

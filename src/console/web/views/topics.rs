@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::optional_figures;
-use crate::client::{Cluster, PartitionInfo};
+use crate::client::{Cluster, PartitionInfo, visibility};
 use crate::insight::{positions, timestamp};
 use crate::runtime::{FigureQuery, TopicFigures, TopicLoad};
 use crate::web::document::{Document, exact};
@@ -25,7 +25,8 @@ fn state(partitions: &[PartitionInfo]) -> &'static str {
 pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
     let mut topics = cluster.topics()?;
     topics.sort_by_key(|it| it.is_internal);
-    let nodes = optional_figures::<BTreeMap<String, TopicLoad>>(cluster, &FigureQuery::Topics);
+    let mut nodes = optional_figures::<BTreeMap<String, TopicLoad>>(cluster, &FigureQuery::Topics);
+    nodes.gaps.extend(visibility::topic_gap(cluster)?.map(|gap| gap.to_string()));
     let rows = topics.iter().map(|topic| {
         let loads = || nodes.answers.iter().filter_map(|(_, all)| all.get(&topic.name));
         let rate = |of: fn(&TopicLoad) -> Option<f64>| {

@@ -2,6 +2,7 @@
 
 mod acls;
 mod connecting;
+mod hidden;
 mod load;
 mod suggest;
 mod users;
