@@ -152,11 +152,23 @@ impl<'a> ClusterAccess<'a> {
         self.brokers_have_sasl() || self.mechanisms().any(|name| name == OAUTHBEARER)
     }
 
+    /// Whether a listener requires client certificates. A node that is only a controller does not
+    /// know that of the brokers' TLS listeners, and assumes it.
+    fn has_certificates(&self) -> bool {
+        let requires = |listener: &str| {
+            let options = self.settings.security_options(listener, None);
+            options.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"))
+        };
+        self.of_brokers.iter().any(|it| it.has_tls())
+            || self.settings.security.listeners.keys().any(|name| requires(name))
+    }
+
     /// Whether clients are told apart. The node's own listener may then allow more than a stranger may do.
     fn has_users(&self) -> bool {
         self.settings.security.authorizer.is_some()
             || self.brokers_have_sasl()
             || self.mechanisms().next().is_some()
+            || self.has_certificates()
     }
 
     pub(super) fn needs_login(&self) -> bool {
@@ -173,9 +185,7 @@ impl<'a> ClusterAccess<'a> {
         let (console, is_user) =
             (self.settings.operation.console, viewer.identity != Identity::Node);
         let details = if is_user || !self.has_users() { Ok(()) } else { Err(NEEDS_USER) };
-        let is_open_to_this_machine = is_local
-            && self.settings.security.listeners.is_empty()
-            && !self.of_brokers.iter().any(|it| it.has_tls());
+        let is_open_to_this_machine = is_local && self.settings.security.listeners.is_empty();
         let records = match console.shows_records {
             Some(false) => Err("records are hidden by console.records.enable=false"),
             None if !is_user && !is_open_to_this_machine => Err(
@@ -217,6 +227,9 @@ impl<'a> ClusterAccess<'a> {
             (Identity::Token, vec![OAUTHBEARER])
         } else if form.user.trim().is_empty() || form.password.trim().is_empty() {
             return Err(ApiError::no_login("enter a user and a password, or a token"));
+        } else if form.user.trim() != form.user {
+            // The client would log in with the trimmed name, and the audit log would name another user.
+            return Err(wrong_login());
         } else {
             options.set("sasl.username", &form.user);
             options.set("sasl.password", &form.password);

@@ -4,6 +4,7 @@
 mod hosts;
 mod login;
 mod pages;
+mod places;
 mod site;
 
 use std::convert::Infallible;
@@ -18,14 +19,16 @@ use hyper::header::{AUTHORIZATION, HOST};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use millstream_security::tls::{self, TlsServer};
+use millstream_security::tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use self::login::{AdminLogins, CERTIFICATE};
 use self::pages::words;
+use self::places::{AdminConnection, CONNECTIONS_MAX, ConnectionPhase, SharedPhase};
 pub use self::site::{Site, SiteLogin, SiteRequest, SiteResponse};
 use super::lag::AskLeaders;
 use super::observer::Observer;
@@ -35,8 +38,11 @@ const TARGET: &str = "millstream::runtime::admin";
 /// Time limit for a client to send its request and read the response. The connection is then
 /// closed, so that it stops counting towards `CONNECTIONS_MAX`.
 const CONNECTION_MAX: Duration = Duration::from_secs(15);
-/// Limit on concurrent admin connections.
-const CONNECTIONS_MAX: usize = 64;
+/// Limit on the requests that the node works on, other than health checks. The remaining
+/// connections can always be replaced.
+const TURNS_MAX: usize = CONNECTIONS_MAX * 5 / 8;
+/// The same limit for health checks.
+const CHECK_TURNS_MAX: usize = CONNECTIONS_MAX / 8;
 /// Number of consecutive ports to try if no port was configured.
 const PORTS_TRIED: u16 = 100;
 /// The first byte of a TLS handshake.
@@ -90,7 +96,15 @@ impl Admin {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let logins = AdminLogins::new(Arc::clone(&observer.security));
         let (observer, is_on_loopback) = (Arc::new(observer), self.address()?.ip().is_loopback());
-        let port = Arc::new(AdminService { observer, leaders, logins, site, is_on_loopback });
+        let port = Arc::new(AdminService {
+            observer,
+            leaders,
+            logins,
+            site,
+            is_on_loopback,
+            turns: Semaphore::new(TURNS_MAX),
+            check_turns: Semaphore::new(CHECK_TURNS_MAX),
+        });
         let serve = move || {
             let ended = runtime.block_on(accept(self.0, port));
             tracing::error!(target: TARGET, error = %ended, "admin port closed");
@@ -106,6 +120,8 @@ struct AdminService {
     logins: AdminLogins,
     site: Option<Arc<dyn Site>>,
     is_on_loopback: bool,
+    turns: Semaphore,
+    check_turns: Semaphore,
 }
 
 /// The other end of a connection.
@@ -113,6 +129,17 @@ struct AdminClient {
     host: IpAddr,
     /// The principal of the client's certificate.
     certified: Option<Principal>,
+    phase: SharedPhase,
+}
+
+impl AdminClient {
+    /// Waits until the node may work on the request. The turn lasts until the result is dropped.
+    async fn take_turn<'a>(&self, turns: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
+        self.phase.set(ConnectionPhase::Queued);
+        let turn = turns.acquire().await.ok();
+        self.phase.set(ConnectionPhase::Working);
+        turn
+    }
 }
 
 /// Accepts connections. Returns only on a fatal error.
@@ -121,28 +148,18 @@ async fn accept(listener: TcpListener, port: Arc<AdminService>) -> io::Error {
         Ok(listener) => listener,
         Err(error) => return error,
     };
-    let places = Arc::new(());
+    let mut open = Vec::new();
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
             // File descriptors may have run out. Pause, so that the retries do not spin.
             tokio::time::sleep(Duration::from_secs(1)).await;
             continue;
         };
-        if Arc::strong_count(&places) > CONNECTIONS_MAX {
-            continue;
-        }
-        let (port, place) = (Arc::clone(&port), Arc::clone(&places));
-        tokio::spawn(async move {
-            let (host, until) = (peer.ip().to_canonical(), Instant::now() + CONNECTION_MAX);
-            match port.observer.security.admin_tls() {
-                Some(tls) => port.serve_tls(stream, host, &tls, until).await,
-                None => {
-                    let client = AdminClient { host, certified: None };
-                    converse(stream, until, |request| port.answer(request, &client)).await;
-                }
-            }
-            drop(place);
-        });
+        places::make_room(&mut open).await;
+        let (host, phase) = (peer.ip().to_canonical(), SharedPhase::default());
+        let client = AdminClient { host, certified: None, phase: phase.clone() };
+        let task = tokio::spawn(Arc::clone(&port).serve(stream, client));
+        open.push(AdminConnection { host, phase, task });
     }
 }
 
@@ -157,6 +174,8 @@ async fn converse<F: Future<Output = Response<Full<Bytes>>>>(
         async { Ok::<_, Infallible>(response.await) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
+    // A request keeps its turn after its client has left, since the work on it goes on.
+    http.half_close(true);
     // No keep-alive, so that idle clients do not use up the connection limit.
     let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
     // Ignore timeouts and I/O errors: they affect only this client.
@@ -164,9 +183,13 @@ async fn converse<F: Future<Output = Response<Full<Bytes>>>>(
 }
 
 impl AdminService {
-    async fn serve_tls(&self, stream: TcpStream, host: IpAddr, tls: &TlsServer, until: Instant) {
-        let mut first = [0];
+    async fn serve(self: Arc<Self>, stream: TcpStream, mut client: AdminClient) {
+        let (host, until, mut first) = (client.host, Instant::now() + CONNECTION_MAX, [0]);
         let Ok(Ok(1)) = timeout_at(until, stream.peek(&mut first)).await else { return };
+        client.phase.set(ConnectionPhase::Receiving);
+        let Some(tls) = self.observer.security.admin_tls() else {
+            return converse(stream, until, |request| self.answer(request, &client)).await;
+        };
         if first != [TLS_HANDSHAKE] {
             let advice =
                 "this admin port speaks TLS: use https://, or --tls with Millstream's commands";
@@ -185,11 +208,10 @@ impl AdminService {
             Err(_) => return,
         };
         let chain = stream.get_ref().1.peer_certificates();
-        let certified = chain.and_then(|chain| {
+        client.certified = chain.and_then(|chain| {
             let report = |error: &_| self.logins.report_failure(host, None, CERTIFICATE, error);
             tls.principal(Some(chain)).map_err(|error| report(&error.0)).ok()
         });
-        let client = AdminClient { host, certified };
         converse(stream, until, |request| self.answer(request, &client)).await;
     }
 
@@ -198,9 +220,19 @@ impl AdminService {
         request: Request<Incoming>,
         client: &AdminClient,
     ) -> Response<Full<Bytes>> {
-        if let Some(site) = self.site.as_ref().filter(|_| !pages::is_own(request.uri().path())) {
-            return self.answer_site(site, request, client).await;
-        }
+        let response = match self.site.as_ref().filter(|_| !pages::is_own(request.uri().path())) {
+            Some(site) => self.answer_site(site, request, client).await,
+            None => self.answer_page(request, client).await,
+        };
+        client.phase.set(ConnectionPhase::Sending);
+        response
+    }
+
+    async fn answer_page(
+        &self,
+        request: Request<Incoming>,
+        client: &AdminClient,
+    ) -> Response<Full<Bytes>> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return words(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here");
         }
@@ -217,12 +249,13 @@ impl AdminService {
             return words(StatusCode::FORBIDDEN, hosts::UNKNOWN);
         }
         let authorization = request.headers().get(AUTHORIZATION).map(|it| it.as_bytes());
-        let admitted = match settings.operation.admin_needs_login {
-            // The frequent probes must not wait for a login that would change nothing.
-            true if matches!(request.uri().path(), "/health" | "/ready") => Ok(()),
-            true => self.logins.admit(client, authorization).await,
-            false => Ok(()),
-        };
+        // The frequent probes must not wait for a login that would change nothing.
+        let has_login = settings.operation.admin_needs_login
+            && !matches!(request.uri().path(), "/health" | "/ready");
+        let is_quick = is_health_check && !(has_login && authorization.is_some());
+        let _turn = client.take_turn(if is_quick { &self.check_turns } else { &self.turns }).await;
+        let admitted =
+            if has_login { self.logins.admit(client, authorization).await } else { Ok(()) };
         match admitted {
             Err(refusal) if !is_health_check => refusal.response(),
             _ => {

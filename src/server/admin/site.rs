@@ -13,7 +13,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::pages::words;
 use super::{AdminClient, AdminService, CONNECTIONS_MAX, hosts};
 
-/// Limit on the requests that the site works on, so that health checks keep their places.
+/// Limit on the requests that the site works on, so that turns are left for metrics.
 const REQUESTS_MAX: usize = CONNECTIONS_MAX / 2;
 const BODY_BYTES_MAX: usize = 2 << 20;
 /// Every request to `/api/` must have this header, with the viewer's session or empty. A browser
@@ -115,6 +115,7 @@ impl AdminService {
             },
             _ => return words(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here"),
         };
+        let _turn = client.take_turn(&self.turns).await;
         // Each request in progress holds a reference to the site.
         if Arc::strong_count(site) > REQUESTS_MAX {
             return words(StatusCode::TOO_MANY_REQUESTS, "the console is busy: try again");

@@ -20,6 +20,7 @@ const FINDINGS_MAX: usize = 50;
 pub(super) fn document(
     cluster: &mut Cluster,
     meter: &Mutex<CopyMeter>,
+    shows_settings: bool,
 ) -> Result<Document, ApiError> {
     let before = lock(meter).clone();
     let evidence = Evidence::gather(cluster, before)?;
@@ -62,7 +63,7 @@ pub(super) fn document(
         "replicas",
         "core_loads",
     ];
-    Ok(Document::new(facts(&evidence))
+    Ok(Document::new(facts(&evidence, shows_settings))
         .with("nodes", columns, overview.status.nodes.iter().map(|it| node_row(&evidence, it)))
         .with(
             "disks",
@@ -73,8 +74,13 @@ pub(super) fn document(
         .with("moves", &["topic", "partition", "from", "to", "left_bytes"], moves))
 }
 
-fn facts(evidence: &Evidence) -> Value {
-    let (overview, all) = (&evidence.overview, diagnose(evidence));
+fn facts(evidence: &Evidence, shows_settings: bool) -> Value {
+    let (overview, mut all) = (&evidence.overview, diagnose(evidence));
+    // These findings quote the values of settings.
+    for it in all.iter_mut().filter(|it| it.check == "settings" && !shows_settings) {
+        it.finding = "a setting differs between the brokers".to_owned();
+        it.remedy = "run `millstream cluster doctor` for the details".to_owned();
+    }
     let findings = all.iter().take(FINDINGS_MAX).map(|it| {
         json!({ "severity": it.severity.name(), "check": it.check, "finding": it.finding, "remedy": it.remedy })
     });

@@ -19,7 +19,9 @@ use crate::runtime::FigureQuery;
 
 #[derive(Debug)]
 enum ViewPart<'a> {
-    Health,
+    Health {
+        shows_settings: bool,
+    },
     /// Of one node or of all, over these minutes.
     History(Option<i32>, u32),
     Settings(Resource),
@@ -37,12 +39,14 @@ enum ViewPart<'a> {
 fn parts<'a>(
     path: &str,
     query: &'a UrlQuery,
+    rights: Rights,
 ) -> Result<Vec<(&'static str, ViewPart<'a>)>, ApiError> {
     use ViewPart::*;
     let minutes = if query.get("minutes") == Some("10") { latency::SHORT_MINUTES } else { 60 };
+    let health = Health { shows_settings: rights.details.is_ok() };
     Ok(match path {
-        "overview" => vec![("health", Health), ("history", History(None, minutes))],
-        "nodes" => vec![("health", Health)],
+        "overview" => vec![("health", health), ("history", History(None, minutes))],
+        "nodes" => vec![("health", health)],
         "node" => {
             let node = query
                 .required("name")?
@@ -74,7 +78,9 @@ fn parts<'a>(
 impl ViewPart<'_> {
     fn make(&self, cluster: &mut Cluster, viewer: &Viewer) -> Result<Document, ApiError> {
         match self {
-            Self::Health => health::document(cluster, &viewer.moves),
+            Self::Health { shows_settings } => {
+                health::document(cluster, &viewer.moves, *shows_settings)
+            }
             Self::History(node, minutes) => latency::history(cluster, *node, *minutes),
             Self::Settings(resource) => access::settings(cluster, resource),
             Self::Topics => topics::list(cluster),
@@ -98,7 +104,7 @@ pub(super) fn answer(
     query: &UrlQuery,
     viewers: u32,
 ) -> Result<String, ApiError> {
-    let (parts, mut fields) = (parts(path, query)?, Vec::new());
+    let (parts, mut fields) = (parts(path, query, rights)?, Vec::new());
     viewer.follow_membership();
     for (name, part) in parts {
         let is_detail = matches!(part, ViewPart::Settings(_) | ViewPart::Users | ViewPart::Acls);

@@ -16,6 +16,7 @@ use millstream_testing::waiting::eventually;
 
 use super::{client, fixture, has};
 
+const VISITOR: &str = "host: localhost\r\nx-millstream-session:";
 const TRUST: &str = "truststore.location=ca.pem";
 
 fn serve(folder: &Folder, settings: &[String]) -> std::process::Command {
@@ -36,8 +37,12 @@ fn get(
     path: &str,
     header: &str,
 ) -> io::Result<(u16, String)> {
+    send(address, tls, &format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n"))
+}
+
+fn send(address: SocketAddr, tls: Option<&TlsClient>, request: &str) -> io::Result<(u16, String)> {
     let exchange = |stream: &mut dyn ReadWrite| {
-        stream.write_all(format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n").as_bytes())?;
+        stream.write_all(request.as_bytes())?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
         Ok((text[9..12].parse().unwrap(), text))
@@ -51,6 +56,13 @@ fn get(
 
 trait ReadWrite: Read + Write {}
 impl<T: Read + Write> ReadWrite for T {}
+
+fn post(path: &str, body: &str) -> String {
+    format!(
+        "POST /api/{path} HTTP/1.1\r\n{VISITOR}\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
 
 fn basic(user_and_password: &str) -> String {
     format!("authorization: Basic {}", STANDARD.encode(user_and_password))
@@ -115,6 +127,10 @@ fn the_login_takes_a_token_a_password_or_a_certificate() {
     ] {
         assert_eq!(ask(TRUST, "/status", header).unwrap().0, status, "{header}");
     }
+    for (user, status) in [("root", 200), ("root\u{a0}", 401)] {
+        let login = post("login", &format!(r#"{{"user":"{user}","password":"r:1"}}"#));
+        assert_eq!(send(address, Some(&client(TRUST)), &login).unwrap().0, status, "{user}");
+    }
     let [wrong, unknown] =
         ["root:not-it", "nobody:not-it"].map(|it| ask(TRUST, "/metrics", &basic(it)).unwrap());
     assert_eq!((wrong.0, wrong.1.lines().last()), (401, unknown.1.lines().last()));
@@ -152,4 +168,55 @@ fn a_renewed_certificate_is_taken_and_a_bad_one_stops_only_a_start() {
     assert!(answers("truststore.location=self-signed.pem"));
     fs::copy(fixture("sec1.pem"), &store).unwrap();
     eventually(|| answers(TRUST), |is_trusted| *is_trusted);
+}
+
+#[test]
+fn the_console_does_not_lend_the_nodes_certificate() {
+    for (setting, status) in [
+        ("ssl.client.auth=required", 403),
+        ("listener.name.ssl.ssl.client.auth=required", 403),
+        ("ssl.client.auth=requested", 200),
+    ] {
+        let (folder, address, quorum) = (Folder::temporary(), free_address(), free_address());
+        let settings = [
+            format!("listeners=SSL://{},CONTROLLER://{quorum}", free_address()),
+            format!("controller.quorum.voters=1@{quorum}"),
+            "listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL".to_owned(),
+            format!("admin.listen={address}"),
+            format!("ssl.keystore.location={}", fixture("bag-attributes.pem")),
+            format!("ssl.truststore.location={}", fixture("ca.pem")),
+            "inter.broker.listener.name=SSL".to_owned(),
+            "node.id=1".to_owned(),
+            "console.records.enable=true".to_owned(),
+            "console.changes.enable=true".to_owned(),
+            setting.to_owned(),
+        ];
+        let _broker = start(&folder, &settings);
+        let page = |path| get(address, None, path, VISITOR).unwrap().1;
+        eventually(|| page("/api/nodes"), |it| it.contains(r#""down_count":0"#));
+        let call = |path| send(address, None, &post(path, r#"{"topic":"orders"}"#)).unwrap().0;
+        assert_eq!(call("create-topic"), status, "{setting}");
+        eventually(|| call("records"), |it| *it == status);
+        assert_eq!(page("/api/node?name=1").contains("log.dirs"), status == 200, "{setting}");
+    }
+}
+
+#[test]
+fn health_checks_are_answered_beside_connections_that_make_no_progress() {
+    let folder = Folder::temporary();
+    let settings = ["admin.login.enable=true", "connection.failed.authentication.delay.ms=20000"];
+    let broker = start(&folder, &settings.map(str::to_owned));
+    let (address, login) = (broker.admin_address(), post("login", "{}"));
+    let delayed = "GET /status HTTP/1.1\r\nauthorization: Bearer wrong\r\n\r\n";
+    for sent in ["", "GET /metr", &login[..login.len() - 1], delayed] {
+        let open = |_| {
+            let mut stream = TcpStream::connect(address).unwrap();
+            stream.write_all(sent.as_bytes()).unwrap();
+            stream
+        };
+        let _held: Vec<_> = (0..80).map(open).collect();
+        for path in ["/health", "/ready", "/in-sync"] {
+            assert_eq!(get(address, None, path, "host: localhost").unwrap().0, 200, "{sent}");
+        }
+    }
 }
