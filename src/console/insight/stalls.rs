@@ -102,8 +102,11 @@ pub fn reasons(
     // Millstream's own tiered topics move like any other.
     let has_kafka =
         status.nodes.iter().any(|it| it.details.as_ref().is_ok_and(|it| it.version.is_none()));
-    let tiered =
-        if topics.is_empty() || !has_kafka { Vec::new() } else { tiered(cluster, &topics)? };
+    // A user without DESCRIBE_CONFIGS still gets the other reasons.
+    let tiered = match topics.is_empty() || !has_kafka {
+        true => Vec::new(),
+        false => tiered(cluster, &topics).unwrap_or_default(),
+    };
     reasons.extend(tiered.iter().map(|topic| Obstacle::tiered_topic(topic)));
     for topic in topics.iter().filter(|topic| !tiered.contains(&topic.name)) {
         let partitions = &to_millstream[&*topic.name];

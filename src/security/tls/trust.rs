@@ -31,7 +31,7 @@ const ISSUER_NAMES_BYTES_MAX: usize = 24 << 10;
 pub(super) struct Trust {
     /// Only authorities: the owner of another trusted certificate must not be able to issue more.
     roots: RootCertStore,
-    /// The whole trust store; empty for the system's bundle.
+    /// The whole trust store, or the certificates of the system's bundle that may not issue others.
     listed: Vec<StoredCertificate>,
     algorithms: WebPkiSupportedAlgorithms,
     pub(super) is_of_system: bool,
@@ -46,8 +46,14 @@ impl Trust {
         let algorithms = provider.signature_verification_algorithms;
         let mut roots = RootCertStore::empty();
         let Some((origin, listed)) = store::trusted(options)? else {
-            roots.add_parsable_certificates(store::system_bundle()?);
-            return Ok(Self { roots, listed: Vec::new(), algorithms, is_of_system: true });
+            let all = store::system_bundle()?.into_iter().filter_map(|der| {
+                let facts = CertificateFacts::parse(&der).ok()?;
+                Some(StoredCertificate { der, facts })
+            });
+            let (issuers, listed): (Vec<_>, Vec<_>) =
+                all.partition(|it| it.facts.is_authority && it.facts.may_issue);
+            roots.add_parsable_certificates(issuers.into_iter().map(|it| it.der));
+            return Ok(Self { roots, listed, algorithms, is_of_system: true });
         };
         for StoredCertificate { der, facts } in listed.iter().filter(|it| it.facts.is_authority) {
             if !facts.may_issue {
@@ -218,7 +224,7 @@ pub(super) struct ClientCheck {
 
 impl ClientCheck {
     pub(super) fn new(trust: Trust, is_required: bool) -> Self {
-        let facts = trust.listed.iter().map(|it| &it.facts);
+        let facts = trust.listed.iter().filter(|_| !trust.is_of_system).map(|it| &it.facts);
         let mut names: Vec<_> = facts
             .map(|it| if it.is_authority { &it.raw_subject } else { &it.raw_issuer })
             .collect();

@@ -103,8 +103,9 @@ impl Evidence {
     fn ask_about_topics(&mut self, cluster: &mut Cluster, topics: &[TopicInfo]) {
         for name in THROTTLED {
             let values = configs::topic_values(cluster, topics, name);
-            let values = self.note("throttles", values).into_iter().flatten();
-            self.throttled_topics.extend(values.filter(|it| !it.1.is_empty()).map(|it| it.0));
+            let Some(values) = self.note("throttles", values) else { break };
+            let throttled = values.into_iter().filter(|it| !it.1.is_empty());
+            self.throttled_topics.extend(throttled.map(|it| it.0));
         }
         if !self.overview.is_available() {
             let reason =

@@ -220,3 +220,27 @@ fn health_checks_are_answered_beside_connections_that_make_no_progress() {
         }
     }
 }
+
+#[test]
+fn only_authorities_in_the_systems_bundle_issue_certificates() {
+    use super::java::{KEY, chain, sides, trusted};
+    for name in ["plain", "root-is-leaf", "root-may-not-sign"] {
+        let (folder, address) = (Folder::temporary(), free_address());
+        let stores = Folder::temporary();
+        stores.write("bundle.pem", trusted(chain(name)));
+        stores.write("node.pem", &[chain("plain"), KEY].concat());
+        let settings = [
+            format!("admin.listen={address}"),
+            "admin.ssl.enable=true".to_owned(),
+            "listener.name.admin.ssl.client.auth=required".to_owned(),
+            format!("ssl.keystore.location={}", stores.path().join("node.pem").display()),
+        ];
+        let mut command = serve(&folder, &settings);
+        command.env("SSL_CERT_FILE", stores.path().join("bundle.pem"));
+        let broker = Broker::launch(&mut command, None).unwrap();
+        let _broker = broker.greeted().unwrap();
+        let client = sides(name, "plain", "TLSv1.3").0;
+        let answer = get(address, Some(&client), "/health", "host: localhost");
+        assert_eq!(answer.is_ok(), name == "plain", "{name}: {answer:?}");
+    }
+}

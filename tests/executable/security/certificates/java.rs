@@ -9,7 +9,7 @@ use millstream::security::tls::{TlsClient, TlsServer};
 use super::{client, has, options, shake};
 
 const CHAINS: &str = include_str!("../../../security/certificates/chains.txt");
-const KEY: &str = include_str!("../../../security/certificates/key.pem");
+pub(super) const KEY: &str = include_str!("../../../security/certificates/key.pem");
 const VERDICTS: &str = include_str!("../../../security/certificates/java.tsv");
 const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 
@@ -27,11 +27,11 @@ const STRICTER_FOR_SERVERS: [(&str, &str); 2] = [
     ("trusted-critical-policy", "without `critical`"),
 ];
 
-fn chain(name: &str) -> &'static str {
+pub(super) fn chain(name: &str) -> &'static str {
     CHAINS.split("# ").find_map(|it| it.strip_prefix(name)?.strip_prefix('\n')).unwrap()
 }
 
-fn trusted(chain: &str) -> &str {
+pub(super) fn trusted(chain: &str) -> &str {
     &chain[chain.rfind("-----BEGIN").unwrap()..]
 }
 
@@ -44,7 +44,7 @@ fn settings(own_chain: &str, trusted: &str, version: &str) -> SecurityOptions {
     settings
 }
 
-fn sides(of_client: &str, of_server: &str, version: &str) -> (TlsClient, TlsServer) {
+pub(super) fn sides(of_client: &str, of_server: &str, version: &str) -> (TlsClient, TlsServer) {
     let (of_client, of_server) = (chain(of_client), chain(of_server));
     (
         TlsClient::load(&settings(of_client, trusted(of_server), version)).unwrap(),
