@@ -200,6 +200,8 @@ fn with_remedy(resource: &Resource, error: ClientError) -> CliError {
                 "{error}; `millstream configs describe --topic {name} --all` shows every setting"
             ));
         }
+        // The node has tried the settings of a listener, and its message has the cause.
+        (_, Resource::Broker(_)) if error.to_string().contains(": listener ") => "",
         (Some(ErrorCode::InvalidRequest), Resource::Broker(_) | Resource::Brokers) => {
             "; read-only settings are changed in the broker's configuration file, with a restart"
         }

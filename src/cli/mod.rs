@@ -46,6 +46,7 @@ mod text;
 pub mod top;
 pub mod topics;
 pub mod transactions;
+mod usage_error;
 pub mod users;
 pub mod verify;
 
@@ -111,7 +112,8 @@ enum Command {
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     CompleteEnv::with_factory(CommandLine::command).var(completions::VARIABLE).complete();
-    let result = match CommandLine::parse().command {
+    let line = CommandLine::try_parse().unwrap_or_else(|it| usage_error::redacted(it).exit());
+    let result = match line.command {
         Command::Serve(args) => serve::run(&args).map_err(CliError::from),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),

@@ -31,18 +31,29 @@ const REJECTED_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) enum Securing {
     Nothing,
-    Login { connector: Arc<Connector>, host: String },
-    Probe { has_tls: bool },
+    /// The altered settings for this connection cannot be loaded. The log has the cause.
+    Closed,
+    Login {
+        connector: Arc<Connector>,
+        host: String,
+    },
+    Probe {
+        has_tls: bool,
+    },
 }
 
 impl Securing {
     pub(super) fn of(target: DialTarget, security: &Security) -> Self {
-        let (connector, host) = match target {
+        let (is_for_controllers, host) = match target {
             DialTarget::Plaintext => return Self::Nothing,
             DialTarget::Probe { has_tls } => return Self::Probe { has_tls },
-            DialTarget::Broker { host } => (security.connector(false), host),
-            DialTarget::Controller { host } => (security.connector(true), host),
+            DialTarget::Broker { host } => (false, host),
+            DialTarget::Controller { host } => (true, host),
         };
+        if security.is_connector_closed(is_for_controllers) {
+            return Self::Closed;
+        }
+        let connector = security.connector(is_for_controllers);
         connector.map_or(Self::Nothing, |connector| Self::Login { connector, host })
     }
 }
@@ -85,6 +96,7 @@ pub(super) fn connect(
     let mut stream = open(address).map_err(|error| failure_of(&error))?;
     let (transport, session_lifetime) = match securing {
         Securing::Nothing => (Transport::Plain, None),
+        Securing::Closed => return Err(CallFailure::NotAdmitted.into()),
         Securing::Probe { has_tls } => {
             let probed = probe(&stream, address, *has_tls);
             return Err(probed

@@ -11,16 +11,18 @@ use super::blocking::perform;
 use super::cached_pages::counting_device_reads;
 use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
 use super::file::{Closer, RuntimeFile};
-use super::pump::{LoginDone, LoginWork};
+use super::pump::{LoginDone, LoginPool, LoginWork};
+use super::security::Security;
 use super::slots::Slots;
 use super::wake::Waker;
 use crate::io::{DiskOp, DiskResult, FileHandle};
 use crate::partitions::{Job, JobResult};
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
+use crate::shard::SecurityTrial;
 use crate::store::Reply;
 use crate::tier::BucketResult;
-use crate::types::TopicPartition;
+use crate::types::{ConnectionId, TopicPartition};
 
 /// Threads per pool, shared by all cores.
 const THREADS: usize = 4;
@@ -35,6 +37,8 @@ pub(super) enum Work {
     Warm { connection: u64, file: FileHandle, position: u64, len: u64 },
     /// A step of a TLS handshake or a SASL login.
     Login(Box<LoginWork>),
+    /// The trial of a change of TLS or SASL.
+    Try { connection: ConnectionId, trial: Box<SecurityTrial>, security: Arc<Security> },
 }
 
 /// The result of work done on another thread.
@@ -45,6 +49,7 @@ pub(super) enum Done {
     Warm { connection: u64, device_bytes: u64 },
     Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
     Login { connection: u64, done: LoginDone },
+    Tried { connection: ConnectionId, problem: Option<Box<str>> },
     Resolved(Arc<NameLookup>),
     Bucket { token: u64, result: Box<BucketResult> },
     Figures { reply: Reply, document: Option<Arc<str>> },
@@ -148,6 +153,9 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 Some((connection, done)) => Done::Login { connection, done },
                 None => continue,
             },
+            Work::Try { connection, trial, security } => {
+                Done::Tried { connection, problem: security.try_change(&trial) }
+            }
             Work::Warm { connection, file, position, len } => {
                 let bring =
                     || RuntimeFile::cached(&file).bring(RuntimeFile::of(&file), position, len);
@@ -180,6 +188,10 @@ impl Door {
                 let pools = self.workers.logins.as_ref().expect("a listener has logins");
                 &pools[work.pool() as usize]
             }
+            Work::Try { .. } => match &self.workers.logins {
+                Some(pools) => &pools[LoginPool::Blocking as usize],
+                None => &self.workers.jobs,
+            },
             Work::Disk { .. } | Work::Warm { .. } => &self.workers.disk,
         };
         let order = (work, self.results.clone(), self.waker.clone());

@@ -37,15 +37,22 @@ fn entrypoint(variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
 
 /// Like `entrypoint`, with `directory` as both the mounted configuration and the data volume.
 fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
+    let (said, place) = (text(run_entrypoint(directory, variables, arguments)), directory.to_str());
+    said.lines().map(|line| line.replace(place.unwrap(), "/var/lib/millstream")).collect()
+}
+
+/// The file `environment` in `directory` records the broker's variables.
+fn run_entrypoint(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Output {
     let (place, data) = (directory.to_str().unwrap(), "/var/lib/millstream");
     let script = fs::read_to_string("packaging/entrypoint").unwrap();
     let script = script.replace("/mnt/shared/config", place).replace(data, place);
+    let script = script.replace("/etc/kafka/secrets", place);
     // The file `mounted` simulates Bitnami's volume; the file `cluster-id` records CLUSTER_ID.
     let script = format!(
         "mountpoint() {{ [ -e {place}/mounted ]; }}\n{}",
         script.replace(
             "\nexec ",
-            &format!("\necho \"${{CLUSTER_ID:-}}\" > {place}/cluster-id\nexec ")
+            &format!("\necho \"${{CLUSTER_ID:-}}\" > {place}/cluster-id\nenv > {place}/environment\nexec ")
         )
     );
     // `install` writes the program. If this process did, a child that another test forks meanwhile
@@ -57,7 +64,7 @@ fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str
     let mut command = Command::new("bash");
     command.args(["-c", &script, "entrypoint"]);
     command.args(arguments).env_clear().env("PATH", path).envs(variables.iter().copied());
-    text(command.output().unwrap()).lines().map(|line| line.replace(place, data)).collect()
+    command.output().unwrap()
 }
 
 #[test]
@@ -142,6 +149,77 @@ fn a_container_takes_the_variables_of_bitnamis_image() {
         (overrides(&[("KAFKA_CFG_LOG_DIRS", "/a")]), cluster_id()),
         (taken.into(), "\n".into())
     );
+}
+
+#[test]
+fn a_container_never_replaces_security_by_its_defaults() {
+    let folder = Folder::on_disk();
+    folder.write("meta.properties", "node.id=1\n");
+    let map = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP";
+    for (variable, starts) in [
+        (("KAFKA_CFG_LISTENERS", "SASL_PLAINTEXT://:9092"), false),
+        (("KAFKA_CFG_AUTHORIZER_CLASS_NAME", "StandardAuthorizer"), false),
+        ((map, "OUTER_SSL:SSL"), false),
+        ((map, "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL"), true),
+    ] {
+        for misfit in [("KAFKA_CFG_NODE_ID", "0"), ("KAFKA_CFG_PROCESS_ROLES", "broker")] {
+            let output = run_entrypoint(folder.path(), &[variable, misfit], &[]);
+            assert_eq!(output.status.success(), starts, "{variable:?}: {output:?}");
+        }
+    }
+    folder.write("own", "listeners=SSL://:9092\nauthorizer.class.name = StandardAuthorizer\n");
+    let own = folder.path().join("own");
+    let said = |variables| {
+        entrypoint_in(folder.path(), variables, &["--config", own.to_str().unwrap()]).join(" ")
+    };
+    assert!(!said(&[]).contains("PLAINTEXT") && said(&[]).contains("admin.login.enable=true"));
+    assert!(said(&[("KAFKA_ADMIN_LOGIN_ENABLE", "false")]).contains("admin.login.enable=false"));
+}
+
+#[test]
+fn a_container_requires_client_certificates_as_bitnamis_image_does() {
+    let tls = ("KAFKA_CFG_LISTENERS", "SSL://:9092");
+    let named = ("KAFKA_CFG_LISTENERS", "A://:9092,B://:9094");
+    let map = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP";
+    for (variables, expected) in [
+        (&[tls][..], "ssl.client.auth=required"),
+        (&[named, (map, "A:PLAINTEXT, B:SSL")], "ssl.client.auth=required"),
+        (&[named, (map, "A:PLAINTEXT,B:SASL_SSL,SSL:SSL")], ""),
+        (&[tls, ("KAFKA_TLS_CLIENT_AUTH", "none")], "ssl.client.auth=none"),
+        (
+            &[("KAFKA_TLS_A_B_CLIENT_AUTH", "required")],
+            "listener.name.a_b.ssl.client.auth=required",
+        ),
+        (&[("KAFKA_LISTENERS", "SSL://:9092")], ""),
+    ] {
+        let mut said = entrypoint(variables, &[]);
+        said.retain(|it| it.contains("client.auth"));
+        assert_eq!(said.join(" "), expected, "{variables:?}");
+    }
+}
+
+#[test]
+fn a_container_passes_secrets_in_the_environment() {
+    let folder = Folder::on_disk();
+    folder.write("credentials", "S3cret\n");
+    let variables = [
+        ("KAFKA_SSL_KEYSTORE_FILENAME", "node.p12"),
+        ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "credentials"),
+        ("KAFKA_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL", "https://a:S3cret@localhost/"),
+    ];
+    let said = entrypoint_in(folder.path(), &variables, &[]);
+    assert!(!said.concat().contains("S3cret"), "{said:?}");
+    let store = folder.path().join("node.p12").display().to_string();
+    for (name, value) in [("ssl.keystore.password=", "S3cret"), ("ssl.keystore.location=", &store)]
+    {
+        let variable = said.iter().find_map(|it| it.strip_prefix(name)).unwrap();
+        assert!(folder.read("environment").contains(&format!("{variable}={value}\n")), "{name}");
+    }
+    let secrets = millstream::config::broker_settings().filter(|it| it.is_sensitive());
+    let names = secrets.map(|it| format!("KAFKA_{}", it.name.to_uppercase().replace('.', "_")));
+    let names = Vec::from_iter(names);
+    let said = entrypoint(&Vec::from_iter(names.iter().map(|it| (it.as_str(), "S3cret"))), &[]);
+    assert!(!said.concat().contains("S3cret"), "{said:?}");
 }
 
 #[test]

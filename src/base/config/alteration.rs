@@ -4,7 +4,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use super::definition::{Definition, INT_MAX, Kind, Update};
+use super::definition::{Definition, Effect, INT_MAX, Kind, Update};
 use super::definitions;
 
 /// Per-address connection limits, as a list of `address:number`.
@@ -25,6 +25,14 @@ pub enum Operation {
     Subtract,
 }
 
+impl Operation {
+    /// Decodes Kafka's `AlterConfigOp.OpType`.
+    pub fn from_code(code: i8) -> Option<Self> {
+        let all = [Self::Set, Self::Delete, Self::Append, Self::Subtract];
+        all.get(usize::try_from(code).ok()?).copied()
+    }
+}
+
 /// The reason why a broker setting cannot be altered at runtime.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unalterable {
@@ -38,6 +46,11 @@ pub enum Unalterable {
     OtherThanKafka(String),
     /// The setting is a connection limit that would have no effect. Holds its name and the reason.
     NoLimit(String),
+    /// The setting is not secret, and has the variable of a config provider. A client could read
+    /// the node's files and environment from the resolved value.
+    Variable(String),
+    /// The name of this secret setting runs into its value, which would be stored and shown as a name.
+    Joined(String),
 }
 
 impl core::fmt::Display for Unalterable {
@@ -58,6 +71,12 @@ impl core::fmt::Display for Unalterable {
                 write!(f, "{name} takes a restart here, other than in Kafka")
             }
             Self::NoLimit(problem) => f.write_str(problem),
+            Self::Joined(name) => write!(f, "{name}: expected = between the name and the value"),
+            Self::Variable(name) => write!(
+                f,
+                "{name}: an alteration can use the variable of a config provider only for a \
+                 password or a key: give the value itself"
+            ),
         }
     }
 }
@@ -73,6 +92,11 @@ pub fn check_alterable(
     for_all: bool,
 ) -> Result<(), Unalterable> {
     for (name, text) in settings {
+        if let Some((start, _)) = name.split_once([':', ' '])
+            && definitions::broker_setting(start).is_some_and(Definition::is_sensitive)
+        {
+            return Err(Unalterable::Joined(start.to_owned()));
+        }
         let of_listener = name.starts_with("listener.name.");
         let update = definitions::broker_setting(name).map(|definition| definition.update);
         let is_own = of_listener || update == Some(Update::PerBroker);
@@ -95,6 +119,10 @@ pub fn check_alterable(
                 | "config.providers"
         ) {
             return Err(Unalterable::OtherThanKafka(name.clone()));
+        }
+        let is_shown = |it: &Definition| !it.is_sensitive() && it.effect == Effect::Effective;
+        if text.contains("${") && definitions::broker_setting(name).is_some_and(is_shown) {
+            return Err(Unalterable::Variable(name.clone()));
         }
         if let Some(problem) = limit_problem(name, text) {
             return Err(Unalterable::NoLimit(format!("{name}: {problem}")));

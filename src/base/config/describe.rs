@@ -9,6 +9,7 @@ use super::definition::{Definition, Effect, Kind, Update};
 use super::definitions;
 use super::group;
 use super::layers::Layers;
+use super::secrecy::{embedded_secret, is_name};
 use super::topic;
 use super::value::Value;
 
@@ -81,7 +82,8 @@ pub fn describe_broker(settings: &BrokerSettings, wanted: impl Fn(&str) -> bool)
     let layers = settings.layers();
     let mut names = BTreeSet::new();
     names.extend(definitions::broker_settings().filter(|row| !row.internal).map(|row| row.name));
-    names.extend(layers.effective().map(|(name, _)| name));
+    let is_listed = |name: &&str| layers.fixed(name).is_none_or(|value| is_name(name, value));
+    names.extend(layers.effective().map(|(name, _)| name).filter(is_listed));
     let settings =
         names.into_iter().filter(|name| wanted(name)).map(|name| of_broker(layers, name));
     settings.chain(wanted(VERSION).then(version)).collect()
@@ -210,7 +212,7 @@ fn known(definition: &Definition, value: Option<String>, synonyms: Vec<Synonym>)
 /// unknown settings as sensitive, because they may hold secrets.
 fn of_broker(layers: &Layers, name: &str) -> Described {
     let synonyms = of_layers(layers, name);
-    match definitions::broker_setting(name) {
+    let mut described = match definitions::broker_setting(name) {
         Some(definition) if definition.name == name => {
             let value = layers.text(definition).map(|text| canonical(definition, text));
             known(definition, value, synonyms)
@@ -230,7 +232,9 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
             synonyms,
             documentation: None,
         },
-    }
+    };
+    described.sensitive |= described.value.take_if(|it| embedded_secret(it).is_some()).is_some();
+    described
 }
 
 /// Lists the values of the broker setting `name` and of its synonyms from every source, in order of
@@ -243,7 +247,7 @@ fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
         for name in &names {
             let Some(value) = text(name) else { continue };
             let shown = definitions::broker_setting(name).is_some_and(|row| !row.is_sensitive());
-            let value = shown.then_some(value);
+            let value = Some(value).filter(|it| shown && embedded_secret(it).is_none());
             synonyms.push(Synonym { name: (*name).to_owned(), value, source });
         }
     };

@@ -3,8 +3,8 @@
 use core::fmt;
 use std::sync::Arc;
 
-use super::providers::Provided;
-use super::typing;
+use super::providers::{Provided, without};
+use super::{secrecy, typing};
 
 /// Maximum length of a setting's name or value in a message; longer text is truncated.
 const SHOWN_CHARACTERS_MAX: usize = 80;
@@ -62,8 +62,14 @@ pub struct SettingError {
 }
 
 impl SettingError {
+    /// Leaves out a value that contains a secret, also where `problem` repeats the secret.
     pub(super) fn new(place: Place, name: &str, value: Option<&str>, problem: String) -> Self {
-        let value = value.map(str::to_owned);
+        let secret = value.and_then(secrecy::embedded_secret);
+        let problem = match secret {
+            Some(secret) => without(&problem, secret.trim()),
+            None => problem,
+        };
+        let value = value.filter(|_| secret.is_none()).map(str::to_owned);
         Self { place, name: name.to_owned(), value, problem }
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::definition::Definition;
 use super::definitions;
-use super::error::Place;
-use super::providers::Provided;
+use super::error::{Place, SettingError};
+use super::providers::{Provided, Providers, Surroundings};
 use super::reader::Found;
 
 /// An unparsed value and its origin.
@@ -29,6 +29,8 @@ pub(super) struct Layers {
     /// Records which values in `fixed` came from config providers, so that messages can redact
     /// them.
     provided: Provided,
+    /// The names of stored alterations that are invalid here, and so are in no layer.
+    pub(super) skipped: Vec<String>,
     /// Replaces `share.record.lock.duration.ms` of every group.
     pub(super) record_lock: Option<core::time::Duration>,
 }
@@ -60,7 +62,20 @@ impl Layers {
             effective.insert(name.clone(), given);
         }
         let (for_all, for_this) = (for_all.clone(), for_this.clone());
-        Self { for_all, for_this, effective, ..self.clone() }
+        Self { for_all, for_this, effective, skipped: Vec::new(), ..self.clone() }
+    }
+
+    /// The config providers. An alteration can neither add one nor widen its allowlist.
+    pub(super) fn providers<'a>(
+        &self,
+        surroundings: &'a dyn Surroundings,
+    ) -> Result<Providers<'a>, SettingError> {
+        Providers::new(&self.fixed, surroundings)
+    }
+
+    /// Replaces the effective value of an altered setting.
+    pub(super) fn substitute(&mut self, name: &str, text: String) {
+        self.effective.insert(name.to_owned(), Given { text, place: Place::Request });
     }
 
     /// Returns a copy with a different default for `name`.

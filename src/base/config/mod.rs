@@ -20,6 +20,7 @@ mod properties;
 mod providers;
 mod quota;
 mod reader;
+mod secrecy;
 mod security_options;
 mod topic;
 mod topic_tiering;
@@ -34,7 +35,7 @@ pub use broker::{
     NetworkSettings, OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
     ReplicationSettings, Resolved, S3Settings, SecuritySettings, ShareCoordinatorSettings,
     ShareGroups, Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM, TieringSettings,
-    TokenSettings, TopicCreation, TransactionSettings, Validation,
+    TokenSettings, TopicCreation, TransactionSettings, UnreadSetting, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
@@ -59,6 +60,7 @@ pub use objective::{LatencyObjective, OBJECTIVES};
 pub use properties::{Properties, PropertiesError, Property};
 pub use providers::{Surroundings, provided_values};
 pub use quota::{check_quota, quota};
+pub use secrecy::{embedded_secret, shown_argument};
 pub use security_options::{Secret, SecurityOptions};
 pub use topic::{
     CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,

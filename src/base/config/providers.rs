@@ -18,6 +18,8 @@ use crate::types::CollectTree as _;
 
 const PROVIDERS: &str = "config.providers";
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
+const MALFORMED: &str = "the value contains ${ without the variable of a config provider: write \
+    ${env:NAME} or ${file:/path:key}, also for a password that contains ${";
 
 /// Gives config providers access to environment variables and files. The caller implements this
 /// trait, because this module performs no I/O.
@@ -83,20 +85,35 @@ impl<'a> Providers<'a> {
     ///
     /// # Errors
     ///
-    /// Returns a message for the first variable that cannot be resolved.
-    pub(super) fn replace(&self, text: &str) -> Result<Replaced, String> {
+    /// Returns a message for the first variable that cannot be resolved. If `is_secret`, the message
+    /// quotes only a well-formed variable, since a password may contain `${`.
+    pub(super) fn replace(&self, text: &str, is_secret: bool) -> Result<Replaced, String> {
         let mut replaced = Replaced { text: String::new(), values: Vec::new() };
         let mut rest = text;
         while let Some(start) = rest.find("${") {
             let (before, variable) = rest.split_at(start);
             let end = variable.find('}').ok_or("the variable has no end: expected }")?;
-            let value = self.value(&variable[2..end])?;
+            let inner = &variable[2..end];
+            let value = match self.value(inner) {
+                Err(_) if is_secret && !self.is_well_formed(inner) => Err(MALFORMED.to_owned()),
+                value => value,
+            }?;
             replaced.text.extend([before, &value]);
             replaced.values.push(value);
             rest = &variable[end + 1..];
         }
         replaced.text.push_str(rest);
         Ok(replaced)
+    }
+
+    fn is_well_formed(&self, variable: &str) -> bool {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._-:".contains(it);
+        let is_known =
+            |name| self.by_name.contains_key(name) || ["env", "file", "dir"].contains(&name);
+        // In a shell, a default value follows `:-`.
+        variable.chars().all(is_plain)
+            && !variable.contains(":-")
+            && Variable::parse(variable).is_some_and(|it| is_known(it.provider))
     }
 
     fn value(&self, variable: &str) -> Result<String, String> {
@@ -248,6 +265,11 @@ impl Provided {
         self.values.extend(values);
     }
 
+    /// The names and the original texts of the settings that have variables.
+    pub(super) fn written(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.written.iter()
+    }
+
     /// Redacts provider values from an error.
     pub(super) fn hide(&self, error: SettingError) -> SettingError {
         let written = self.written.get(&error.name);
@@ -279,7 +301,7 @@ impl fmt::Debug for Provided {
 
 /// Replaces each occurrence of `part` in `text` with `...`, unless it is inside a longer word. A
 /// purely numeric `part` is not replaced, because messages use numbers to state limits.
-fn without(text: &str, part: &str) -> String {
+pub(super) fn without(text: &str, part: &str) -> String {
     if part.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.to_owned();
     }
@@ -329,7 +351,7 @@ pub fn provided_values(
     let value = |it: &Property| match providers.by_name.is_empty() {
         true => Ok(it.value.clone()),
         false => providers
-            .replace(&it.value)
+            .replace(&it.value, true)
             .map(|it| it.text)
             .map_err(|problem| format!("{}: {}: {problem}", file.place(it.line), it.name)),
     };

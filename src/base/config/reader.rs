@@ -51,8 +51,7 @@ impl<'a> Reader<'a> {
         let (definition, found) = self.found(name);
         match found {
             Some(Found { name, text, place }) => {
-                let has_login = text.split_once("://").is_some_and(|(_, rest)| rest.contains('@'));
-                let shown = (!definition.is_sensitive() && !has_login).then_some(text.as_str());
+                let shown = (!definition.is_sensitive()).then_some(text.as_str());
                 SettingError::new(place, name, shown, problem)
             }
             None => SettingError::new(Place::Default, name, None, problem),

@@ -60,6 +60,11 @@ impl SecurityOptions {
         self.get(name).unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty())
     }
 
+    /// The names under which the values were written.
+    pub fn origins(&self) -> impl Iterator<Item = &str> {
+        self.values.values().map(|(_, written)| written.as_str())
+    }
+
     /// The name to use for a setting in a message.
     pub fn written<'a>(&'a self, name: &'a str) -> &'a str {
         self.values.get(name).map_or(name, |(_, written)| written)

@@ -9,6 +9,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use super::SHARED_BUFFER_BYTES;
+use super::trials::TrialState;
 use super::unsent::Unsent;
 use crate::balance::Affinity;
 use crate::connection::{Inbox, LENGTH_BYTES, Outbox, Permits, Pipeline};
@@ -58,7 +59,7 @@ pub(super) struct Paused {
     pub(super) backlog: bool,
     /// The connection moves to another shard once all responses are sent.
     pub(super) transfer: bool,
-    /// A SASL token is being checked, or the login has failed.
+    /// The driver is checking a SASL token or a change of the logins, or the login has failed.
     pub(super) login: bool,
 }
 
@@ -83,6 +84,7 @@ pub(super) struct Connection {
     /// The kind of data access of the next request, while that request waits for `pending_writes`.
     next: Access,
     pub(super) paused: Paused,
+    pub(super) trial: TrialState,
     /// When the next request first found no room in the store.
     pub(super) without_room_since: Option<Instant>,
     /// The driver has stopped reading and needs an `Effect::Resume`.
@@ -230,6 +232,7 @@ impl Connections {
             pending_writes: PendingWrites::default(),
             next: Access::Neither,
             paused: Paused::default(),
+            trial: TrialState::Untried,
             without_room_since: None,
             asleep: false,
             closing: false,

@@ -15,6 +15,7 @@ use crate::types::{ConnectionId, ShardId, Timestamp};
 use super::balancing::{BalanceMessage, TransferredConnection};
 use super::logins::LoginCheck;
 use super::message::Message;
+use super::trials::SecurityTrial;
 
 /// An action for the driver, the event loop that performs the shard's I/O. The driver executes
 /// effects in order, but may execute sends earlier.
@@ -24,6 +25,8 @@ pub enum Effect {
     Connect { connection: ConnectionId, address: SocketAddr, target: Box<DialTarget> },
     /// Check a client's SASL token off the core.
     CheckLogin(Box<LoginCheck>),
+    /// Try a client's change of TLS or SASL off the core.
+    Try { connection: ConnectionId, trial: Box<SecurityTrial> },
     /// Write events to the audit log.
     Audit(Box<AuditBatch>),
     /// Resolve a host name. Every shard gets the result, as

@@ -8,6 +8,7 @@ use super::{Message, Shard, directories, moves};
 use crate::metadata::{Image, Topic, resource_type};
 use crate::node::directory_name;
 use crate::partition::Partition;
+use crate::protocol::ApiKey;
 use crate::quota::Limits;
 use crate::trace::Event;
 use crate::types::{Now, PartitionIndex, ShardId, TopicPartition, Uuid};
@@ -113,6 +114,13 @@ impl Shard {
         let network = &self.parts.settings.network;
         self.admission.configure(network, &mut self.connections, &mut self.effects);
         true
+    }
+
+    /// The image with this node's alterations while [`Shard::settings`] may lack them: before a
+    /// cluster node serves, and always on a controller without the broker role.
+    pub fn image_with_alterations(&self) -> Option<&Arc<Image>> {
+        let is_current = self.parts.settings.cluster.as_ref()?.is_broker && self.parts.serving;
+        self.node.as_ref().filter(|_| !is_current)?.authorizing_image(ApiKey::Vote)
     }
 
     fn drop_topic(&mut self, now: Now, topic: Uuid) {

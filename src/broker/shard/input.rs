@@ -113,6 +113,11 @@ pub enum Input {
         reply: Reply,
         document: Option<Arc<str>>,
     },
+    /// The answer to [`Effect::Try`](super::Effect::Try), with the reason if the change is refused.
+    Tried {
+        connection: ConnectionId,
+        problem: Option<Box<str>>,
+    },
     /// Look up the timestamp of the first record at or after each of these offsets.
     LookUp(Vec<(TopicPartition, Offset)>),
     Replication(TopicPartition, ReplicationInput),

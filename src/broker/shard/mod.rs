@@ -34,6 +34,7 @@ mod throttle;
 mod tiering;
 mod timestamps;
 mod timing;
+mod trials;
 mod turns;
 mod unsent;
 
@@ -93,6 +94,7 @@ pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
     Report, ReportScope, SharePartitionReport, ShareReport, Stage, TierReport, UnstablePartition,
 };
+pub use self::trials::SecurityTrial;
 
 /// Batches in flight to other cores may use 1/4 of the request memory.
 const LENT_SHARE: usize = 4;
@@ -296,6 +298,10 @@ impl Shard {
                 self.deliver(now, reply, Answer::Figures(document))
             }
             Input::Bucket { token, result } => self.bucket_answered(now, token, *result),
+            Input::Tried { connection, problem } => {
+                trials::conclude(&mut self.connections, connection, problem);
+                self.resume(now, connection);
+            }
             Input::LookUp(records) => self.lookups.push(records),
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),

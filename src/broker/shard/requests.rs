@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::backlog::Work;
 use super::logins::LoginHost;
 use super::refusals::Disconnect;
+use super::trials::{self, TrialHost, TrialStep};
 use super::{Effect, Message, Shard};
 use crate::balance::Affinity;
 use crate::connection::{
@@ -298,6 +299,18 @@ impl Shard {
             Ok(()) => self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false),
             Err(refusal) => Err(refusal),
         };
+        if trials::applies_to(asked.api) && admitted.is_ok() {
+            let (parts, effects) = (&mut self.parts, &mut self.effects);
+            let host = TrialHost { now, connection, parts, effects, node: self.node.as_deref() };
+            match host.review(open, &asked, body) {
+                TrialStep::Proceed => {}
+                TrialStep::Wait => return Flow::Again,
+                TrialStep::Refused(turn) => {
+                    self.respond(now, (connection, turn), asked.api, None);
+                    return Flow::Next;
+                }
+            }
+        }
         let Ok(Route::Local(handler)) = admitted else {
             return self.divert(now, connection, &asked, (frame, body), admitted);
         };

@@ -14,7 +14,7 @@ use super::files::complete_profile;
 use super::layer::{Layer, is_used};
 use super::{MECHANISM, PASSWORD, TOKEN, USER};
 use crate::cli::{CliError, password};
-use crate::config::{SASL_MECHANISMS, Secret};
+use crate::config::{SASL_MECHANISMS, Secret, shown_argument};
 
 /// How to secure the connections.
 #[derive(Clone, Debug, Default, Args)]
@@ -154,7 +154,10 @@ impl ClientOptions {
         layer.has_tls = self.asks_for_tls().then_some(true);
         layer.has_sasl = [USER, TOKEN, MECHANISM].iter().any(|it| layer.has(it)).then_some(true);
         for (name, value) in &self.command_property {
-            if !is_used(name) {
+            // After a colon or a blank, the name has run into a value that contains `=`.
+            let is_joined = name.contains([':', ' ']);
+            if is_joined || !is_used(name) {
+                let name = if is_joined { shown_argument(name) } else { name.clone() };
                 return Err(CliError::Message(format!(
                     "-X {name}: expected bootstrap.servers, security.protocol, or a name that starts \
                      with ssl. or sasl."

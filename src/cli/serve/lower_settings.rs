@@ -37,6 +37,7 @@ impl LowerSettings {
         let given = directories(&[]);
         for setting in &args.default {
             let Some((name, value)) = setting.split_once('=') else {
+                let setting = crate::config::shown_argument(setting);
                 return Err(ServeError::Request(format!(
                     "--default {setting}: expected NAME=VALUE"
                 )));

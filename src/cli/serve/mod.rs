@@ -1,6 +1,7 @@
 //! `millstream serve`.
 
 mod data;
+mod environment;
 mod failure;
 mod greeting;
 mod leaders;
@@ -41,7 +42,7 @@ use crate::web::Console;
 ///
 /// Without any option this is a standalone broker: it listens on 127.0.0.1:9092 and
 /// keeps its data in ./millstream-data.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
   millstream serve
@@ -56,6 +57,10 @@ pub struct ServeArgs {
     /// A setting that wins over the file, with units such as 7d or 1MiB; may be given several times
     #[arg(long, short, value_name = "NAME=VALUE")]
     set: Vec<String>,
+    /// A setting whose value is in this environment variable, which keeps a password off the command
+    /// line. It wins over the file, and --set wins over it; may be given several times
+    #[arg(long, value_name = "NAME=VARIABLE")]
+    set_env: Vec<String>,
     /// A setting that the file and --set win over; may be given several times. A default log.dirs
     /// stays in use once it has a broker's data, unless the command line names another
     #[arg(long, value_name = "NAME=VALUE")]
@@ -111,6 +116,7 @@ impl ServeArgs {
 /// Fails if the broker cannot start or stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let begun = Instant::now();
+    let args = &environment::with_variables(args)?;
     // Register first, so that a signal during startup is queued and handled later.
     let signals = Signals::register().map_err(ServeError::Signals)?;
     if args.stop_with_parent {

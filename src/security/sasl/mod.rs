@@ -78,6 +78,7 @@ pub struct SaslServer {
     pub warnings: Vec<String>,
     mechanisms: Vec<(&'static str, Box<dyn ServerMechanism>)>,
     plain_users: Option<PlainUsers>,
+    scram: Vec<ScramServer>,
 }
 
 impl SaslServer {
@@ -92,7 +93,11 @@ impl SaslServer {
             let jaas = JaasContext::load(&options, name)?;
             let warnings = &mut server.warnings;
             let mechanism: Box<dyn ServerMechanism> = match (ScramHash::of_mechanism(name), name) {
-                (Some(hash), _) => Box::new(scram_server(settings, listener, hash, &jaas)),
+                (Some(hash), _) => {
+                    let scram = scram_server(settings, listener, hash, &jaas);
+                    server.scram.push(scram.clone());
+                    Box::new(scram)
+                }
                 (None, OAUTHBEARER) => Box::new(TokenValidator::load(&options, &jaas, warnings)?),
                 (None, GSSAPI) => Box::new(KerberosServer::load(&options, &jaas)?),
                 (None, _) => {
@@ -107,6 +112,17 @@ impl SaslServer {
     /// Begins a login; `None` if the mechanism is not enabled.
     pub fn begin(&self, mechanism: &str) -> Option<Box<dyn ServerExchange>> {
         self.mechanisms.iter().find(|(name, _)| *name == mechanism).map(|(_, it)| it.begin())
+    }
+
+    /// Whether the node's JAAS entry has a password that is valid while `user` has no stored
+    /// credential for the SCRAM mechanism with this code.
+    pub fn is_own_account(&self, mechanism: i8, user: &str) -> bool {
+        self.scram.iter().any(|it| it.is_own_account(mechanism, user))
+    }
+
+    /// Call when the stored credentials change. A JAAS password that they replace stays invalid.
+    pub fn note_credentials(&self, credentials: &dyn Credentials) {
+        self.scram.iter().for_each(|it| it.note_credentials(credentials));
     }
 
     /// Checks a password by PLAIN's users and the SCRAM credentials, for the admin port. It blocks

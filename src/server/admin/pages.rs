@@ -53,6 +53,10 @@ pub(super) async fn answer(
             let healthy = |_| words(StatusCode::OK, "healthy");
             ask(move || observer.stage(PATIENCE)).await.map(healthy)
         }
+        "/ready" | "/in-sync" if observer.security.has_closed() => {
+            let problem = "altered TLS or SASL settings cannot be loaded: see the log";
+            return words(StatusCode::SERVICE_UNAVAILABLE, problem);
+        }
         "/ready" => ask(move || observer.stage(PATIENCE)).await.map(readiness),
         "/in-sync" if has_details => ask(move || in_sync(&observer, true)).await,
         "/in-sync" => ask(move || in_sync_for_strangers(&observer)).await,

@@ -18,7 +18,7 @@ use millstream_bucket::Bucket;
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
 use self::securing::Published;
-pub(super) use self::securing::{Handshake, LoginDone, LoginWork};
+pub(super) use self::securing::{Handshake, LoginDone, LoginPool, LoginWork};
 pub(super) use self::sending::SendLimits;
 use self::sending::Sending;
 use super::blocking::for_ring;
@@ -163,7 +163,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         turns: Histogram::default(),
         was_long: false,
         log,
-        published: None,
+        published: Published::default(),
         lookups: VecDeque::new(),
     };
     pump.ring.watch_readable(TOKEN_WAKER, pump.core.waker.descriptor());
@@ -398,6 +398,7 @@ impl Pump {
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
             Done::Bucket { token, result } => Input::Bucket { token, result },
+            Done::Tried { connection, problem } => Input::Tried { connection, problem },
             Done::Resolved(lookup) => Input::Resolved(lookup),
             Done::Figures { reply, document } => Input::Figures { reply, document },
         };
@@ -430,6 +431,7 @@ impl Pump {
     }
 
     fn listen(&mut self, is_for_controller: bool) {
+        self.apply_security(is_for_controller);
         self.listening = true;
         for (token, listener) in (TOKEN_FIRST_LISTENER..).zip(&mut self.core.listeners) {
             if listener.is_for_controller == is_for_controller {
@@ -500,6 +502,10 @@ impl Pump {
                 Err(rustix::io::Errno::CONNABORTED | rustix::io::Errno::INTR) => continue,
                 Err(error) => return self.accept_later(now, error),
             };
+            if self.core.security.is_closed(&self.core.listeners[index].listener) {
+                self.core.slots.give_back();
+                continue;
+            }
             // Disable Nagle's algorithm, which would delay a small response until the last one is
             // ACKed.
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
@@ -642,11 +648,11 @@ impl Pump {
                 self.core.door.connect(connection.get(), address, securing, &self.core.slots)
             }
             Effect::CheckLogin(check) => self.check_login(check),
+            Effect::Try { connection, trial } => self.order_trial(connection, trial),
             Effect::Audit(batch) => self.core.security.audit.write(now.timestamp, *batch),
             Effect::Resolve(host) => self.core.door.resolve(host),
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
-                self.core.security.apply(self.core.shard.settings());
                 self.listen(false);
                 // The receiver is gone only if the process is exiting.
                 let _ = self.core.serving.send(());

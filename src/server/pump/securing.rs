@@ -1,5 +1,6 @@
 //! Gives TLS handshakes and SASL tokens to the login threads, and their results to the shard.
 
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, Weak};
 
@@ -9,9 +10,9 @@ use millstream_security::tls::{self, TlsServer};
 
 use super::Pump;
 use crate::config::BrokerSettings;
-use crate::metadata::Image;
+use crate::metadata::{Image, resource_type};
 use crate::security::LoginCredentials;
-use crate::shard::{Input, LoginCheck};
+use crate::shard::{Input, LoginCheck, SecurityTrial};
 use crate::socket::{Socket, Transport};
 use crate::tls_stream::{HandshakeState, TlsStream};
 use crate::types::{ClientFault, ConnectionId, LoginStep, Now, Principal, ShardId};
@@ -107,7 +108,17 @@ impl Handshake {
 }
 
 /// The metadata that the first core has last given to [`Security`](crate::security::Security).
-pub(super) type Published = Option<(Weak<BrokerSettings>, Option<Weak<Image>>)>;
+#[derive(Debug, Default)]
+pub(super) struct Published {
+    settings: Weak<BrokerSettings>,
+    /// The images with the ACLs and with the alterations.
+    images: [Option<Weak<Image>>; 2],
+    /// The last settings that were built from an image, since most images alter none.
+    altered: Option<(Alterations, Arc<BrokerSettings>)>,
+}
+
+/// The altered settings of all brokers, and of this node.
+type Alterations = [Arc<BTreeMap<String, String>>; 2];
 
 impl Pump {
     /// The transport of a connection that `listener` has accepted.
@@ -134,7 +145,8 @@ impl Pump {
         let token = check.connection.get();
         let Some(socket) = self.sockets.get_mut(&token) else { return };
         let begin = || self.core.security.sasl(&check.listener)?.begin(check.mechanism);
-        match socket.exchange.take().filter(|_| !check.is_first).or_else(begin) {
+        let exchange = socket.exchange.take().filter(|_| !check.is_first).or_else(begin);
+        match exchange.filter(|_| !self.core.security.is_closed(&check.listener)) {
             Some(exchange) => {
                 self.core.door.order(work(token, socket, LoginTask::Sasl(exchange, check)))
             }
@@ -205,22 +217,59 @@ impl Pump {
         }
     }
 
+    pub(super) fn order_trial(&self, connection: ConnectionId, trial: Box<SecurityTrial>) {
+        let security = Arc::clone(&self.core.security);
+        self.core.door.order(Work::Try { connection, trial, security });
+    }
+
+    /// The settings with the newest alterations that this core knows.
+    fn altered_settings(&mut self) -> Arc<BrokerSettings> {
+        let (shard, known) = (&self.core.shard, &mut self.published.altered);
+        let settings = shard.settings();
+        let Some(image) = shard.image_with_alterations() else { return Arc::clone(settings) };
+        let of = |name: &str| image.settings(resource_type::BROKER, name).cloned();
+        let stored = [of(""), of(&settings.node_id.to_string())].map(Option::unwrap_or_default);
+        known.take_if(|(alterations, _)| *alterations != stored);
+        let (_, altered) = known.get_or_insert_with(|| {
+            let altered = settings.altered_fitting(&stored[0], &stored[1]);
+            (stored, Arc::new(altered))
+        });
+        Arc::clone(altered)
+    }
+
+    /// Loads the stored alterations before this core opens listeners.
+    pub(super) fn apply_security(&mut self, is_for_controller: bool) {
+        let (settings, is_first) =
+            (self.altered_settings(), self.core.shard.id() == ShardId::FIRST);
+        // Without the broker role, only the first core knows the alterations.
+        if is_first || settings.cluster.as_ref().is_none_or(|it| it.is_broker) {
+            self.core.security.apply(&settings);
+        }
+        if is_first && !is_for_controller {
+            self.core.security.warn_of_unread();
+        }
+    }
+
     /// On the first core: passes altered settings, ACLs and credentials on to other threads.
     pub(super) fn publish_security(&mut self) {
         let shard = &self.core.shard;
         if shard.id() != ShardId::FIRST {
             return;
         }
-        let (settings, image) = (shard.settings(), shard.image_with_acls());
-        let is_known = self.published.as_ref().is_some_and(|(known_settings, known_image)| {
-            known_settings.as_ptr() == Arc::as_ptr(settings)
-                && known_image.as_ref().map(Weak::as_ptr) == image.map(Arc::as_ptr)
-        });
-        if !is_known {
-            self.published = Some((Arc::downgrade(settings), image.map(Arc::downgrade)));
-            self.core.security.publish(settings, image.map(|it| &it.carried));
-            crate::log_level::publish(&settings.operation.log_level);
+        let (settings, known) = (shard.settings(), &mut self.published);
+        let images = [shard.image_with_acls(), shard.image_with_alterations()];
+        let known_images = known.images.each_ref().map(|it| it.as_ref().map(Weak::as_ptr));
+        if known.settings.as_ptr() == Arc::as_ptr(settings)
+            && known_images == images.map(|it| it.map(Arc::as_ptr))
+        {
+            return;
         }
+        known.settings = Arc::downgrade(settings);
+        known.images = images.map(|it| it.map(Arc::downgrade));
+        crate::log_level::publish(&settings.operation.log_level);
+        let settings = self.altered_settings();
+        let carried = self.core.shard.image_with_acls().map(|it| &it.carried);
+        self.core.security.publish(&settings, carried);
     }
 }
 

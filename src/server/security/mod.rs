@@ -3,6 +3,8 @@
 mod audit_log;
 mod credentials;
 mod renewable;
+mod trial;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,13 +14,14 @@ use std::time::Duration;
 
 use millstream_security::SecurityError;
 use millstream_security::connector::Connector;
+use millstream_security::rustls::server::ResolvesServerCertUsingSni;
 use millstream_security::sasl::{Credentials as _, SaslServer};
 use millstream_security::tls::TlsServer;
 
 pub(crate) use self::audit_log::AuditLog;
 pub(crate) use self::credentials::{LoginCredentials, StoredCredentials};
-use self::renewable::Renewable;
-use crate::config::{BrokerSettings, Outgoing};
+use self::renewable::{Demanded, Renew, Renewable};
+use crate::config::{BrokerSettings, Outgoing, Place, SecurityOptions};
 use crate::metadata::CarriedRecords;
 use crate::types::Timestamp;
 
@@ -26,6 +29,8 @@ use crate::types::Timestamp;
 const TARGET: &str = "millstream::security";
 /// The name of the admin port in the settings `listener.name.admin.*`, in logs and in metrics.
 pub(crate) const ADMIN_LISTENER: &str = "admin";
+/// The environment variable with which an operator reaches a node whose listeners are closed.
+const IGNORE_ALTERED: &str = "MILLSTREAM_IGNORE_ALTERED_SECURITY";
 /// How often the key and trust stores are checked for changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -36,12 +41,17 @@ struct Configurations {
     to_brokers: Option<Renewable<Connector>>,
     to_controllers: Option<Renewable<Connector>>,
     admin_port: Option<Renewable<TlsServer>>,
+    /// Replaces `admin_port` while that is closed. It fails every handshake.
+    closed_admin_port: Option<Arc<TlsServer>>,
 }
 
 /// The security state of a broker.
 #[derive(Debug)]
 pub struct Security {
     configurations: Configurations,
+    /// The settings of the start.
+    of_file: Arc<BrokerSettings>,
+    ignores_alterations: bool,
     /// The first shard's settings, and its ACLs and credentials once it serves.
     latest: Mutex<(Arc<BrokerSettings>, Option<CarriedRecords>)>,
     wake_watcher: SyncSender<()>,
@@ -57,12 +67,27 @@ fn warn(listener: &str, warnings: &[String]) {
     }
 }
 
+/// Returns `options`, unless `listener` has an invalid alteration that starts with `family`.
+fn demanded(
+    settings: &BrokerSettings,
+    (listener, family): (&str, &str),
+    options: Vec<SecurityOptions>,
+) -> Demanded {
+    settings.skipped_security(listener, family).map_or(Ok(options), |name| Err(name.to_owned()))
+}
+
 fn tls_server(
     settings: &BrokerSettings,
     name: &str,
 ) -> Result<Renewable<TlsServer>, SecurityError> {
     let (listener, name) = (name.to_owned(), name.to_owned());
-    let options = move |it: &BrokerSettings| vec![it.security_options(&listener, None)];
+    let options = move |it: &BrokerSettings| {
+        demanded(
+            it,
+            (&listener, "ssl."),
+            vec![it.security_options(&listener, None).without("sasl.")],
+        )
+    };
     Renewable::new(settings, format!("listener {name}"), options, move |settings| {
         let server = TlsServer::load(&settings.security_options(&name, None))?;
         warn(&name, &server.warnings);
@@ -70,26 +95,35 @@ fn tls_server(
     })
 }
 
+fn admin_port_options(settings: &BrokerSettings) -> SecurityOptions {
+    let (mut options, name) = (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
+    // Health checks have no certificate, so only the port's own setting can require one.
+    if options.written(name) == name && options.get(name) != Some("none") {
+        // Without a trust store, a certificate of any public authority would be a login.
+        let stores = ["ssl.truststore.location", "ssl.truststore.certificates"];
+        let has_trust = stores.iter().any(|it| options.get(it).is_some());
+        let is_login = has_trust && settings.operation.admin_needs_login;
+        options.set(name, if is_login { "requested" } else { "none" });
+    }
+    options.without("sasl.")
+}
+
+fn closed_admin_port(settings: &BrokerSettings) -> Result<TlsServer, SecurityError> {
+    let settings = variables::resolve(settings, &[admin_port_options(settings)])?;
+    let mut server = TlsServer::load(&admin_port_options(&settings))?;
+    Arc::make_mut(&mut server.config).cert_resolver = Arc::new(ResolvesServerCertUsingSni::new());
+    Ok(server)
+}
+
 fn admin_port_tls(settings: &BrokerSettings) -> Result<Renewable<TlsServer>, SecurityError> {
-    let options = |settings: &BrokerSettings| {
-        let (mut options, name) =
-            (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
-        // Health checks have no certificate, so only the port's own setting can require one.
-        if options.written(name) == name && options.get(name) != Some("none") {
-            // Without a trust store, a certificate of any public authority would be a login.
-            let stores = ["ssl.truststore.location", "ssl.truststore.certificates"];
-            let has_trust = stores.iter().any(|it| options.get(it).is_some());
-            let is_login = has_trust && settings.operation.admin_needs_login;
-            options.set(name, if is_login { "requested" } else { "none" });
-        }
-        options
-    };
+    let options =
+        |it: &BrokerSettings| demanded(it, (ADMIN_LISTENER, "ssl."), vec![admin_port_options(it)]);
     let load = move |settings: &BrokerSettings| {
-        let server = TlsServer::load(&options(settings))?;
+        let server = TlsServer::load(&admin_port_options(settings))?;
         warn(ADMIN_LISTENER, &server.warnings);
         Ok(server)
     };
-    Renewable::new(settings, "admin.ssl.enable".to_owned(), move |it| vec![options(it)], load)
+    Renewable::new(settings, "admin.ssl.enable".to_owned(), options, load)
 }
 
 fn sasl_server(
@@ -103,7 +137,7 @@ fn sasl_server(
         let options =
             mechanisms.map(|(mechanism, _)| it.security_options(&listener, Some(mechanism)));
         // A renewed certificate must not drop the keys that an identity provider has given.
-        options.map(|options| options.without("ssl.")).collect()
+        demanded(it, (&listener, "sasl."), options.map(|it| it.without("ssl.")).collect())
     };
     Renewable::new(settings, format!("listener {name}"), options, move |settings| {
         let server = SaslServer::load(settings, &name)?;
@@ -118,7 +152,7 @@ fn connector(
 ) -> Result<Renewable<Connector>, SecurityError> {
     let (subject, one, other) =
         (format!("connections to listener {}", to.listener), to.clone(), to.clone());
-    let options = move |it: &BrokerSettings| vec![it.client_options(&one)];
+    let options = move |it: &BrokerSettings| Ok(vec![it.client_options(&one)]);
     Renewable::new(settings, subject, options, move |it| Connector::new(&it.client_options(&other)))
 }
 
@@ -147,17 +181,20 @@ impl Configurations {
         }
         if settings.operation.admin_has_tls && settings.operation.admin_address.is_some() {
             all.admin_port = Some(admin_port_tls(settings)?);
+            all.closed_admin_port = Some(Arc::new(closed_admin_port(settings)?));
         }
         Ok(all)
     }
 
-    /// Returns the number of configurations that have changed but cannot be loaded.
-    fn renew(&self, settings: &BrokerSettings) -> usize {
+    fn all(&self) -> impl Iterator<Item = &dyn Renew> {
         let connectors = self.to_brokers.iter().chain(&self.to_controllers);
-        let tls = self.tls.values().chain(&self.admin_port).map(|it| it.renew(settings));
-        let sasl = self.sasl.values().map(|it| it.renew(settings));
-        let all = tls.chain(sasl).chain(connectors.map(|it| it.renew(settings)));
-        all.filter(|is_in_order| !is_in_order).count()
+        let tls = self.tls.values().chain(&self.admin_port).map(|it| it as &dyn Renew);
+        let sasl = self.sasl.values().map(|it| it as &dyn Renew);
+        tls.chain(sasl).chain(connectors.map(|it| it as &dyn Renew))
+    }
+
+    fn connector(&self, is_for_controllers: bool) -> Option<&Renewable<Connector>> {
+        if is_for_controllers { self.to_controllers.as_ref() } else { self.to_brokers.as_ref() }
     }
 }
 
@@ -168,7 +205,13 @@ impl Security {
     /// A setting is incomplete, or a file cannot be used.
     pub fn start(settings: &Arc<BrokerSettings>) -> Result<Arc<Self>, SecurityError> {
         let (wake_watcher, woken) = sync_channel(1);
+        let ignores_alterations = std::env::var_os(IGNORE_ALTERED).is_some_and(|it| it == "true");
+        if ignores_alterations {
+            tracing::warn!(target: TARGET, "{IGNORE_ALTERED}: altered TLS and SASL settings have no effect");
+        }
         let security = Arc::new(Self {
+            of_file: Arc::clone(settings),
+            ignores_alterations,
             configurations: Configurations::load(settings)?,
             latest: Mutex::new((Arc::clone(settings), None)),
             wake_watcher,
@@ -192,6 +235,24 @@ impl Security {
         !self.configurations.tls.is_empty() || !self.configurations.sasl.is_empty()
     }
 
+    /// Whether the listener must admit no client, because its altered settings cannot be loaded.
+    pub(crate) fn is_closed(&self, listener: &str) -> bool {
+        let all = &self.configurations;
+        all.tls.get(listener).is_some_and(Renew::is_closed)
+            || all.sasl.get(listener).is_some_and(Renew::is_closed)
+    }
+
+    /// Whether this node must not connect to other nodes, because its altered settings cannot be
+    /// loaded.
+    pub(crate) fn is_connector_closed(&self, is_for_controllers: bool) -> bool {
+        self.configurations.connector(is_for_controllers).is_some_and(Renew::is_closed)
+    }
+
+    /// Whether any listener or connector is closed.
+    pub(crate) fn has_closed(&self) -> bool {
+        self.configurations.all().any(Renew::is_closed)
+    }
+
     /// `None` if the listener has no TLS.
     pub(crate) fn tls(&self, listener: &str) -> Option<Arc<TlsServer>> {
         self.configurations.tls.get(listener).map(Renewable::get)
@@ -202,19 +263,19 @@ impl Security {
     }
 
     pub(crate) fn all_sasl(&self) -> impl Iterator<Item = Arc<SaslServer>> {
-        self.configurations.sasl.values().map(Renewable::get)
+        self.configurations.sasl.values().filter(|it| !it.is_closed()).map(Renewable::get)
     }
 
     /// `None` if the admin port has no TLS.
     pub(crate) fn admin_tls(&self) -> Option<Arc<TlsServer>> {
-        self.configurations.admin_port.as_ref().map(Renewable::get)
+        let port = self.configurations.admin_port.as_ref()?;
+        let closed = self.configurations.closed_admin_port.as_ref().filter(|_| port.is_closed());
+        Some(closed.map_or_else(|| port.get(), Arc::clone))
     }
 
     /// `None` if those connections are plaintext.
     pub fn connector(&self, is_for_controllers: bool) -> Option<Arc<Connector>> {
-        let all = &self.configurations;
-        let connector = if is_for_controllers { &all.to_controllers } else { &all.to_brokers };
-        connector.as_ref().map(Renewable::get)
+        self.configurations.connector(is_for_controllers).map(Renewable::get)
     }
 
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (&str, Timestamp)> {
@@ -245,13 +306,26 @@ impl Security {
         self.renew();
     }
 
+    /// Logs the stored alterations that no listener reads.
+    pub(crate) fn warn_of_unread(&self) {
+        let unread = self.settings().unread_security().into_iter().map(|it| it.error);
+        for error in unread.filter(|it| it.place == Place::Request) {
+            tracing::warn!(target: TARGET, "the altered setting {error}");
+        }
+    }
+
     fn renew(&self) {
         let _alone = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
-        let failed = self.configurations.renew(&self.latest().0);
+        let latest = self.settings();
+        let settings = if self.ignores_alterations { &self.of_file } else { &latest };
+        let failed = self.configurations.all().filter(|it| !it.renew(settings)).count();
         self.failed_renewals.fetch_add(failed as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn publish(&self, settings: &Arc<BrokerSettings>, carried: Option<&CarriedRecords>) {
+        if let Some(carried) = carried {
+            self.all_sasl().for_each(|it| it.note_credentials(&StoredCredentials(carried)));
+        }
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let is_altered = !Arc::ptr_eq(&latest.0, settings);
         *latest = (Arc::clone(settings), carried.cloned());

@@ -9,6 +9,7 @@ mod generated;
 mod promised;
 mod property_files;
 mod providers;
+mod security;
 mod start;
 mod tables;
 mod topics;

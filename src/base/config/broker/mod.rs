@@ -2,6 +2,7 @@
 //! and dynamic alterations.
 
 mod alone;
+mod altered_security;
 mod balancing;
 mod cluster;
 mod coordination;
@@ -17,6 +18,7 @@ mod solitude;
 mod sources;
 mod storage;
 mod tiering;
+mod unread;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +32,7 @@ pub use self::network::NetworkSettings;
 pub use self::operation::{ConsoleSettings, LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;
 pub use self::replicas::ReplicationSettings;
+use self::security::is_of_security;
 pub use self::security::{
     AuditSettings, AuthorizerSettings, ListenerSecurity, Outgoing, SecuritySettings, TokenSettings,
 };
@@ -37,6 +40,7 @@ pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups}
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
 pub use self::tiering::{BucketLocation, S3Settings, TIERING_SYSTEM, TieringSettings};
+pub use self::unread::UnreadSetting;
 use super::alteration::fitting;
 use super::definition::Definition;
 use super::definitions;
@@ -141,6 +145,17 @@ impl BrokerSettings {
     ) -> Result<Resolved, SettingErrors> {
         let (layers, mut notices) = sources.layers(surroundings)?;
         let settings = Self::of(layers, &mut notices)?;
+        let mut errors = Vec::new();
+        for UnreadSetting { error, leaves_open } in settings.unread_security() {
+            match leaves_open {
+                true => errors.push(error),
+                false => notices.push(Notice::Doubtful(error)),
+            }
+        }
+        if !errors.is_empty() {
+            return Err(SettingErrors(errors));
+        }
+        notices.extend(settings.open_admin_port());
         let key = |notice: &Notice| (matches!(notice, Notice::Doubtful(_)), notice.place().clone());
         notices.sort_by_key(key);
         Ok(Resolved { settings, notices })
@@ -172,17 +187,23 @@ impl BrokerSettings {
 
     /// Applies stored dynamic settings, skipping any that conflict with the current configuration.
     /// A stored setting was valid when it was set, but the configuration file may have been edited
-    /// afterwards.
+    /// afterwards. See [`BrokerSettings::skipped_security`].
     #[must_use]
     pub fn altered_fitting(
         &self,
         for_all: &BTreeMap<String, String>,
         for_this: &BTreeMap<String, String>,
     ) -> Self {
+        if let Ok(all) = self.altered(for_all, for_this) {
+            return all;
+        }
         let none = BTreeMap::new();
         let for_all = fitting(for_all, |for_all| self.altered(for_all, &none).is_ok());
-        let for_this = fitting(for_this, |for_this| self.altered(&for_all, for_this).is_ok());
-        self.altered(&for_all, &for_this).unwrap_or_else(|_| self.clone())
+        let kept = fitting(for_this, |for_this| self.altered(&for_all, for_this).is_ok());
+        let mut settings = self.altered(&for_all, &kept).unwrap_or_else(|_| self.clone());
+        let skipped = for_this.keys().filter(|name| !kept.contains_key(*name));
+        settings.layers.skipped = skipped.cloned().collect();
+        settings
     }
 
     /// Returns these settings with a segment size that may be below the minimum for users, so that

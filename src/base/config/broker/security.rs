@@ -16,6 +16,8 @@ use crate::config::security_options::{Secret, SecurityOptions};
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const NO_AUTHORIZER: &str = "authorizer.class.name is not set, so every client may do everything: \
     set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const OPEN_ADMIN_PORT: &str = "/metrics and /status show topics and groups without a login, in \
+    spite of ACLs: set admin.login.enable to true, or to false if the network protects the port";
 const CLEAR_PASSWORDS: &str = "without TLS, PLAIN and OAUTHBEARER send their secrets over the \
     network as clear text: use SASL_SSL or SCRAM";
 
@@ -90,6 +92,12 @@ impl SecuritySettings {
     }
 }
 
+/// Whether a name without its listener's prefix is that of a setting for TLS or logins.
+pub(super) fn is_of_security(name: &str) -> bool {
+    let prefixes = ["ssl.", "sasl.", "delegation.token.", "connections.max.reauth.ms"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// The prefixes of a listener's settings, in ascending precedence.
 fn prefixes(listener: &str, mechanism: Option<&str>) -> Vec<String> {
     let of_listener = format!("listener.name.{}.", listener.to_lowercase());
@@ -131,6 +139,16 @@ impl BrokerSettings {
             }
         }
         options
+    }
+
+    /// A warning if the admin port shows any host the names that ACLs hide.
+    pub(super) fn open_admin_port(&self) -> Option<Notice> {
+        let given = self.layers.given("admin.listen")?;
+        let is_open = !self.operation.admin_address?.ip().is_loopback()
+            && self.security.authorizer.is_some()
+            && !self.is_set("admin.login.enable");
+        let (place, problem) = (given.place.clone(), OPEN_ADMIN_PORT.to_owned());
+        is_open.then(|| Notice::Doubtful(SettingError::new(place, "admin.listen", None, problem)))
     }
 
     /// The client properties with which this node connects to other nodes.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{directories, following};
+use super::unread::SWITCHES;
+use super::{directories, following, is_of_security};
 use crate::config::alteration::limit_problem;
 use crate::config::definition::{Definition, Effect};
 use crate::config::definitions;
@@ -11,6 +12,7 @@ use crate::config::layers::{Given, Layers};
 use crate::config::properties::{Properties, Property};
 use crate::config::providers::{Provided, Providers, Surroundings};
 use crate::config::reader::{self, Reader};
+use crate::config::secrecy::{self, shown_argument, shown_name};
 use crate::config::typing;
 
 /// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory.
@@ -74,6 +76,7 @@ impl Sources<'_> {
         notices.extend(self.latin1());
         let mut errors = Vec::new();
         let mut given = self.given(&mut errors);
+        given.retain(|name, given| joined_line(name, given).map(|it| errors.push(it)).is_none());
         let provided = provide(&mut given, surroundings, &mut errors)?;
         for (name, given) in &given {
             match self.check(name, given) {
@@ -121,7 +124,8 @@ impl Sources<'_> {
             let problem = "read as Latin-1, since it is not UTF-8: if letters are wrong, save the \
                            file as UTF-8";
             let place = file.place(property.line);
-            Notice::Doubtful(SettingError::new(place, &property.name, value, problem.to_owned()))
+            let name = shown_name(&property.name, &property.value);
+            Notice::Doubtful(SettingError::new(place, name, value, problem.to_owned()))
         };
         file.counting().filter(|property| file.is_latin1(property)).map(notice).collect()
     }
@@ -130,7 +134,7 @@ impl Sources<'_> {
         let Some(file) = self.file else { return Vec::new() };
         let notice = |(property, counts): (&Property, u32)| Notice::Duplicate {
             place: file.place(property.line),
-            name: property.name.clone(),
+            name: shown_name(&property.name, &property.value).to_owned(),
             counts,
         };
         file.duplicates().map(notice).collect()
@@ -153,7 +157,7 @@ impl Sources<'_> {
                 }
                 None => {
                     let problem = "expected name=value".to_owned();
-                    errors.push(SettingError::new(place, text, None, problem));
+                    errors.push(SettingError::new(place, &shown_argument(text), None, problem));
                 }
             }
         }
@@ -189,9 +193,10 @@ impl Sources<'_> {
     /// Like [`Sources::check`], for a name without a definition.
     fn check_undeclared(&self, name: &str, given: &Given) -> Result<Option<Notice>, SettingError> {
         let Given { text, place } = given;
-        let fail = |value, problem| Err(SettingError::new(place.clone(), name, value, problem));
+        let shown = shown_name(name, text);
+        let fail = |value, problem| Err(SettingError::new(place.clone(), shown, value, problem));
         match definitions::undeclared_effect(name) {
-            Some(Effect::NoEffect(reason)) => return Ok(no_effect(name, place, reason)),
+            Some(Effect::NoEffect(reason)) => return Ok(no_effect(shown, place, reason)),
             Some(effect) => {
                 let refusal = effect.refusal(text.trim());
                 return refusal.map_or(Ok(None), |way_out| fail(Some(text), way_out.to_owned()));
@@ -208,14 +213,23 @@ impl Sources<'_> {
         if self.strict {
             return fail(None, error::unknown(nearest));
         }
-        let (place, name) = (place.clone(), name.to_owned());
+        let (place, name) = (place.clone(), shown.to_owned());
         Ok(Some(Notice::Unknown { place, name, nearest }))
     }
 }
 
-fn is_of_security(name: &str) -> bool {
-    let prefixes = ["ssl.", "sasl.", "delegation.token.", "connections.max.reauth.ms"];
-    prefixes.iter().any(|prefix| name.starts_with(prefix))
+/// Finds the line of a secret or of a switch of security inside the value of another setting. The
+/// secret would be shown with that value, and the switch would stay off.
+fn joined_line(name: &str, given: &Given) -> Option<SettingError> {
+    let is_shown = definitions::broker_setting(name).is_some_and(|it| !it.is_sensitive());
+    let secrets = definitions::broker_settings().filter(|it| is_shown && it.is_sensitive());
+    let mut names = secrets.map(|it| it.name).chain(SWITCHES);
+    let inner = names.find(|inner| secrecy::contains_line(&given.text, inner))?;
+    let problem = format!(
+        "the value contains the setting {inner}: give that setting a line of its own, and remove \
+         a backslash at the end of the line before it"
+    );
+    Some(SettingError::new(given.place.clone(), shown_name(name, &given.text), None, problem))
 }
 
 /// Whether the unresolved settings show that nothing uses TLS or SASL.
@@ -254,22 +268,23 @@ fn provide(
         if !text.contains("${") || name.starts_with("config.providers") {
             return true;
         }
-        match providers.replace(text) {
+        let definition = definitions::broker_setting(name);
+        let is_secret = definition.is_some_and(Definition::is_sensitive)
+            || secrecy::embedded_secret(text).is_some();
+        match providers.replace(text, is_secret) {
             Ok(replaced) => {
                 let written = core::mem::replace(text, replaced.text);
                 provided.add(name, written, replaced.values);
                 true
             }
             Err(problem) => {
-                let definition = definitions::broker_setting(name);
                 let effect = definition.map(|definition| definition.effect);
                 let effect = effect.or_else(|| definitions::undeclared_effect(name));
                 let is_unused =
                     is_plaintext && definition.is_some_and(|it| is_of_security(it.name));
                 let is_harmless = is_unused || matches!(effect, None | Some(Effect::NoEffect(_)));
                 if !is_harmless {
-                    let shown = definition.is_none_or(|definition| !definition.is_sensitive());
-                    let shown = shown.then_some(text.as_str());
+                    let shown = (!is_secret).then_some(text.as_str());
                     errors.push(SettingError::new(place.clone(), name, shown, problem));
                 }
                 is_harmless

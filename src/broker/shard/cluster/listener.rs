@@ -251,7 +251,9 @@ impl ControllerListener<'_> {
         let image = controller.as_ref().map_or(committed, |it| Arc::clone(it.head()));
         let mut context = self.parts.context(self.now, 0);
         (context.image, context.allowance) = (&image, allowance);
-        let handled = handler(&mut context, &frame, controller.ok_or(ControlError::NotController));
+        let handled = open.trial.refuse(&mut context, &frame).unwrap_or_else(|| {
+            handler(&mut context, &frame, controller.ok_or(ControlError::NotController))
+        });
         let introduced = context.introduced;
         if matches!(handled, Handled::Responded) {
             self.throttle.charge_mutations_of(self.now, frame.requester, request.asked, self.parts);

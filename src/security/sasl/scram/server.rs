@@ -1,6 +1,7 @@
 //! The server's side of SCRAM, for users and for delegation tokens.
 
 use core::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -21,13 +22,16 @@ use crate::types::{LoginStep, Principal, SaslToken, Timestamp};
 pub(in crate::sasl) struct OwnAccount {
     user: String,
     password: String,
+    /// Set once the user has had a stored credential, whose deletion must not revive `password`.
+    is_replaced: AtomicBool,
     /// Cached, so that the time of a login does not reveal the user.
     credential: Mutex<Option<ScramCredential>>,
 }
 
 impl OwnAccount {
     pub(in crate::sasl) fn new(user: &str, password: &str) -> Self {
-        Self { user: user.to_owned(), password: password.to_owned(), credential: Mutex::default() }
+        let (user, password) = (user.to_owned(), password.to_owned());
+        Self { user, password, is_replaced: AtomicBool::new(false), credential: Mutex::default() }
     }
 
     fn credential(&self, hash: ScramHash, salt: &[u8]) -> ScramCredential {
@@ -161,6 +165,18 @@ impl ScramExchange {
 }
 
 impl ScramServer {
+    pub(in crate::sasl) fn is_own_account(&self, mechanism: i8, user: &str) -> bool {
+        self.hash.code() == mechanism && self.own.as_ref().is_some_and(|own| own.user == user)
+    }
+
+    pub(in crate::sasl) fn note_credentials(&self, credentials: &dyn Credentials) {
+        if let Some(own) = &self.own
+            && credentials.scram(self.hash.code(), &own.user).is_some()
+        {
+            own.is_replaced.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Returns the cause of a failure.
     fn verify(
         &self,
@@ -202,9 +218,13 @@ impl ScramServer {
         ScramChallenge { user, salt, is_stored, .. }: &ScramChallenge,
         credentials: &dyn Credentials,
     ) -> Result<ScramAccount, &'static str> {
-        let own = self.own.as_ref().filter(|own| own.user == *user);
+        let stored = credentials.scram(self.hash.code(), user);
+        let is_deleted = |own: &OwnAccount| {
+            stored.is_none() && (*is_stored || own.is_replaced.load(Ordering::Relaxed))
+        };
+        let own = self.own.as_ref().filter(|own| own.user == *user && !is_deleted(own));
         // A credential that has arrived since the first message has another salt than the proof.
-        let credential = credentials.scram(self.hash.code(), user).filter(|_| *is_stored);
+        let credential = stored.filter(|_| *is_stored);
         let credential = credential.or_else(|| Some(own?.credential(self.hash, salt)));
         let credential = credential.ok_or("the user has no credential for this mechanism")?;
         if credential.iterations < ITERATIONS_MIN {

@@ -1,5 +1,6 @@
 //! Authorization of administration, forwarding and the controller listener.
 
+mod alterations;
 mod cluster;
 mod denials;
 mod forwarding;

@@ -1,5 +1,6 @@
 //! TLS connections and the login at the gate.
 
+mod alterations;
 mod logins;
 mod streams;
 
