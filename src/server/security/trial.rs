@@ -32,7 +32,14 @@ impl Security {
         let mut changed = after.clone();
         changed.retain(|name, value| before.get(name) != Some(value));
         check_alterable(&changed, false).map_err(|it| it.to_string())?;
-        let new = self.of_file.altered(for_all, after).map_err(|it| it.to_string())?;
+        let new = match self.of_file.altered(for_all, after) {
+            Ok(new) => new,
+            // An invalid setting that is already stored must not block a new certificate.
+            Err(_) if self.of_file.altered(for_all, before).is_err() => {
+                self.of_file.altered_fitting(for_all, after)
+            }
+            Err(errors) => return Err(errors.to_string()),
+        };
         for unread in new.unread_security().iter().filter(|it| changed.contains_key(&it.error.name))
         {
             if unread.leaves_open {

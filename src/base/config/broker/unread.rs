@@ -82,7 +82,7 @@ impl<'a> OwnListeners<'a> {
 
     fn judge(&self, name: &str, value: &str) -> Unread {
         let Some(definition) = definitions::broker_setting(name) else {
-            return self.misspelt_switch(name, value);
+            return self.misspelt_switch(name, value).or_else(|| self.misspelt_limit(name, value));
         };
         if definition.effect != Effect::Effective || !is_of_security(definition.name) {
             return None;
@@ -171,6 +171,24 @@ impl<'a> OwnListeners<'a> {
             Some(_) => self.settings.listeners.is_empty(),
             None => mentions("listener.security.protocol.map"),
         }
+    }
+
+    /// Judges an unknown name that is close to one of [`RESTRICTIONS`]. Without its trust store, for
+    /// example, a listener accepts the certificates of every public authority.
+    fn misspelt_limit(&self, name: &str, value: &str) -> Unread {
+        let lower = name.to_lowercase();
+        let listener = lower.strip_prefix(PREFIX).and_then(|it| it.split('.').next());
+        let starts = lower.match_indices('.').map(|(at, _)| at + 1).filter(|_| listener.is_some());
+        let (start, meant) = core::iter::once(0).chain(starts).rev().find_map(|at| {
+            let meant = nearest(&lower[at..], definitions::broker_settings().map(|it| it.name))?;
+            RESTRICTIONS.contains(&meant).then_some((at, meant))
+        })?;
+        let mut readers = self.all.iter().filter(|it| listener.is_none_or(|name| it.0 == name));
+        let is_open = !value.is_empty()
+            && self.text(&format!("{}{meant}", &lower[..start])).is_none()
+            && readers.any(|it| self.lacks(it, meant, value));
+        is_open
+            .then(|| (format!("unknown setting that looks like {meant}: correct its name"), true))
     }
 
     /// Judges an unknown name, which is otherwise only a warning.
