@@ -23,15 +23,18 @@ use crate::io::{FileHandle, MemoryRange};
 use crate::log::{Part, Parts};
 use crate::pacer::{Pacer, UNLIMITED_RATE};
 use crate::pool::TaskPool;
+use crate::read_ahead::ReadAhead;
 use crate::service::{Completion, SharedStore};
-use crate::tier::{BucketDone, BucketError, ChunkedObject, RangeRead};
+use crate::tier::{BucketDone, BucketError, CHUNK_BYTES, ChunkedObject, RangeRead};
 
+/// The requests in flight, without the stalled ones.
 const DOWNLOADS_MAX: usize = 8;
-const CHUNKS_AHEAD: usize = 4;
-/// The chunks of one request that reads ahead. A store spends a third less CPU on them than on single ones.
-const RUN_CHUNKS: usize = 4;
+/// The requests in flight, with the stalled ones.
+const THREADS: usize = 32;
+/// A request that has brought no chunk for so long lets another one begin.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Bounds the cache's file descriptors when segments are small.
-const CHUNKS_MAX: usize = 1024;
+const CHUNKS_MAX: usize = 2048;
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
 /// The number of downloads that are remembered, to tell a second one.
 const REMEMBERED_MAX: usize = 4096;
@@ -79,15 +82,18 @@ pub(crate) struct ChunkCache(Sender<CacheMessage>);
 impl ChunkCache {
     pub(crate) fn start(store: SharedStore, bytes_max: u64, files: CacheFiles) -> io::Result<Self> {
         let (messages, inbox) = channel();
+        let has_space = files.has_space();
         let state = CacheState {
             downloader: Arc::new(Downloader { store, files, pacer: Pacer::new(), bytes_max }),
-            pool: TaskPool::start("download", DOWNLOADS_MAX)?,
+            pool: TaskPool::start("download", THREADS)?,
             messages: messages.clone(),
             chunks: BTreeMap::new(),
             remembered: VecDeque::new(),
             wanted: VecDeque::new(),
             running: Vec::new(),
             waiting: Vec::new(),
+            read_ahead: ReadAhead::default(),
+            has_space,
         };
         thread::Builder::new().name("chunk-cache".to_owned()).spawn(move || state.serve(&inbox))?;
         Ok(Self(messages))
@@ -122,6 +128,8 @@ struct RunningChunk {
     memory_bytes: u64,
     /// Set on the last chunk of its request.
     is_last: bool,
+    /// When its request began, or a chunk of its object last arrived.
+    progressed: Instant,
 }
 
 /// A read, and the chunks that it has gathered. It keeps them even if the cache drops them.
@@ -155,28 +163,28 @@ struct CacheState {
     wanted: VecDeque<(Arc<ChunkedObject>, usize, u64)>,
     running: Vec<RunningChunk>,
     waiting: Vec<WaitingRead>,
+    read_ahead: ReadAhead,
+    /// Whether the disk had room for files at the last check.
+    has_space: bool,
 }
 
 impl CacheState {
     fn serve(mut self, inbox: &Receiver<CacheMessage>) {
         let mut checked = Instant::now();
         loop {
-            match inbox.recv_timeout(if self.chunks.is_empty() {
-                Duration::MAX
-            } else {
-                SPACE_CHECK
-            }) {
+            let is_idle = self.chunks.is_empty() && self.wanted.is_empty();
+            match inbox.recv_timeout(if is_idle { Duration::MAX } else { SPACE_CHECK }) {
                 Ok(CacheMessage::Read(read, done)) => self.read(read, done),
                 Ok(CacheMessage::Downloaded(id, result)) => self.downloaded(id, &result),
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) => self.download_wanted(),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             if checked.elapsed() >= SPACE_CHECK {
                 checked = Instant::now();
-                let has_space = self.downloader.files.has_space();
+                self.has_space = self.downloader.files.has_space();
                 self.chunks.retain(|_, chunk| {
                     chunk.is_passed |= chunk.used.elapsed() >= ABANDONED_AFTER;
-                    has_space || chunk.is_in_memory()
+                    self.has_space || chunk.is_in_memory()
                 });
             }
         }
@@ -202,27 +210,58 @@ impl CacheState {
         let missing = chunks.iter().filter(|(_, part)| part.is_none());
         self.wanted.extend(missing.map(|(chunk, _)| (Arc::clone(&object), *chunk, rate)));
         let after = chunks.last_key_value().map_or(0, |(chunk, _)| chunk + 1);
-        let own = (after..object.crcs.len()).map(|chunk| (Arc::clone(&object), chunk));
-        let next =
-            read.next.iter().flat_map(|it| (0..it.crcs.len()).map(|chunk| (Arc::clone(it), chunk)));
-        let count = if read.is_for_search { 0 } else { CHUNKS_AHEAD };
-        let ahead: Vec<_> = own.chain(next).take(count).collect();
+        let window_bytes = self.read_ahead.window_bytes(&read, self.capacity(), Instant::now());
+        let next = read.next.clone();
         self.finish_or_keep(WaitingRead { read, done, chunks });
         self.download_wanted();
-        // Single chunks keep a limit more evenly.
-        let run = if rate < UNLIMITED_RATE { 1 } else { RUN_CHUNKS };
-        for (object, first) in ahead {
+        // A store spends a third less CPU on long requests, but single chunks keep a limit more evenly.
+        let run_bytes = if rate < UNLIMITED_RATE { 0 } else { window_bytes / 2 };
+        let mut left = window_bytes;
+        for (object, first) in [(object, after)].into_iter().chain(next.map(|it| (it, 0))) {
+            let start = object.range_of(first).start.min(object.bytes);
+            let fits = |chunk: &usize| object.range_of(*chunk).end - start <= left;
+            let count = (first..object.crcs.len()).take_while(fits).count();
+            let run = (run_bytes / object.chunk_bytes).max(1) as usize;
+            self.download_ahead(&object, first..first + count, run, rate);
+            left = left.saturating_sub(object.bytes - start);
+        }
+    }
+
+    /// Downloads the missing chunks of `window` by requests of `run` chunks. A request that would
+    /// reach beyond the window waits until the window has moved on.
+    fn download_ahead(
+        &mut self,
+        object: &Arc<ChunkedObject>,
+        window: Range<usize>,
+        run: usize,
+        rate: u64,
+    ) {
+        for first in window.clone() {
             let chunks = (first..object.crcs.len()).take(run);
-            let count = chunks.take_while(|chunk| self.lacks(&object, *chunk)).count();
+            let end = first + chunks.take_while(|chunk| self.lacks(object, *chunk)).count();
             // Reading ahead leaves threads to the chunks that clients wait for.
-            if count > 0 && self.requests() < DOWNLOADS_MAX - 2 {
-                self.download(object, first..first + count, rate);
+            if first < end && end <= window.end && self.requests().count() < DOWNLOADS_MAX - 2 {
+                self.download(Arc::clone(object), first..end, rate);
             }
         }
     }
 
-    fn requests(&self) -> usize {
-        self.running.iter().filter(|it| it.is_last).count()
+    /// The bytes that memory and files can hold together.
+    fn capacity(&self) -> u64 {
+        let bytes_max = self.downloader.bytes_max;
+        let has_files = self.has_space && bytes_max >= MEMORY_BYTES_MAX;
+        let file_bytes = bytes_max.min(CHUNKS_MAX as u64 * u64::from(CHUNK_BYTES));
+        MEMORY_BYTES_MAX + if has_files { file_bytes } else { 0 }
+    }
+
+    /// The last chunk of each request in flight.
+    fn requests(&self) -> impl Iterator<Item = &RunningChunk> {
+        self.running.iter().filter(|it| it.is_last)
+    }
+
+    fn may_request(&self) -> bool {
+        let active = self.requests().filter(|it| it.progressed.elapsed() < STALLED_AFTER);
+        active.count() < DOWNLOADS_MAX && self.requests().count() < THREADS
     }
 
     /// Whether a chunk is neither cached nor being downloaded.
@@ -232,7 +271,7 @@ impl CacheState {
     }
 
     fn download_wanted(&mut self) {
-        while self.requests() < DOWNLOADS_MAX
+        while self.may_request()
             && let Some((object, chunk, rate)) = self.wanted.pop_front()
         {
             if self.lacks(&object, chunk) {
@@ -251,7 +290,8 @@ impl CacheState {
         self.remembered.truncate(REMEMBERED_MAX - 1);
         self.remembered.push_front(crc);
         let memory_bytes = if wants_file { 0 } else { end - start };
-        self.running.push(RunningChunk { id: (object.key.clone(), chunk), memory_bytes, is_last });
+        let (id, progressed) = ((object.key.clone(), chunk), Instant::now());
+        self.running.push(RunningChunk { id, memory_bytes, is_last, progressed });
         wants_file
     }
 
@@ -273,6 +313,9 @@ impl CacheState {
 
     fn downloaded(&mut self, id: ChunkId, result: &Result<Part, BucketError>) {
         self.running.retain(|running| running.id != id);
+        for running in self.running.iter_mut().filter(|it| it.id.0 == id.0 && result.is_ok()) {
+            running.progressed = Instant::now();
+        }
         self.wanted.retain(|(object, chunk, _)| (&object.key, *chunk) != (&id.0, id.1));
         if let Ok(part) = result {
             let chunk = CachedChunk { part: part.clone(), used: Instant::now(), is_passed: false };

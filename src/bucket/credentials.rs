@@ -1,12 +1,14 @@
-//! Chooses the credentials for S3: those of the settings, of a file, of the environment, and last of
-//! the cloud's metadata service, which is asked only if a setting allows it.
+//! Chooses the credentials for a store: those of the settings, of a file, of the environment, and
+//! last of the cloud's metadata service, which is asked only if a setting allows it.
 
 use std::sync::Arc;
 
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
 
-use crate::config::S3Settings;
+use crate::config::CloudSettings;
 
 /// The variables of a static key, of a web identity, and of a container's metadata service.
 const STATIC: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
@@ -17,14 +19,21 @@ const CONTAINER: [&str; 3] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
 ];
+/// Azure's kinds of credentials by object_store's names, each with the variables that it needs.
+const AZURE: [(&str, &[&str]); 4] = [
+    ("access_key", &["AZURE_STORAGE_ACCOUNT_KEY"]),
+    ("sas_token", &["AZURE_STORAGE_SAS_TOKEN"]),
+    ("workload_identity", &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE"]),
+    ("client_secret", &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_CLIENT_SECRET"]),
+];
 
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-pub(crate) fn configure(
+pub(crate) fn for_s3(
     builder: AmazonS3Builder,
-    settings: &S3Settings,
+    settings: &CloudSettings,
 ) -> Result<AmazonS3Builder, String> {
     if let Some((id, secret)) = &settings.key {
         return Ok(builder.with_access_key_id(id).with_secret_access_key(&secret.0));
@@ -44,6 +53,47 @@ pub(crate) fn configure(
     )?;
     Ok(names.into_iter().fold(builder, |builder, name| {
         let key: AmazonS3ConfigKey = name.to_lowercase().parse().expect("object_store knows it");
+        variable(name).into_iter().fold(builder, |builder, value| builder.with_config(key, value))
+    }))
+}
+
+pub(crate) fn for_google(
+    builder: GoogleCloudStorageBuilder,
+    settings: &CloudSettings,
+) -> Result<GoogleCloudStorageBuilder, String> {
+    match (&settings.credentials_file, variable("GOOGLE_APPLICATION_CREDENTIALS")) {
+        (Some(path), _) => Ok(builder.with_service_account_path(path)),
+        (None, Some(path)) => Ok(builder.with_application_credentials(path)),
+        (None, None) if settings.asks_metadata_service => Ok(builder),
+        (None, None) => Err("there are no credentials for remote.log.storage.url: set \
+                             remote.log.storage.credentials.file or GOOGLE_APPLICATION_CREDENTIALS \
+                             to a service account's key, or \
+                             remote.log.storage.instance.credentials.enable=true"
+            .to_owned()),
+    }
+}
+
+/// Always names the kind of credentials, or object_store could turn to the metadata service.
+pub(crate) fn for_azure(
+    builder: MicrosoftAzureBuilder,
+    settings: &CloudSettings,
+) -> Result<MicrosoftAzureBuilder, String> {
+    if let Some((account, key)) = &settings.key {
+        let builder = builder.with_account(account).with_access_key(&key.0);
+        return Ok(builder.with_credential_type("access_key"));
+    }
+    let found = AZURE.into_iter().find(|(_, names)| names.iter().all(|it| variable(it).is_some()));
+    let managed: (&str, &[&str]) = ("managed_identity", &["AZURE_CLIENT_ID"]);
+    let found = found.or(settings.asks_metadata_service.then_some(managed));
+    let (account, (kind, names)) = variable("AZURE_STORAGE_ACCOUNT_NAME").zip(found).ok_or(
+        "there are no credentials for remote.log.storage.url: set remote.log.storage.access.key.id \
+         to the storage account and remote.log.storage.secret.access.key to its key, or set \
+         AZURE_STORAGE_ACCOUNT_NAME together with AZURE_STORAGE_ACCOUNT_KEY, \
+         AZURE_STORAGE_SAS_TOKEN or remote.log.storage.instance.credentials.enable=true",
+    )?;
+    let builder = builder.with_account(account).with_credential_type(kind);
+    Ok(names.iter().chain(&["AZURE_AUTHORITY_HOST"]).fold(builder, |builder, name| {
+        let key = name.to_lowercase().parse().expect("object_store knows it");
         variable(name).into_iter().fold(builder, |builder, value| builder.with_config(key, value))
     }))
 }

@@ -1,14 +1,19 @@
-//! Carries out the requests of tiered storage, on threads of its own: the S3 client, the store in a
-//! directory, and the cache of downloaded chunks. It makes no decisions about records.
+//! Carries out the requests of tiered storage, on threads of its own: the clients of object stores,
+//! the store in a directory, and the cache of downloaded chunks. It makes no decisions about records.
 
+mod admission;
 mod cache;
+mod clients;
+mod cloud;
 mod credentials;
 mod directory;
+mod failures;
 mod pacer;
 mod pieces;
 mod pool;
 mod probe;
-mod s3;
+mod proxy;
+mod read_ahead;
 mod service;
 mod transport;
 
@@ -16,6 +21,7 @@ use millstream_base::{config, io, record};
 use millstream_storage::{log, tier};
 
 pub use self::cache::CacheFiles;
+pub use self::failures::BucketFailure;
 pub use self::service::{Bucket, open_store};
 
 #[cfg(test)]

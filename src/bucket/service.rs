@@ -4,24 +4,29 @@
 use core::ops::Range;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
+use crate::admission::Admission;
 use crate::cache::{CacheFiles, ChunkCache};
+use crate::cloud::CloudStore;
 use crate::config::{BucketLocation, TieringSettings};
 use crate::directory::DirectoryStore;
+use crate::failures::{BucketFailure, Failures, RequestKind};
 use crate::pacer::{Pacer, SendRate};
 use crate::pool::TaskPool;
-use crate::probe::check_conditions;
-use crate::s3::S3Store;
+use crate::probe::{ProbeError, ProbedStore};
 use crate::tier::{
-    BucketDone, BucketError, BucketOp, BucketResult, ObjectStore, Precondition, SegmentSource,
-    SegmentUpload, perform, upload,
+    BucketDone, BucketError, BucketOp, BucketResult, ObjectStore, SegmentSource, SegmentUpload,
+    perform, upload,
 };
 
 pub(crate) type SharedStore = Arc<dyn ObjectStore + Send + Sync>;
 pub(crate) type Completion = Box<dyn FnOnce(BucketResult) + Send>;
 
 const THREADS: usize = 8;
+/// A stalled lookup keeps its thread, and other consumers need the rest.
+const LOOKUP_THREADS: usize = 32;
 
 /// Opens a store without sending it a request.
 ///
@@ -29,23 +34,29 @@ const THREADS: usize = 8;
 ///
 /// The credentials or the certificate authorities cannot be used.
 pub fn open_store(location: &BucketLocation) -> Result<SharedStore, String> {
-    open_paced_store(location, SendRate::unlimited())
+    let prober = format!("command-{}", std::process::id());
+    Ok(open_paced_store(location, SendRate::unlimited(), &prober)?)
 }
 
-fn open_paced_store(location: &BucketLocation, rate: SendRate) -> Result<SharedStore, String> {
-    Ok(match location {
+fn open_paced_store(
+    location: &BucketLocation,
+    rate: SendRate,
+    prober: &str,
+) -> Result<Arc<ProbedStore>, String> {
+    let store: SharedStore = match location {
         BucketLocation::Directory(path) => Arc::new(DirectoryStore::new(path)),
-        BucketLocation::S3(settings) => Arc::new(S3Store::new(settings, rate)?),
-    })
+        BucketLocation::Cloud(settings) => Arc::new(CloudStore::new(settings, rate)?),
+    };
+    Ok(Arc::new(ProbedStore::new(store, prober)))
 }
 
 struct SharedState {
-    store: SharedStore,
+    store: Arc<ProbedStore>,
     upload_pacer: Pacer,
     send_rate: SendRate,
-    /// Set once the store has shown that it enforces conditional writes.
-    is_probed: Mutex<bool>,
-    node: i32,
+    failures: Mutex<Failures>,
+    /// `None` for a directory, whose conditional writes are this crate's own.
+    admission: Option<Admission>,
 }
 
 /// The bucket of a broker. Cheap to clone.
@@ -66,19 +77,20 @@ impl Bucket {
     /// The settings cannot be used, or a thread cannot be started.
     pub fn start(settings: &TieringSettings, node: i32, files: CacheFiles) -> Result<Self, String> {
         let send_rate = SendRate::unlimited();
-        let store = open_paced_store(&settings.location, send_rate.clone())?;
+        let store = open_paced_store(&settings.location, send_rate.clone(), &node.to_string())?;
+        let is_cloud = matches!(settings.location, BucketLocation::Cloud(_));
         let start = || {
             Ok::<_, io::Error>(Self {
-                lookups: TaskPool::start("bucket-get", THREADS)?,
+                lookups: TaskPool::start("bucket-get", LOOKUP_THREADS)?,
                 changes: TaskPool::start("bucket-put", THREADS)?,
                 uploads: TaskPool::start("upload", THREADS)?,
-                cache: ChunkCache::start(Arc::clone(&store), settings.cache_bytes, files)?,
+                cache: ChunkCache::start(Arc::clone(&store) as _, settings.cache_bytes, files)?,
                 shared: Arc::new(SharedState {
                     store,
                     upload_pacer: Pacer::new(),
                     send_rate,
-                    is_probed: Mutex::new(false),
-                    node,
+                    failures: Mutex::new(Failures::new(settings.interval)),
+                    admission: is_cloud.then(Admission::default),
                 }),
             })
         };
@@ -87,29 +99,53 @@ impl Bucket {
 
     /// Returns at once. Another thread calls `done`.
     pub fn submit(&self, op: BucketOp, done: impl FnOnce(BucketResult) + Send + 'static) {
+        let (shared, kind) = (Arc::clone(&self.shared), RequestKind::of(&op));
+        let done = move |result: BucketResult| {
+            shared.failures().note(kind, result.as_ref().err(), Instant::now());
+            done(result);
+        };
         let shared = Arc::clone(&self.shared);
         match op {
             BucketOp::Read(read) => self.cache.read(*read, Box::new(done)),
             BucketOp::Upload(order) => self.uploads.run(move || done(shared.upload(&order))),
             BucketOp::Get { .. } => self.lookups.run(move || done(perform(&*shared.store, op))),
-            _ => self.changes.run(move || done(shared.change(op))),
+            _ => self.changes.run(move || done(perform(&*shared.store, op))),
         }
+    }
+
+    /// The requests that fail at present.
+    pub fn failures(&self) -> Vec<BucketFailure> {
+        self.shared.failures().current()
+    }
+
+    /// Whether the broker may start on this store. The first call begins a probe in `folder`. While
+    /// that runs the result is `None`, and another thread calls `wake` at its end.
+    ///
+    /// Only a store that proves unfit is refused. One that fails or is slow may recover.
+    pub fn admission(
+        &self,
+        folder: String,
+        wake: impl FnOnce() + Send + 'static,
+    ) -> Option<Result<(), String>> {
+        let Some(admission) = &self.shared.admission else { return Some(Ok(())) };
+        let shared = Arc::clone(&self.shared);
+        let probe = move || {
+            let Err(error) = shared.store.probe(&folder) else { return Ok(()) };
+            let verdict = match error {
+                ProbeError::Unfit(problem) => Err(problem.to_owned()),
+                ProbeError::Failed(_) => Ok(()),
+            };
+            let kind = RequestKind::write(&folder);
+            shared.failures().note(kind, Some(&error.into()), Instant::now());
+            verdict
+        };
+        admission.verdict(&self.changes, probe, Box::new(wake))
     }
 }
 
 impl SharedState {
-    fn change(&self, op: BucketOp) -> BucketResult {
-        if let BucketOp::Put { key, precondition, .. } = &op
-            && *precondition != Precondition::None
-        {
-            let mut is_probed = self.is_probed.lock().expect("no thread panics with it");
-            if !*is_probed {
-                let cluster = key.split('/').next().unwrap_or_default();
-                check_conditions(&*self.store, &format!("{cluster}/probe-{}", self.node))?;
-                *is_probed = true;
-            }
-        }
-        perform(&*self.store, op)
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().expect("no thread panics with it")
     }
 
     fn upload(&self, order: &SegmentUpload) -> BucketResult {

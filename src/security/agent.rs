@@ -8,15 +8,18 @@ use ureq::Agent;
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
-    Transport, TransportAdapter,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
+    TcpConnector, Transport, TransportAdapter,
 };
 
 use crate::tls::TlsClient;
 
 /// Without `tls`, the agent serves only `http:` URLs.
 pub fn http_agent(config: Config, tls: Option<TlsClient>) -> Agent {
-    let connector = ().chain(TcpConnector::default()).chain(AgentTls(tls));
+    let connector =
+        ().chain(ConnectProxyConnector::default())
+            .chain(TcpConnector::default())
+            .chain(AgentTls(tls));
     Agent::with_parts(config, connector, DefaultResolver::default())
 }
 

@@ -57,7 +57,7 @@ pub use refusal::Refusal;
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;
 pub use status::{
-    ApiStatus, CertificateStatus, CoreStatus, Durations, MemberStatus, SharePartitionStatus,
-    SlowStatus, Status,
+    ApiStatus, CertificateStatus, CoreStatus, Durations, FailingRequests, MemberStatus,
+    SharePartitionStatus, SlowStatus, Status, TieringStatus,
 };
 pub use zero_copy::SendOutcome;

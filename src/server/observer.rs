@@ -37,6 +37,8 @@ pub struct CoreReport {
     pub wakeups: u64,
     /// How often a partition's log could not be read.
     pub read_failures: u64,
+    /// The failing requests of the whole broker to its bucket.
+    pub bucket_failures: Vec<millstream_bucket::BucketFailure>,
     pub security: Arc<Security>,
 }
 

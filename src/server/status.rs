@@ -1,7 +1,8 @@
 //! The JSON document that the admin port serves at `/status`, for `millstream top`, `slowlog` and
 //! `groups`.
 
-use std::collections::BTreeMap;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,61 @@ pub struct Status {
     pub cluster_id: Option<String>,
     #[serde(default)]
     pub certificates: Vec<CertificateStatus>,
+    /// Left out if tiered storage is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tiering: Option<TieringStatus>,
+}
+
+/// How well a broker's bucket keeps up.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TieringStatus {
+    /// The disagreements with the bucket that need an operator, at most one for each core.
+    pub obstacles: BTreeSet<String>,
+    pub failures: Vec<FailingRequests>,
+    /// How long the oldest record that is not uploaded has waited.
+    pub upload_lag_millis: u64,
+    /// The partition of that record, as `TOPIC-INDEX`.
+    pub lagging_partition: Option<String>,
+    /// The time since the last complete backup, or before that, since this run's first attempt.
+    /// `None` if the broker has nothing to back up.
+    pub backup_age_millis: Option<u64>,
+    /// `remote.log.upload.interval.max.ms`.
+    pub upload_interval_millis: u64,
+    /// `remote.log.manager.task.interval.ms`.
+    pub task_interval_millis: u64,
+}
+
+/// Requests to the bucket that have failed with one error, and have not succeeded since.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FailingRequests {
+    pub error: String,
+    pub requests: u64,
+    /// The time since the first of them.
+    pub age_millis: u64,
+}
+
+impl TieringStatus {
+    fn of(reports: &[Arc<CoreReport>]) -> Option<Self> {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let shards = || reports.iter().filter_map(|report| report.shard.tiering.as_ref());
+        let settings = &shards().next()?.settings;
+        let lag = shards().filter_map(|it| it.upload_lag.as_ref()).max_by_key(|(lag, _)| *lag);
+        let failures = reports.first()?.bucket_failures.iter().map(|it| FailingRequests {
+            error: it.error.clone(),
+            requests: it.requests,
+            age_millis: millis(it.since.elapsed()),
+        });
+        Some(Self {
+            obstacles: shards().filter_map(|it| it.obstacle.clone()).collect(),
+            failures: failures.collect(),
+            upload_lag_millis: lag.map_or(0, |(lag, _)| millis(*lag)),
+            lagging_partition: lag.map(|(_, (topic, index))| format!("{}-{index}", topic.name)),
+            backup_age_millis: shards().filter_map(|it| it.backup_age).max().map(millis),
+            upload_interval_millis: millis(settings.roll_after),
+            task_interval_millis: millis(settings.interval),
+        })
+    }
 }
 
 /// The certificate of a listener or of the admin port.
@@ -223,6 +279,7 @@ impl Status {
                     expires_millis: expires.get(),
                 })
                 .collect(),
+            tiering: TieringStatus::of(reports),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),
             apis: sum

@@ -52,6 +52,7 @@ pub(super) enum Done {
     Tried { connection: ConnectionId, problem: Option<Box<str>> },
     Resolved(Arc<NameLookup>),
     Bucket { token: u64, result: Box<BucketResult> },
+    BucketProbed,
     Figures { reply: Reply, document: Option<Arc<str>> },
 }
 

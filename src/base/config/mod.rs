@@ -30,12 +30,12 @@ mod value;
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, AuditSettings, AuthorizerSettings, BALANCING, BalancingMeasure, BalancingSettings,
-    BrokerSettings, BucketLocation, ClassicGroups, ClusterSettings, CompactionSettings,
-    ConsoleSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity, LogFormat, Machine,
-    NetworkSettings, OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
-    ReplicationSettings, Resolved, S3Settings, SecuritySettings, ShareCoordinatorSettings,
-    ShareGroups, Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM, TieringSettings,
-    TokenSettings, TopicCreation, TransactionSettings, UnreadSetting, Validation,
+    BrokerSettings, BucketLocation, ClassicGroups, CloudApi, CloudSettings, ClusterSettings,
+    CompactionSettings, ConsoleSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity,
+    LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings, Outgoing,
+    QuotaSettings, RUNS_STANDALONE, ReplicationSettings, Resolved, SecuritySettings,
+    ShareCoordinatorSettings, ShareGroups, Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM,
+    TieringSettings, TokenSettings, TopicCreation, TransactionSettings, UnreadSetting, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};

@@ -180,6 +180,7 @@ impl Shard {
             node: self.node.as_deref(),
             metrics: &self.metrics,
             timing: &self.timing,
+            tiering: &self.tiering,
         };
         reporter.report(now)
     }

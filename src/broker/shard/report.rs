@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Connections, Coordinators, Delivery, Following, Parts, Timing};
+use super::{Connections, Coordinators, Delivery, Following, Parts, Tiering, Timing};
+use crate::config::TieringSettings;
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::share::{ShareStateCensus, ShareStates};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
@@ -105,6 +106,21 @@ pub struct Report {
     pub replication: ReplicationFigures,
     /// Only from the first shard of a cluster node.
     pub cluster: Option<ClusterReport>,
+    /// `None` if tiered storage is off.
+    pub tiering: Option<TieringReport>,
+}
+
+/// How far the bucket is behind a shard.
+#[derive(Clone, Debug)]
+pub struct TieringReport {
+    pub settings: Arc<TieringSettings>,
+    /// The longest wait of a record for its upload, and the record's partition.
+    pub upload_lag: Option<(Duration, NamedPartition)>,
+    /// The time since the last complete backup, or before that, since the first attempt. `None` if
+    /// the shard has nothing to back up.
+    pub backup_age: Option<Duration>,
+    /// A disagreement with the bucket that needs an operator, with its remedy.
+    pub obstacle: Option<String>,
 }
 
 /// The cluster as this node sees it.
@@ -278,6 +294,7 @@ pub(super) struct Reporter<'a> {
     pub(super) node: Option<&'a ClusterNode>,
     pub(super) metrics: &'a Metrics,
     pub(super) timing: &'a Timing,
+    pub(super) tiering: &'a Tiering,
 }
 
 impl Reporter<'_> {
@@ -334,7 +351,19 @@ impl Reporter<'_> {
             replication: self.following.figures(self.parts),
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
+            tiering: self.tiering_report(now.instant),
         }
+    }
+
+    fn tiering_report(&self, now: Instant) -> Option<TieringReport> {
+        let settings = self.parts.settings.tiering.clone()?;
+        let partitions = self.parts.store.partitions();
+        let oldest = partitions.filter_map(|it| Some((it.tier.extent.waiting_since?, it.id))).min();
+        let upload_lag = oldest.and_then(|(since, id)| {
+            Some((now.since(since), (Arc::clone(self.parts.image.topic(id.topic)?), id.partition)))
+        });
+        let backup_age = self.tiering.backup_clock.age(now);
+        Some(TieringReport { settings, upload_lag, backup_age, obstacle: None })
     }
 
     fn device_reports(&self) -> Vec<DeviceReport> {

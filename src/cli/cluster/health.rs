@@ -16,6 +16,7 @@ use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::{ClientError, Cluster, nodes, quorum};
 use crate::insight::copy_meter::CopyMeter;
+use crate::insight::doctor::ClusterTiering;
 use crate::insight::overview::{Overview, by_name};
 
 /// The pause between two checks of `--wait`.
@@ -29,7 +30,9 @@ const NAMED_MAX: usize = 5;
 /// Check that all nodes run and all replicas are in sync, so that one node may be restarted
 ///
 /// The exit code is 0 if there is a controller, every node answers and has the current metadata, every
-/// replica is in sync, and no log directory is full or offline. Otherwise it is 3, or 1 if no broker answers.
+/// replica is in sync, no log directory is full or offline, and no broker disagrees with its bucket.
+/// Otherwise it is 3, or 1 if no broker answers.
+/// A failing bucket, late uploads and an old backup are warnings, because their cure may need a restart.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -59,6 +62,8 @@ fn time_limit(text: &str) -> Result<Duration, &'static str> {
 struct Verdict {
     overview: Overview,
     problems: Vec<String>,
+    tiering: ClusterTiering,
+    warnings: Vec<String>,
 }
 
 pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
@@ -94,19 +99,27 @@ fn report(verdict: Result<Verdict, ClientError>, json: bool) -> Result<(), CliEr
         Err(error) => vec![error.cause()],
     };
     let overview = verdict.as_ref().ok().map(|verdict| &verdict.overview);
+    let tiering = verdict.as_ref().ok().map(|verdict| &verdict.tiering);
+    let warnings = verdict.iter().flat_map(|verdict| &verdict.warnings);
+    let notes = warnings.clone().map(|warning| format!("warning: {warning}"));
+    let notes = notes.chain(tiering.and_then(ClusterTiering::summary));
+    let notes: String = notes.map(|it| it.replace(char::is_control, "\u{fffd}") + "\n").collect();
     let printed = match overview {
         _ if json => print_json(&Json::object([
             ("healthy", Json::Bool(problems.is_empty())),
             ("problems", Json::list(problems.iter().map(Json::text))),
             ("controller", overview.and_then(|it| it.status.controller).into()),
             ("partitions", overview.map(partition_counts).into()),
+            ("warnings", Json::list(warnings.map(Json::text))),
+            ("upload_lag_ms", tiering.and_then(ClusterTiering::upload_lag_millis).into()),
+            ("backup_age_ms", tiering.and_then(ClusterTiering::backup_age_millis).into()),
         ])),
         Some(overview) if problems.is_empty() => print(format!(
-            "healthy: {} up, {} in sync\n",
+            "healthy: {} up, {} in sync\n{notes}",
             units::count(overview.status.nodes.len() as u64, "node"),
             units::count(overview.partitions.len() as u64, "partition")
         )),
-        Some(_) => print(format!("not healthy:\n  {}\n", problems.join("\n  "))),
+        Some(_) => print(format!("not healthy:\n  {}\n{notes}", problems.join("\n  "))),
         None => Ok(()),
     };
     // Return a failed check before any print error: a closed stdout would give exit code 0.
@@ -129,7 +142,10 @@ fn check(cluster: &mut Cluster) -> Result<Verdict, ClientError> {
         problems.extend(confirmed.err());
     }
     problems.extend(partition_problem(&overview));
-    Ok(Verdict { overview, problems })
+    let (tiering, mut warnings) = ClusterTiering::gather(cluster, &overview);
+    problems.extend(tiering.obstacles().into_iter().map(|it| it.finding));
+    warnings.extend(tiering.findings().into_iter().map(|it| it.finding));
+    Ok(Verdict { overview, problems, tiering, warnings })
 }
 
 /// Waits until every node has fetched the metadata that the controller had when the check began.

@@ -1,6 +1,7 @@
 //! The event loop of one core. The loop passes events to the core's shard and executes the shard's
 //! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
+mod probing;
 mod questions;
 mod securing;
 mod sending;
@@ -399,6 +400,7 @@ impl Pump {
             Done::Login { connection, done } => return self.login_done(now, connection, done),
             Done::Bucket { token, result } => Input::Bucket { token, result },
             Done::Tried { connection, problem } => Input::Tried { connection, problem },
+            Done::BucketProbed => return self.effect(now, Effect::Listen),
             Done::Resolved(lookup) => Input::Resolved(lookup),
             Done::Figures { reply, document } => Input::Figures { reply, document },
         };
@@ -651,6 +653,7 @@ impl Pump {
             Effect::Try { connection, trial } => self.order_trial(connection, trial),
             Effect::Audit(batch) => self.core.security.audit.write(now.timestamp, *batch),
             Effect::Resolve(host) => self.core.door.resolve(host),
+            Effect::Listen if !self.passes_bucket_probe() => {}
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
                 self.listen(false);

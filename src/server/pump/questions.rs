@@ -52,6 +52,7 @@ impl Pump {
             messages: self.core.mesh.messages,
             wakeups: self.core.mesh.wakeups,
             read_failures: self.read_failures,
+            bucket_failures: self.core.bucket.iter().flat_map(|it| it.failures()).collect(),
             security: Arc::clone(&self.core.security),
         })
     }

@@ -10,8 +10,11 @@ use crate::log::AbortedTransaction;
 use crate::types::Offset;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMETA");
-/// The size of the pieces in which a segment is checked, downloaded and cached.
-pub const CHUNK_BYTES: u32 = 4 << 20;
+/// The size of the pieces in which a segment is checked, downloaded and cached. A read downloads
+/// less than one of them in vain at each of its ends.
+pub const CHUNK_BYTES: u32 = 2 << 20;
+/// Each segment records its own size of chunks. Every release reads sizes up to this one.
+const CHUNK_BYTES_MAX: u32 = 4 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SegmentMeta {
@@ -80,7 +83,7 @@ impl SegmentMeta {
         };
         let fits = (meta.base_offset, meta.bytes) == (segment.name.base_offset, segment.bytes)
             && (segment.end_offset.get()..NUMBERS_BELOW as i64).contains(&meta.end_offset.get())
-            && (1..=CHUNK_BYTES).contains(&meta.chunk_bytes)
+            && (1..=CHUNK_BYTES_MAX).contains(&meta.chunk_bytes)
             && meta.chunk_crcs.len() as u64 == meta.bytes.div_ceil(meta.chunk_bytes.into());
         if fits { Ok(meta) } else { Err(DAMAGED.to_owned()) }
     }

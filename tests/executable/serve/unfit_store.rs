@@ -1,13 +1,21 @@
-//! Tiered storage against an S3 server that throttles, or that ignores conditional writes.
+//! Tiered storage against an S3 server that throttles, or that ignores conditional writes, and the
+//! reports of a bucket that fails.
 
+use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
+use millstream_testing::command::finish;
+use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
+use serde_json::Value;
+
+use super::starting::{refused, serve};
+use super::tiering::{MEBIBYTE, Tiered};
 
 /// A server that stores nothing, and accepts every write.
 #[derive(Default)]
@@ -53,6 +61,7 @@ fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
             &endpoint,
             "remote.log.storage.access.key.id=key",
             "remote.log.storage.secret.access.key=secret",
+            "remote.log.storage.proxy=none",
             "remote.log.upload.interval.max.ms=1",
             "log.retention.check.interval.ms=50",
             interval,
@@ -77,4 +86,60 @@ fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
     eventually(|| node.last_words(), |it| it.contains("does not enforce conditional writes"));
     assert_eq!(node.run(&["consume", "t"]), b"one\ntwo\nthree\n");
     assert_eq!(store.segments.load(SeqCst), 0);
+
+    // A broker without tiered topics must not accept its first one. On a busy machine, the probe
+    // may miss its time limit.
+    let options = [options("cores=2"), vec!["--listen", "127.0.0.1:0"]].concat();
+    let refusal = || serve(&Folder::temporary(), &options).err().map(|it| it.errors);
+    let said = eventually(refusal, Option::is_some).unwrap();
+    assert!(said.contains("does not enforce conditional writes"), "{said}");
+}
+
+#[test]
+fn settings_of_another_kind_of_store_are_refused() {
+    for (url, setting, words) in [
+        ("url=gs://b/p", "proxy=none", "use remote.log.storage.credentials.file"),
+        ("url=az://b/p", "credentials.file=key", "use remote.log.storage.access.key.id"),
+        ("url=az://b/p", "encryption=AES256", "applies only to s3://"),
+    ] {
+        let store = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("endpoint=http://{}", store.local_addr().unwrap());
+        let all = [
+            "system.enable=true",
+            "access.key.id=a",
+            "secret.access.key=YQ==",
+            &endpoint,
+            url,
+            setting,
+        ];
+        let options = all.map(|it| format!("--set=remote.log.storage.{it}"));
+        let said = refused(&Folder::temporary(), &options.each_ref().map(String::as_str));
+        assert!(said.contains(words), "{said}");
+    }
+}
+
+#[test]
+fn doctor_and_health_name_a_failing_bucket_and_how_far_it_is_behind() {
+    let mut it = Tiered::start(MEBIBYTE);
+    let health = |node: &Node| -> Value {
+        serde_json::from_slice(&node.run(&["cluster", "health", "--json"])).unwrap()
+    };
+    let before = eventually(|| health(&it.node), |it| it["backup_age_ms"].is_u64());
+    assert_eq!(before["warnings"], serde_json::json!([]));
+    let [root, away] = ["root", "away"].map(|name| it.bucket.path().join(name));
+    fs::rename(&root, &away).unwrap();
+    it.write(1024);
+    let cause = "root: No such file or directory";
+    let doctor =
+        || String::from_utf8(finish(it.node.command(&["cluster", "doctor"]), b"").stdout).unwrap();
+    eventually(doctor, |said| {
+        said.lines().any(|it| it.starts_with("problem:") && it.contains(cause))
+    });
+    let said = String::from_utf8(it.node.run(&["cluster", "health"])).unwrap();
+    assert!([cause, "upload lag", "backup age"].iter().all(|it| said.contains(it)), "{said}");
+    let figure = |name: &str| health(&it.node)[name].as_u64().unwrap();
+    eventually(|| figure("upload_lag_ms"), |lag| *lag > 0);
+    let oldest = eventually(|| figure("backup_age_ms"), |age| *age > 500);
+    fs::rename(&away, &root).unwrap();
+    eventually(|| figure("backup_age_ms"), |age| *age < oldest);
 }

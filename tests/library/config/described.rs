@@ -85,7 +85,7 @@ fn everything_is_described_as_by_kafka() {
     let rest = ours.keys().map(|(_, name)| name.as_str());
     let (of_4_4, rest): (Vec<_>, Vec<_>) = rest.partition(|name| name.contains("deadletterqueue"));
     assert_eq!(of_4_4.len(), 8, "the settings of dead letters: {of_4_4:?}");
-    assert_eq!(rest.len(), 56, "only our own settings are left: {rest:?}");
+    assert_eq!(rest.len(), 59, "only our own settings are left: {rest:?}");
 }
 
 /// A row in the format of `described.tsv`: value, source, read-only, sensitive, type, synonyms.

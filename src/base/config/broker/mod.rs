@@ -39,7 +39,7 @@ pub use self::security::{
 pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups};
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
-pub use self::tiering::{BucketLocation, S3Settings, TIERING_SYSTEM, TieringSettings};
+pub use self::tiering::{BucketLocation, CloudApi, CloudSettings, TIERING_SYSTEM, TieringSettings};
 pub use self::unread::UnreadSetting;
 use super::alteration::fitting;
 use super::definition::Definition;

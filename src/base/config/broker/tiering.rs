@@ -12,6 +12,11 @@ const URL: &str = "remote.log.storage.url";
 const ENDPOINT: &str = "remote.log.storage.endpoint";
 const KEY_ID: &str = "remote.log.storage.access.key.id";
 const SECRET_KEY: &str = "remote.log.storage.secret.access.key";
+const CREDENTIALS_FILE: &str = "remote.log.storage.credentials.file";
+const ENCRYPTION: &str = "remote.log.storage.encryption";
+const KMS_KEY: &str = "remote.log.storage.encryption.kms.key.id";
+const SCHEMES: [(&str, CloudApi); 3] =
+    [("s3://", CloudApi::S3), ("gs://", CloudApi::Google), ("az://", CloudApi::Azure)];
 /// Keeps multiples of the interval from overflowing.
 const INTERVAL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -19,23 +24,38 @@ const INTERVAL_MAX: Duration = Duration::from_secs(365 * 86_400);
 pub enum BucketLocation {
     /// An absolute path.
     Directory(String),
-    S3(Box<S3Settings>),
+    Cloud(Box<CloudSettings>),
+}
+
+/// The protocol of an object store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CloudApi {
+    S3,
+    Google,
+    Azure,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct S3Settings {
+pub struct CloudSettings {
+    pub api: CloudApi,
+    /// Azure calls it a container.
     pub bucket: String,
     /// Without a slash at either end.
     pub prefix: String,
-    /// `None` for Amazon's.
+    /// `None` for the cloud's own.
     pub endpoint: Option<String>,
     pub region: Option<String>,
-    /// The access key's id and secret.
+    /// The access key's id and secret. Azure's id is the name of the storage account.
     pub key: Option<(String, Secret)>,
     pub credentials_file: Option<String>,
     pub asks_metadata_service: bool,
     /// A PEM file that replaces the system's certificate authorities.
     pub authorities_file: Option<String>,
+    /// A URL, which may have a login, or `none`. If unset, the environment decides.
+    pub proxy: Option<Secret>,
+    /// The value of S3's header `x-amz-server-side-encryption`.
+    pub encryption: Option<String>,
+    pub kms_key: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,23 +111,50 @@ fn location(reader: &Reader<'_>) -> Result<BucketLocation, SettingError> {
         !matches!(part, "" | "." | "..")
             && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-=".contains(&byte))
     };
-    let path = url.strip_prefix("s3://").map(|path| path.trim_end_matches('/'));
-    let Some(path) = path.filter(|path| path.split('/').all(is_plain)) else {
-        let problem = "expected file:///DIRECTORY, or s3://BUCKET/PREFIX with ASCII letters, \
-                       digits, '.', '_', '-' and '=' between the slashes";
+    let place = SCHEMES
+        .iter()
+        .find_map(|(scheme, api)| Some((*api, url.strip_prefix(scheme)?.trim_end_matches('/'))));
+    let Some((api, path)) = place.filter(|(_, path)| path.split('/').all(is_plain)) else {
+        let problem = "expected file:///DIRECTORY, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
+                       az://CONTAINER/PREFIX with ASCII letters, digits, '.', '_', '-' and '=' \
+                       between the slashes";
         return Err(reader.refuse(URL, problem.to_owned()));
     };
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-    Ok(BucketLocation::S3(Box::new(S3Settings {
+    refuse_foreign_settings(reader, api)?;
+    Ok(BucketLocation::Cloud(Box::new(CloudSettings {
+        api,
         bucket: bucket.to_owned(),
         prefix: prefix.to_owned(),
         endpoint: endpoint(reader)?,
         region: optional(reader, "remote.log.storage.region")?,
         key: access_key(reader)?,
-        credentials_file: optional(reader, "remote.log.storage.credentials.file")?,
+        credentials_file: optional(reader, CREDENTIALS_FILE)?,
         asks_metadata_service: reader.boolean("remote.log.storage.instance.credentials.enable")?,
         authorities_file: optional(reader, "remote.log.storage.ca.file")?,
+        proxy: optional(reader, "remote.log.storage.proxy")?.map(Secret),
+        encryption: optional(reader, ENCRYPTION)?,
+        kms_key: optional(reader, KMS_KEY)?,
     })))
+}
+
+/// Credentials or encryption that the store's protocol lacks must not be ignored.
+fn refuse_foreign_settings(reader: &Reader<'_>, api: CloudApi) -> Result<(), SettingError> {
+    let (foreign, own) = match api {
+        CloudApi::S3 => return Ok(()),
+        CloudApi::Google => (KEY_ID, CREDENTIALS_FILE),
+        CloudApi::Azure => (CREDENTIALS_FILE, KEY_ID),
+    };
+    if optional(reader, foreign)?.is_some() {
+        return Err(reader.refuse(foreign, format!("does not go with this {URL}: use {own}")));
+    }
+    for name in [ENCRYPTION, KMS_KEY] {
+        if optional(reader, name)?.is_some() {
+            let problem = "applies only to s3://: remove it, and set the bucket's default key";
+            return Err(reader.refuse(name, problem.to_owned()));
+        }
+    }
+    Ok(())
 }
 
 fn endpoint(reader: &Reader<'_>) -> Result<Option<String>, SettingError> {

@@ -42,24 +42,34 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "Up to four limits on the time until a produce request is acknowledged, such as \
          ack.p99<5ms, for all topics that have none of their own."),
     row("remote.log.storage.url", Text, None, Any, ReadOnly, Effective,
-        "The place of tiered storage, as s3://BUCKET/PREFIX or file:///DIRECTORY."),
+        "The place of tiered storage, as s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
+         az://CONTAINER/PREFIX or file:///DIRECTORY."),
     row("remote.log.storage.endpoint", Text, None, Any, ReadOnly, Effective,
-        "The URL of an S3 server other than Amazon's."),
+        "The URL of a server other than Amazon's, Google's or Microsoft's."),
     row("remote.log.storage.region", Text, None, Any, ReadOnly, Effective,
         "The bucket's region; if unset, AWS_REGION or else us-east-1."),
     row("remote.log.storage.access.key.id", Text, None, Any, ReadOnly, Effective,
-        "The id of the access key for the bucket."),
+        "The id of the access key for the bucket; for az://, the name of the storage account."),
     row("remote.log.storage.secret.access.key", Password, None, Any, ReadOnly, Effective,
         "The secret of the access key for the bucket."),
     row("remote.log.storage.credentials.file", Text, None, Any, ReadOnly, Effective,
         "A file with the access key for the bucket, in the format of ~/.aws/credentials; changes \
-         take effect at once."),
+         take effect at once; for gs://, a service account's key, which is read at the start."),
     row("remote.log.storage.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
         Effective,
         "Whether the cloud's metadata service is asked for credentials if there are no others."),
     row("remote.log.storage.ca.file", Text, None, Any, ReadOnly, Effective,
-        "A PEM file with the authorities that may sign the S3 server's certificate; if unset, the \
+        "A PEM file with the authorities that may sign the store's certificate; if unset, the \
          system's."),
+    row("remote.log.storage.proxy", Password, None, Any, ReadOnly, Effective,
+        "The proxy for the bucket, as http://USER:PASSWORD@HOST:PORT with an optional login, or \
+         none; if unset, HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply."),
+    row("remote.log.storage.encryption", Text, None, Any, ReadOnly, Effective,
+        "The server-side encryption that uploads to S3 ask for: AES256, aws:kms or aws:kms:dsse; \
+         if unset, AWS_SERVER_SIDE_ENCRYPTION or else the bucket's default."),
+    row("remote.log.storage.encryption.kms.key.id", Text, None, Any, ReadOnly, Effective,
+        "The key for aws:kms and aws:kms:dsse; if unset, AWS_SSE_KMS_KEY_ID or else the key that \
+         Amazon manages."),
     row("remote.log.cache.bytes", Long, Some("2147483648"), from(0), ReadOnly, Effective,
         "The space in the first log directory for records that were read from tiered storage."),
     row("remote.log.upload.interval.max.ms", Long, Some("3600000"), from(1), ClusterWide, Effective,

@@ -17,16 +17,19 @@ impl TieringHost<'_> {
             return;
         }
         let round = self.backup_round();
+        self.tiering.backup_clock.round_begun(&round, self.now.instant);
         let writer = self.tiering.backup.as_mut().expect("it is due");
-        if let Some(op) = writer.begin(round, self.now, self.settings.interval) {
-            self.ask_bucket(Recipient::Backup, op);
+        match writer.begin(round, self.now, self.settings.interval) {
+            Some(op) => self.ask_bucket(Recipient::Backup, op),
+            None => self.tiering.backup_clock.round_completed(self.now.instant),
         }
     }
 
     pub(super) fn backup_answered(&mut self, result: BucketResult) {
         let writer = self.tiering.backup.as_mut().expect("it has asked");
         match writer.completed(result, self.now.timestamp, self.parts.image.next_producer_id) {
-            Ok(next) => next.into_iter().for_each(|op| self.ask_bucket(Recipient::Backup, op)),
+            Ok(Some(op)) => self.ask_bucket(Recipient::Backup, op),
+            Ok(None) => self.tiering.backup_clock.round_completed(self.now.instant),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
         }
     }

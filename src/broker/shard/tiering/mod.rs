@@ -1,17 +1,21 @@
 //! Hosts the machines of tiered storage: it feeds them the state of the shard, sends their requests
 //! to the bucket, and routes the results.
 
+mod backup_age;
 mod backups;
 mod leading;
 mod questions;
+mod read_queue;
 mod reading;
 mod restarts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use self::backup_age::BackupClock;
 use self::leading::HostedLeader;
 use self::questions::TierQuestion;
+use self::read_queue::ReadQueue;
 use self::restarts::{PendingRestart, Unanswered};
 use super::coordinators::Coordinators;
 use super::images::partitions_of;
@@ -60,8 +64,7 @@ pub(super) struct Tiering {
     quiet_until: Instant,
     questions: BTreeMap<u64, TierQuestion>,
     questions_due: BTreeSet<(Instant, u64)>,
-    /// The questions that wait because too many reads are in flight.
-    read_queue: VecDeque<u64>,
+    read_queue: ReadQueue,
     reader: RemoteReader,
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
@@ -71,6 +74,7 @@ pub(super) struct Tiering {
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
     /// Set once a round of backups has seen a tiered topic.
     has_backups: bool,
+    pub(super) backup_clock: BackupClock,
     recipients: BTreeMap<u64, Recipient>,
     last_number: u64,
     deadline: Option<Instant>,

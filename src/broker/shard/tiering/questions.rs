@@ -110,7 +110,7 @@ impl TieringHost<'_> {
     /// next fetch finds them in the cache.
     pub(super) fn give_up(&mut self, key: u64) {
         let TierQuestion { id, kind, reply, has_failed, .. } = self.tiering.questions[&key];
-        self.tiering.read_queue.retain(|queued| *queued != key);
+        self.tiering.read_queue.expire(key);
         if let Some(hosted) = self.tiering.leaders.get_mut(&id) {
             hosted.parked.retain(|parked| *parked != key);
         }
@@ -119,9 +119,10 @@ impl TieringHost<'_> {
                 self.parts.partitions(self.now).nothing_read(slot)
             }
             (Some(_), AnswerKind::Runs) => Answer::Runs(Box::<BatchRuns>::default()),
-            _ => return self.refuse(key, AskError::Storage),
+            _ => self.tiering.questions[&key].refusal(AskError::Storage),
         };
         self.answer(key, Some(answer));
+        self.run_reader();
     }
 
     /// The slot of a partition that is still tiered, and whose clients this shard serves.

@@ -23,10 +23,12 @@ enum ReadSource {
 impl TieringHost<'_> {
     /// Continues a read or search whose partition has a manifest.
     pub(super) fn read(&mut self, key: u64, slot: u32) {
-        if self.tiering.reader.reads() >= self.settings.reads_max {
-            return self.tiering.read_queue.push_back(key);
-        }
         let question = self.tiering.questions.get_mut(&key).expect("it is open");
+        let is_read = |ask: &&TierAsk| !matches!(ask, TierAsk::Find(_));
+        let start = question.ask.as_ref().filter(is_read).map(|it| (question.id, first_offset(it)));
+        if !self.tiering.read_queue.admit(key, start, self.settings.reads_max) {
+            return;
+        }
         let machine = &self.tiering.leaders[&question.id].machine;
         let (manifest, local_start) =
             (machine.manifest().expect("it is known"), question.local_start);
@@ -65,6 +67,7 @@ impl TieringHost<'_> {
                     query,
                     bytes_per_second: self.settings.download_bytes_per_second,
                 };
+                self.tiering.read_queue.begin(key, start);
                 self.tiering.reader.start(key, Box::new(read));
                 self.run_reader();
             }
@@ -126,14 +129,13 @@ impl TieringHost<'_> {
                 ReaderOutput::Done(key, result) => self.read_ended(key, result),
             }
         }
-        while self.tiering.reader.reads() < self.settings.reads_max
-            && let Some(key) = self.tiering.read_queue.pop_front()
-        {
+        while let Some(key) = self.tiering.read_queue.pop(self.settings.reads_max) {
             self.evaluate(key);
         }
     }
 
     fn read_ended(&mut self, key: u64, result: Result<ReadDone, String>) {
+        self.tiering.read_queue.end(key);
         let Some(question) = self.tiering.questions.get(&key) else {
             if let Err(problem) = result {
                 self.effects.log(Event::BucketProblem(format!("cannot read records: {problem}")));

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::ClusterTiering;
 use crate::client::configs::{self, Resource, Setting};
 use crate::client::log_directories::{self, LogDirectory};
 use crate::client::reassignments::THROTTLED;
@@ -37,6 +38,7 @@ pub struct Evidence {
     /// The busy part of each core's time, by node.
     pub core_loads: BTreeMap<i32, Vec<f64>>,
     pub objectives: ClusterObjectives,
+    pub tiering: ClusterTiering,
     /// The checks that could not be made, each with the reason.
     pub unchecked: Vec<String>,
 }
@@ -53,6 +55,7 @@ impl Evidence {
             certificates: BTreeMap::new(),
             core_loads: BTreeMap::new(),
             objectives: ClusterObjectives::default(),
+            tiering: ClusterTiering::default(),
             unchecked: Vec::new(),
         }
     }
@@ -126,6 +129,7 @@ impl Evidence {
             return Ok(());
         };
         self.add_certificates(node.0, &status);
+        self.tiering.add(node.0, status.tiering);
         let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;
         self.core_loads.extend(history.map(|it| (node.0, it.core_loads)));
         self.objectives.add(

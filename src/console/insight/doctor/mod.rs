@@ -8,8 +8,10 @@ mod latency;
 mod replication;
 #[cfg(test)]
 mod tests;
+mod tiering;
 
 pub use self::evidence::{Evidence, without_url_secrets};
+pub use self::tiering::ClusterTiering;
 use super::units;
 
 /// Maximum number of names in one finding.
@@ -59,6 +61,8 @@ fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 pub fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
     let checks = [replication::check, consistency::check, capacity::check, latency::check];
     let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
+    all.extend(evidence.tiering.obstacles());
+    all.extend(evidence.tiering.findings());
     all.sort_by_key(|diagnosis| diagnosis.severity);
     all
 }
@@ -80,8 +84,9 @@ pub fn text(evidence: &Evidence) -> String {
     };
     let overview = &evidence.overview;
     let gap = if text.is_empty() { "" } else { "\n" };
+    let tiering = evidence.tiering.summary().map(|line| line + "\n").unwrap_or_default();
     format!(
-        "{text}{gap}{} and {} in {} with {}\n",
+        "{text}{gap}{tiering}{} and {} in {} with {}\n",
         count(Severity::Problem),
         count(Severity::Warning),
         units::count(overview.status.nodes.len() as u64, "node"),

@@ -6,6 +6,7 @@ use crate::client::reassignments::{RATES, ReplicaMove};
 use crate::client::transactions::PartitionTransaction;
 use crate::client::{PartitionInfo, TopicInfo};
 use crate::insight::overview::Overview;
+use crate::runtime::{FailingRequests, TieringStatus};
 use crate::types::{Offset, Timestamp, Uuid};
 
 const DAY: i64 = 86_400_000;
@@ -195,4 +196,31 @@ fn skew_and_hanging_transactions_are_found() {
         |it| it.hanging.push(hanging),
         "problem: a hanging transaction keeps read_committed consumers of t-4 at offset 17",
     );
+}
+
+#[test]
+fn a_failing_bucket_late_uploads_and_an_old_backup_are_named() {
+    let status = TieringStatus {
+        obstacles: [].into(),
+        failures: Vec::new(),
+        upload_lag_millis: 3_700_000,
+        lagging_partition: Some("t-0".into()),
+        backup_age_millis: Some(40_000),
+        upload_interval_millis: 3_600_000,
+        task_interval_millis: 30_000,
+    };
+    let finds_in = |status, expected| finds(|it| it.tiering.add(2, Some(status)), expected);
+    for (requests, expected) in [
+        (1, "warning: 1 request of node 2"),
+        (3, "problem: 3 requests of node 2 to the bucket failed in the last 0 s: AccessDenied"),
+    ] {
+        let failing = FailingRequests { error: "AccessDenied".into(), requests, age_millis: 0 };
+        finds_in(TieringStatus { failures: vec![failing], ..status.clone() }, expected);
+    }
+    let replaced = TieringStatus { obstacles: ["replaced".to_owned()].into(), ..status.clone() };
+    finds_in(replaced, "problem: tiered storage of node 2: replaced");
+    let late = TieringStatus { upload_lag_millis: 10_800_000, ..status.clone() };
+    finds_in(late, "warning: records of t-0 on node 2 have waited 3");
+    let old = TieringStatus { backup_age_millis: Some(600_000), ..status };
+    finds_in(old, "warning: node 2 has completed no backup of metadata and offsets for 10");
 }

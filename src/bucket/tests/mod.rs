@@ -1,5 +1,8 @@
 //! The probe and the cache, over a store in memory that counts its reads.
 
+mod server;
+mod stores;
+
 use core::any::Any;
 use core::ops::Range;
 use std::collections::BTreeMap;
@@ -7,12 +10,12 @@ use std::fs::File;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use crate::cache::{CacheFiles, ChunkCache};
 use crate::io::{FileHandle, OpenFile};
 use crate::log::Part;
-use crate::probe::check_conditions;
+use crate::probe::ProbedStore;
 use crate::record::crc32c;
 use crate::tier::{
     BucketDone, BucketError, BucketResult, ChunkedObject, ObjectStore, ObjectVersion, ObjectWriter,
@@ -28,6 +31,8 @@ struct MemoryStore {
     reads: Mutex<Vec<Range<u64>>>,
     /// Reads wait while a test holds it.
     gate: RwLock<()>,
+    /// Reads that begin at this byte pass the gate.
+    ungated: OnceLock<u64>,
     ignores_absent: bool,
     ignores_unchanged: bool,
 }
@@ -48,7 +53,7 @@ impl ObjectStore for MemoryStore {
         Range { start, end }: Range<u64>,
         take: &mut dyn FnMut(Vec<u8>),
     ) -> Result<bool, BucketError> {
-        let _open = self.gate.read().unwrap();
+        let _open = (self.ungated.get() != Some(&start)).then(|| self.gate.read().unwrap());
         self.reads.lock().unwrap().push(start / MEBIBYTE..end / MEBIBYTE);
         let all = &self.objects.lock().unwrap()[key];
         let bytes = &all[start as usize..all.len().min(end as usize)];
@@ -91,7 +96,9 @@ impl ObjectStore for MemoryStore {
 fn the_probe_refuses_a_store_that_ignores_either_condition() {
     for (ignores_absent, ignores_unchanged) in [(false, false), (true, false), (false, true)] {
         let store = MemoryStore { ignores_absent, ignores_unchanged, ..MemoryStore::default() };
-        let refusal = check_conditions(&store, "probe").err().map(|it| it.to_string());
+        let store = Arc::new(store);
+        let probed = ProbedStore::new(Arc::clone(&store) as _, "1").probe("");
+        let refusal = probed.err().map(|it| BucketError::from(it).to_string());
         let is_refused = refusal.is_some_and(|it| it.contains("does not enforce conditional"));
         assert_eq!(is_refused, ignores_absent || ignores_unchanged);
         assert!(store.objects.lock().unwrap().is_empty());
@@ -133,8 +140,12 @@ impl CachedObject {
 
     /// Asks for the two bytes around the end of a chunk, or for a search, for its last byte.
     fn ask(&self, chunk: u64, is_for_search: bool) -> Receiver<BucketResult> {
-        let (end, (done, result)) = ((chunk + 1) * MEBIBYTE, channel());
-        let ranges = core::iter::once(end - 1..end + u64::from(!is_for_search)).collect();
+        let end = (chunk + 1) * MEBIBYTE;
+        self.ask_for(end - 1..end + u64::from(!is_for_search), is_for_search)
+    }
+
+    fn ask_for(&self, range: Range<u64>, is_for_search: bool) -> Receiver<BucketResult> {
+        let (ranges, (done, result)) = (vec![range], channel());
         let (object, bytes_per_second) = (Arc::clone(&self.object), u64::MAX);
         let read = RangeRead { object, ranges, is_for_search, next: None, bytes_per_second };
         self.cache.read(read, Box::new(move |it| done.send(it).unwrap()));
@@ -178,16 +189,38 @@ fn bytes_of(result: &Receiver<BucketResult>) -> Vec<u8> {
 }
 
 #[test]
-fn readers_share_downloads_and_the_next_chunks_are_read_ahead() {
+fn readers_share_downloads_and_a_short_read_downloads_only_its_chunks() {
     let it = CachedObject::new(8, 64 * MEBIBYTE, "/dev/shm");
     let closed = it.store.gate.write().unwrap();
     let results = [it.ask(0, false), it.ask(0, false), it.ask(1, true)];
     drop(closed);
     assert_eq!(results.each_ref().map(bytes_of), [&[0, 1][..], &[0, 1], &[1]]);
-    // A search reads nothing ahead, and finds the chunks that a fetch has read ahead.
-    (2..6).for_each(|chunk| it.search(chunk));
-    assert!(it.store.reads.lock().unwrap().contains(&(2..6)), "one request reads ahead");
-    assert_eq!(it.downloads(), [0, 1, 2, 3, 4, 5]);
+    it.search(7);
+    assert_eq!(it.downloads(), [0, 1, 7]);
+}
+
+#[test]
+fn a_long_read_is_read_ahead_in_proportion() {
+    let it = CachedObject::new(48, 64 * MEBIBYTE, "/dev/shm");
+    for chunk in 0..48 {
+        let read = bytes_of(&it.ask_for(chunk * MEBIBYTE..(chunk + 1) * MEBIBYTE, false));
+        assert_eq!(read[0], chunk as u8);
+        let reads = it.store.reads.lock().unwrap();
+        assert!(reads.iter().all(|read| 5 * read.end <= 6 * (chunk + 1)), "{chunk}: {reads:?}");
+    }
+    assert!(it.store.reads.lock().unwrap().iter().any(|read| read.end - read.start == 3));
+    assert_eq!(it.downloads(), Vec::from_iter(0..48));
+}
+
+#[test]
+fn stalled_downloads_leave_threads_to_other_readers() {
+    let it = CachedObject::new(11, 64 * MEBIBYTE, "/dev/shm");
+    it.store.ungated.set(10 * MEBIBYTE).unwrap();
+    let closed = it.store.gate.write().unwrap();
+    let stalled: Vec<_> = (0..10).map(|chunk| it.ask(chunk, true)).collect();
+    it.search(10);
+    drop(closed);
+    assert!(stalled.iter().flat_map(bytes_of).eq(0..10));
 }
 
 #[test]
@@ -198,6 +231,9 @@ fn damage_fails_only_its_chunks() {
         bytes.pop();
     });
     assert_eq!(bytes_of(&it.ask(0, false)), [0, 1]);
+    let mut intact = Vec::new();
+    it.object.download(&*it.store, 2..6, &mut |chunk, read| intact.extend(read.map(|_| chunk)));
+    assert_eq!(intact, [2, 4]);
     [2, 4].into_iter().for_each(|chunk| it.search(chunk));
     for chunk in [3, 5] {
         let refusal = it.ask(chunk, true).recv().unwrap().unwrap_err().to_string();

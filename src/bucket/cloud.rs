@@ -1,25 +1,21 @@
-//! The store of `s3://BUCKET/PREFIX`.
+//! The stores of `s3://`, `gs://` and `az://`.
 
 use core::ops::Range;
-use core::time::Duration;
+use core::sync::atomic::{AtomicBool, Ordering};
 use std::collections::VecDeque;
 use std::thread::{self, JoinHandle};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use millstream_security::tls::TlsClient;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{
-    BackoffConfig, Error, GetOptions, MultipartUpload, ObjectStore as _, PutMode, RetryConfig,
-    UpdateVersion,
+    DynObjectStore, Error, GetOptions, MultipartUpload, PutMode, PutPayload, UpdateVersion,
 };
 use tokio::runtime::{Builder, Runtime};
 
-use crate::config::{S3Settings, SecurityOptions};
-use crate::credentials::{self, variable};
+use crate::clients::CloudClients;
+use crate::config::{CloudApi, CloudSettings};
 use crate::pacer::SendRate;
 use crate::tier::{BucketError, ObjectStore, ObjectVersion, ObjectWriter, Precondition};
-use crate::transport::BlockingHttp;
 
 /// The size of an upload's parts. S3 asks for at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
@@ -29,8 +25,12 @@ const PARTS_IN_FLIGHT: usize = 2;
 const SHOWN_BYTES_MAX: usize = 200;
 
 #[derive(Debug)]
-pub(crate) struct S3Store {
-    client: AmazonS3,
+pub(crate) struct CloudStore {
+    clients: CloudClients,
+    /// Set once the store has asked for checksums, as a bucket with Object Lock does. Other stores
+    /// get none: they cost CPU time, and some stores refuse them.
+    wants_checksums: AtomicBool,
+    api: CloudApi,
     bucket: String,
     prefix: String,
 }
@@ -44,30 +44,37 @@ fn wait<T>(request: impl Future<Output = T>) -> T {
     RUNTIME.with(|runtime| runtime.block_on(request))
 }
 
-impl S3Store {
+impl CloudStore {
     /// Checks the settings. It sends no request.
-    pub(crate) fn new(settings: &S3Settings, rate: SendRate) -> Result<Self, String> {
-        let region = settings.region.clone().or_else(|| variable("AWS_REGION"));
-        // The machines retry too, and they know whether a client waits.
-        let retry = RetryConfig {
-            backoff: BackoffConfig { max_backoff: Duration::from_secs(1), ..Default::default() },
-            max_retries: 3,
-            retry_timeout: Duration::from_secs(10),
-        };
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(&settings.bucket)
-            .with_region(region.as_deref().unwrap_or("us-east-1"))
-            .with_http_connector(BlockingHttp::new(tls_client(settings)?, rate))
-            // TLS protects the body, and its hash would be most of an upload's CPU time.
-            .with_unsigned_payload(!is_plain(settings))
-            .with_retry(retry);
-        if let Some(endpoint) = &settings.endpoint {
-            builder = builder.with_endpoint(endpoint).with_allow_http(true);
+    pub(crate) fn new(settings: &CloudSettings, rate: SendRate) -> Result<Self, String> {
+        Ok(Self {
+            clients: CloudClients::new(settings, rate)?,
+            wants_checksums: AtomicBool::new(false),
+            api: settings.api,
+            bucket: settings.bucket.clone(),
+            prefix: settings.prefix.clone(),
+        })
+    }
+
+    fn client(&self) -> &DynObjectStore {
+        match &self.clients.with_checksums {
+            Some(client) if self.wants_checksums.load(Ordering::Relaxed) => &**client,
+            _ => &*self.clients.plain,
         }
-        let client = credentials::configure(builder, settings)?.build();
-        let client =
-            client.map_err(|error| format!("remote.log.storage.url cannot be used: {error}"))?;
-        Ok(Self { client, bucket: settings.bucket.clone(), prefix: settings.prefix.clone() })
+    }
+
+    /// Returns whether a write was refused for lack of a checksum. Later writes then have one.
+    fn learn_of_checksums(&self, error: &Error) -> bool {
+        let cause = cause_of(error).to_lowercase();
+        let is_asked = ["content-md5", "x-amz-checksum"].iter().any(|it| cause.contains(it));
+        self.wants_checksums.fetch_or(is_asked, Ordering::Relaxed);
+        is_asked
+    }
+
+    /// Google's conditions name an object's generation, and those of other stores its ETag.
+    fn version(&self, e_tag: Option<String>, generation: Option<String>) -> ObjectVersion {
+        let version = if self.api == CloudApi::Google { generation } else { e_tag };
+        ObjectVersion(version.unwrap_or_default())
     }
 
     fn path(&self, key: &str) -> Result<Path, BucketError> {
@@ -84,56 +91,45 @@ impl S3Store {
     ) -> Result<Option<T>, BucketError> {
         match wait(read) {
             Ok(object) => Ok(Some(object)),
-            Err(error @ Error::NotFound { .. }) if !error.to_string().contains("NoSuchBucket") => {
-                Ok(None)
-            }
+            Err(error) if is_missing_object(&error) => Ok(None),
             Err(error) => Err(self.failure(&error)),
         }
     }
 
-    /// Describes a failure by its cause alone. The full text has the key, the duration and the
-    /// request's id, which would defeat the limit on repeated log lines.
     fn failure(&self, error: &Error) -> BucketError {
-        let mut cause: &dyn core::error::Error = error;
-        while let Some(source) = cause.source() {
-            cause = source;
-        }
-        let text = cause.to_string();
-        let element = |name: &str| text.split_once(&format!("<{name}>"))?.1.split('<').next();
-        let cause = match (element("Code"), element("Message")) {
-            (Some(code), message) => format!("{code}: {}", message.unwrap_or_default()),
-            (None, _) => text,
-        };
-        let shown: String =
-            cause.chars().filter(|it| !it.is_control()).take(SHOWN_BYTES_MAX).collect();
-        BucketError::Failed(format!("bucket {}: {shown}", self.bucket))
+        BucketError::Failed(format!("bucket {}: {}", self.bucket, cause_of(error)))
     }
 }
 
-fn is_plain(settings: &S3Settings) -> bool {
-    settings.endpoint.as_ref().is_some_and(|it| it.starts_with("http:"))
+/// A missing bucket has the same status, but must not pass for an empty one.
+fn is_missing_object(error: &Error) -> bool {
+    matches!(error, Error::NotFound { .. })
+        && !["NoSuchBucket", "ContainerNotFound"].iter().any(|it| error.to_string().contains(it))
 }
 
-/// `None` for a plain endpoint on a system without certificate authorities.
-fn tls_client(settings: &S3Settings) -> Result<Option<TlsClient>, String> {
-    let mut options = SecurityOptions::default();
-    options.set("ssl.endpoint.identification.algorithm", "https");
-    if let Some(path) = &settings.authorities_file {
-        options.set("ssl.truststore.type", "PEM");
-        options.set_as("ssl.truststore.location", path, "remote.log.storage.ca.file");
+/// Describes a failure by its cause alone. The full text has the key, the duration and the
+/// request's id, which would defeat the limit on repeated log lines.
+fn cause_of(error: &Error) -> String {
+    let mut cause: &dyn core::error::Error = error;
+    while let Some(source) = cause.source() {
+        cause = source;
     }
-    match TlsClient::load(&options) {
-        Err(_) if is_plain(settings) => Ok(None),
-        loaded => loaded.map(Some).map_err(|error| error.0),
-    }
+    let text = cause.to_string();
+    // Azure has the request's id in the second line of its message.
+    let element = |name: &str| text.split_once(&format!("<{name}>"))?.1.split(['<', '\n']).next();
+    let cause = match (element("Code"), element("Message")) {
+        (Some(code), message) => format!("{code}: {}", message.unwrap_or_default()),
+        (None, _) => text,
+    };
+    cause.chars().filter(|it| !it.is_control()).take(SHOWN_BYTES_MAX).collect()
 }
 
-impl ObjectStore for S3Store {
+impl ObjectStore for CloudStore {
     fn get(&self, key: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>, BucketError> {
         let path = self.path(key)?;
         self.read(async {
-            let object = self.client.get_opts(&path, GetOptions::default()).await?;
-            let version = ObjectVersion(object.meta.e_tag.clone().unwrap_or_default());
+            let object = self.client().get_opts(&path, GetOptions::default()).await?;
+            let version = self.version(object.meta.e_tag.clone(), object.meta.version.clone());
             Ok((object.bytes().await?.into(), version))
         })
     }
@@ -146,7 +142,7 @@ impl ObjectStore for S3Store {
     ) -> Result<bool, BucketError> {
         let (path, options) = (self.path(key)?, GetOptions::default().with_range(Some(range)));
         let read = self.read(async {
-            let mut pieces = self.client.get_opts(&path, options).await?.into_stream();
+            let mut pieces = self.client().get_opts(&path, options).await?.into_stream();
             while let Some(piece) = pieces.try_next().await? {
                 take(piece.into());
             }
@@ -165,12 +161,18 @@ impl ObjectStore for S3Store {
             Precondition::None => PutMode::Overwrite,
             Precondition::Absent => PutMode::Create,
             Precondition::Unchanged(ObjectVersion(tag)) => {
-                PutMode::Update(UpdateVersion { e_tag: Some(tag), version: None })
+                PutMode::Update(UpdateVersion { e_tag: Some(tag.clone()), version: Some(tag) })
             }
         };
-        match wait(self.client.put_opts(&self.path(key)?, bytes.into(), mode.into())) {
-            Ok(written) => Ok(ObjectVersion(written.e_tag.unwrap_or_default())),
+        let (path, payload) = (self.path(key)?, PutPayload::from(bytes));
+        let send = || wait(self.client().put_opts(&path, payload.clone(), mode.clone().into()));
+        match send().or_else(|it| if self.learn_of_checksums(&it) { send() } else { Err(it) }) {
+            Ok(written) => Ok(self.version(written.e_tag, written.version)),
+            Err(error) if mode == PutMode::Overwrite => Err(self.failure(&error)),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => {
+                Err(BucketError::Conflict)
+            }
+            Err(error) if mode != PutMode::Create && is_missing_object(&error) => {
                 Err(BucketError::Conflict)
             }
             Err(error) => Err(self.failure(&error)),
@@ -188,7 +190,7 @@ impl ObjectStore for S3Store {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, BucketError> {
-        let listed = wait(self.client.list_with_delimiter(Some(&self.path(folder)?)));
+        let listed = wait(self.client().list_with_delimiter(Some(&self.path(folder)?)));
         let listed = listed.map_err(|error| self.failure(&error))?;
         let objects =
             listed.objects.iter().filter_map(|it| it.location.filename()).map(str::to_owned);
@@ -198,14 +200,17 @@ impl ObjectStore for S3Store {
 
     fn delete(&self, keys: &[String]) -> Result<(), BucketError> {
         let paths = keys.iter().map(|key| self.path(key)).collect::<Result<Vec<_>, _>>()?;
-        let deleted = self.client.delete_stream(stream::iter(paths).map(Ok).boxed());
-        wait(deleted.try_collect::<Vec<_>>()).map(drop).map_err(|error| self.failure(&error))
+        let mut deleted = self.client().delete_stream(stream::iter(paths).map(Ok).boxed());
+        // Google and Azure report each missing key.
+        let results = core::iter::from_fn(|| wait(deleted.next()));
+        let failed = results.filter_map(Result::err).find(|error| !is_missing_object(error));
+        failed.map_or(Ok(()), |error| Err(self.failure(&error)))
     }
 }
 
 /// Writes a small object with one request, and a large one in parts.
 struct PartWriter<'a> {
-    store: &'a S3Store,
+    store: &'a CloudStore,
     key: String,
     part: Vec<u8>,
     upload: Option<Box<dyn MultipartUpload>>,
@@ -217,7 +222,11 @@ impl PartWriter<'_> {
     fn settle(&mut self, count: usize) -> Result<(), BucketError> {
         while self.sending.len() > count {
             let sent = self.sending.pop_front().expect("there is one").join();
-            sent.expect("a panic ends the process").map_err(|error| self.store.failure(&error))?;
+            sent.expect("a panic ends the process").map_err(|error| {
+                // The leader repeats the whole upload.
+                self.store.learn_of_checksums(&error);
+                self.store.failure(&error)
+            })?;
         }
         Ok(())
     }
@@ -226,8 +235,9 @@ impl PartWriter<'_> {
         self.settle(PARTS_IN_FLIGHT - 1)?;
         let store = self.store;
         if self.upload.is_none() {
-            let begun =
-                wait(store.client.put_multipart_opts(&store.path(&self.key)?, Default::default()));
+            let begun = wait(
+                store.client().put_multipart_opts(&store.path(&self.key)?, Default::default()),
+            );
             self.upload = Some(begun.map_err(|error| store.failure(&error))?);
         }
         let upload = self.upload.as_mut().expect("it has begun");
