@@ -64,9 +64,10 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let codec = u8::try_from(request.compression_type).ok().and_then(Codec::from_id);
     let bytes_max = ctx.settings.network.telemetry_bytes_max;
+    let subscribed = subscribed(ctx, frame, request.client_instance_id);
     let error = if request.client_instance_id == Uuid::ZERO {
         ErrorCode::InvalidRequest
-    } else if request.subscription_id != subscribed(ctx, frame, request.client_instance_id).id {
+    } else if request.subscription_id != subscribed.id {
         ErrorCode::UnknownSubscriptionId
     } else if codec.is_none() {
         ErrorCode::UnsupportedCompressionType
@@ -75,8 +76,12 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     } else {
         ErrorCode::None
     };
-    if let (ErrorCode::None, Some(codec)) = (error, codec) {
+    if let (ErrorCode::None, Some(codec)) = (error, codec)
+        && !subscribed.metrics.is_empty()
+    {
         ctx.pushed_metrics.push(PushedMetrics {
+            principal: frame.requester.principal.clone(),
+            prefixes: subscribed.metrics,
             client_id: frame.client_id.unwrap_or_default().to_owned(),
             instance: request.client_instance_id,
             codec,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::config::ClientMetricsSettings;
 use crate::metadata::{Image, LogIndex, resource_type};
 use crate::record::Codec;
-use crate::types::Uuid;
+use crate::types::{Principal, Uuid};
 
 /// Cache of the client metrics subscriptions in the current metadata image. Compiling their
 /// patterns is too slow to repeat per request.
@@ -45,7 +45,10 @@ impl Subscriptions {
 /// The metrics of one PushTelemetry request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PushedMetrics {
+    pub principal: Principal,
     pub client_id: String,
+    /// The prefixes of the metric names that the client's subscriptions ask for.
+    pub prefixes: Vec<String>,
     /// The client instance id, constant for the client's lifetime.
     pub instance: Uuid,
     /// The compression of `bytes`.

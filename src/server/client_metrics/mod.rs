@@ -15,7 +15,7 @@ use self::otlp::{AttributeScalar, MetricsData, NamedMetric, NumberPoint, PointAt
 use super::exposition::{escaped, name_of};
 use crate::record::decompress;
 use crate::request::PushedMetrics;
-use crate::types::Uuid;
+use crate::types::{Principal, Uuid};
 
 /// Capacity of the queue of unprocessed pushes. Further pushes are dropped.
 const WAITING_MAX: usize = 16;
@@ -29,6 +29,16 @@ const KEPT_BYTES_MAX: usize = 256 << 10;
 const ALL_KEPT_BYTES_MAX: usize = 16 << 20;
 /// Estimated memory of a value, excluding its name and labels.
 const VALUE_BYTES: usize = 100;
+/// The prefixes of the broker's metrics, and of those that Prometheus adds to a target's.
+const RESERVED_PREFIXES: [&str; 7] = [
+    "millstream_",
+    "process_",
+    "kafka_broker",
+    "kafka_consumergroup_",
+    "kafka_topic_",
+    "scrape_",
+    "ALERTS",
+];
 
 /// A metric family: its type, and its values by label set.
 #[derive(Clone, Default, Debug)]
@@ -42,6 +52,7 @@ pub(super) type Families = BTreeMap<String, Family>;
 
 #[derive(Debug)]
 struct Client {
+    principal: Principal,
     heard: Instant,
     metrics: Families,
     bytes: usize,
@@ -71,10 +82,18 @@ impl ClientMetrics {
         // has already been sent.
         let Some((metrics, bytes)) = read(pushed) else { return };
         let mut clients = self.clients(now);
+        let principal = pushed.principal.clone();
+        // Instance ids are on the metrics page, so they do not prove who pushes.
+        if clients.get(&pushed.instance).is_some_and(|it| it.principal != principal) {
+            return;
+        }
         clients.remove(&pushed.instance);
-        let others: usize = clients.values().map(|client| client.bytes).sum();
-        if !pushed.is_last && bytes > 0 && others + bytes <= ALL_KEPT_BYTES_MAX {
-            clients.insert(pushed.instance, Client { heard: now, metrics, bytes });
+        let all = bytes + clients.values().map(|client| client.bytes).sum::<usize>();
+        // A user takes at most as much as it leaves free. Without logins, all clients are one user.
+        let own = clients.values().filter(|it| it.principal == principal).map(|it| it.bytes);
+        let free_min = if principal.is_anonymous() { 0 } else { bytes + own.sum::<usize>() };
+        if !pushed.is_last && bytes > 0 && all + free_min <= ALL_KEPT_BYTES_MAX {
+            clients.insert(pushed.instance, Client { principal, heard: now, metrics, bytes });
         }
     }
 
@@ -109,7 +128,7 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     for NamedMetric { name, gauge, sum } in scopes.flat_map(|scope| scope.metrics) {
         // Only sums and gauges are read. No client sends histograms or summaries yet.
         let Some(series) = sum.or(gauge) else { continue };
-        let name = name_of(&name);
+        let Some(name) = admitted_name(pushed, &name) else { continue };
         for NumberPoint { as_double, as_int, attributes } in series.data_points {
             let Some(value) = as_double.or(as_int.map(|value| value as f64)) else { continue };
             let labels = labels(pushed, &attributes);
@@ -125,8 +144,21 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     Some((families, bytes))
 }
 
-/// Formats the labels of a data point. Duplicate label names are dropped, since Prometheus would
-/// reject the whole `/metrics` page.
+/// The name of a metric on the page, if a subscription asks for it and the name is free for clients.
+fn admitted_name(pushed: &PushedMetrics, name: &str) -> Option<String> {
+    let is_subscribed = pushed.prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let name = name_of(name);
+    let is_reserved = name == "up" || RESERVED_PREFIXES.iter().any(|it| name.starts_with(it));
+    (is_subscribed && !is_reserved && is_valid(&name)).then_some(name)
+}
+
+/// Prometheus keeps the names that begin with `__` for itself, such as the label `__name__`.
+fn is_valid(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with("__")
+}
+
+/// Formats the labels of a data point. Duplicate and invalid label names are dropped, since
+/// Prometheus would reject the whole `/metrics` page.
 fn labels(pushed: &PushedMetrics, attributes: &[PointAttribute]) -> String {
     let mut labels = BTreeMap::new();
     for PointAttribute { key, value } in attributes {
@@ -138,6 +170,7 @@ fn labels(pushed: &PushedMetrics, attributes: &[PointAttribute]) -> String {
         };
         labels.insert(name_of(key), value);
     }
+    labels.retain(|name, _| is_valid(name));
     labels.insert("client_id".to_owned(), escaped(&pushed.client_id));
     labels.insert("client_instance_id".to_owned(), pushed.instance.to_string());
     let labels: Vec<_> =
@@ -185,7 +218,39 @@ mod tests {
         let resource = ResourceMetrics { scope_metrics, ..Default::default() };
         let bytes = MetricsData { resource_metrics: vec![resource] }.encode_to_vec();
         let instance = Uuid::from_halves(0, instance);
-        PushedMetrics { client_id: "a\"b".to_owned(), instance, codec: Codec::None, is_last, bytes }
+        PushedMetrics {
+            principal: Principal::user("app"),
+            client_id: "a\"b".to_owned(),
+            prefixes: vec![String::new()],
+            instance,
+            codec: Codec::None,
+            is_last,
+            bytes,
+        }
+    }
+
+    #[test]
+    fn only_subscribed_names_are_kept_and_none_of_the_brokers() {
+        let mut push = pushed(1, vec![point(1, "x")], false);
+        let promised = include_str!("../../../tests/serve/promised/metrics.txt").lines();
+        for name in promised.map(|it| it.split(' ').next().unwrap()).chain(["up", "", "_name__"]) {
+            assert_eq!(admitted_name(&push, name), None);
+            assert_eq!(admitted_name(&push, &name.replace('_', ".")), None);
+        }
+        push.prefixes = vec!["org.apache.".to_owned()];
+        assert!(read(&push).unwrap().0.keys().eq(["org_apache_kafka_sent_total"]));
+    }
+
+    #[test]
+    fn a_user_does_not_replace_the_metrics_of_another() {
+        let (metrics, now) = (ClientMetrics::default(), Instant::now());
+        metrics.take(&pushed(1, vec![point(3, "x")], false), now);
+        for is_last in [false, true] {
+            let principal = Principal::user("other");
+            metrics
+                .take(&PushedMetrics { principal, ..pushed(1, vec![point(4, "x")], is_last) }, now);
+            assert!(metrics.all(now)["_9_lag_now"].values.values().eq(&[3.0]));
+        }
     }
 
     #[test]
@@ -224,6 +289,9 @@ mod tests {
         let garbage = PushedMetrics { bytes: vec![0xff; 100], ..pushed(7, many(1), false) };
         metrics.take(&garbage, now);
         assert_eq!(kept(&metrics), before);
+        let principal = Principal::user("other");
+        metrics.take(&PushedMetrics { principal, ..pushed(100, many(5000), false) }, now);
+        assert!(kept(&metrics) > before, "another user finds room");
         let large = ClientMetrics::default();
         large.take(
             &pushed(1, vec![point(1, &"x".repeat(KEPT_BYTES_MAX)), point(1, "y")], false),
@@ -256,7 +324,7 @@ mod tests {
     #[test]
     fn a_label_is_there_once() {
         let mut twice = point(1, "x");
-        for key in ["topic-name", "client_id"] {
+        for key in ["topic-name", "client_id", "", "_name__"] {
             let attribute = KeyValue { key: key.to_owned(), ..twice.attributes[0].clone() };
             twice.attributes.push(attribute);
         }
@@ -268,6 +336,7 @@ mod tests {
             (labels.matches("topic_name=").count(), labels.matches("client_id=").count()),
             (1, 1)
         );
+        assert_eq!(labels.matches('=').count(), 3, "{labels}");
         assert!(labels.contains("client_id=\"a\\\"b\""), "{labels}");
     }
 }
