@@ -173,5 +173,5 @@ impl ShareRun {
 }
 
 fn is_automatic(request: &ShareRequest) -> bool {
-    matches!(request.call, ShareCall::Initialize { start_offset, .. } if start_offset.get() < 0)
+    matches!(request.call, ShareCall::Initialize { start_offset, .. } if start_offset.get() <= 0)
 }

@@ -15,7 +15,7 @@ mod request;
 mod state_changes;
 mod state_job;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::catalog::StateCatalog;
@@ -30,7 +30,7 @@ pub(super) use self::state_job::StateJob;
 use super::consumer::GroupEpoch;
 use super::roster::{FIRST_EPOCH, Roster};
 use crate::metadata::LogIndex;
-use crate::types::{Instant, TopicPartition};
+use crate::types::{Instant, TopicPartition, Uuid};
 
 /// The group type and the protocol type of share groups.
 pub(super) const SHARE: &str = "share";
@@ -55,6 +55,9 @@ pub(super) struct ShareGroup {
     settled_at: Option<LogIndex>,
     /// After a failed initialization, the next one does not start before this time.
     initialize_from: Instant,
+    /// The number of partitions that each topic had when the group got its first state for it.
+    /// Kafka's records have no field for this, so a new coordinator starts without it.
+    first_partition_counts: BTreeMap<Uuid, usize>,
 }
 
 impl ShareGroup {
@@ -66,6 +69,7 @@ impl ShareGroup {
             catalog: None,
             settled_at: None,
             initialize_from: Instant::new(0),
+            first_partition_counts: BTreeMap::new(),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::coordinator::group::kind::{Group, Kind};
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, Refused, ReplyId, Response};
 use crate::coordinator::share::ShareCall;
+use crate::metadata::Image;
 use crate::types::{CollectTree as _, Offset, TopicPartition, Uuid};
 
 /// The start offset of new state. The partition's leader replaces it by `share.auto.offset.reset`.
@@ -102,8 +103,30 @@ impl ShareGroup {
         draft: &mut Draft,
         partitions: Vec<TopicPartition>,
     ) -> Box<StateJob> {
-        let offsets = partitions.into_iter().map(|it| (it, NO_START_OFFSET)).collect_tree();
+        let known = self.topics_with_state();
+        let offsets = partitions.into_iter().map(|id| {
+            // All records of an added partition are newer than the group's start in its topic
+            // (KAFKA-20742). In doubt a partition counts as added, so that no record is skipped.
+            let first_count = self.first_partition_counts.get(&id.topic).copied().unwrap_or(0);
+            let is_added = known.contains(&id.topic)
+                && usize::try_from(id.partition.get()).is_ok_and(|index| index >= first_count);
+            (id, if is_added { Offset::ZERO } else { NO_START_OFFSET })
+        });
+        let offsets = offsets.collect_tree();
         self.set_offsets(turn, draft, StateTask::Initialize, &offsets)
+    }
+
+    fn topics_with_state(&self) -> BTreeSet<Uuid> {
+        let partitions = self.catalog.iter().flat_map(|catalog| &catalog.initialized);
+        partitions.map(|partition| partition.topic).collect_tree()
+    }
+
+    /// Notes the partition counts of those `topics` for which the group has no state yet.
+    fn note_first_counts(&mut self, image: &Image, topics: impl Iterator<Item = Uuid>) {
+        let known = self.topics_with_state();
+        self.first_partition_counts.retain(|id, _| known.contains(id));
+        let new = topics.filter(|id| !known.contains(id)).filter_map(|id| image.topic(id));
+        self.first_partition_counts.extend(new.map(|topic| (topic.id, topic.partitions.len())));
     }
 
     fn set_offsets(
@@ -115,6 +138,7 @@ impl ShareGroup {
     ) -> Box<StateJob> {
         if !offsets.is_empty() {
             let image = &turn.cluster.image;
+            self.note_first_counts(image, offsets.keys().map(|partition| partition.topic));
             self.edit_catalog(image, draft, |catalog| {
                 catalog.begin_initialization(offsets.keys().copied(), image);
             });
