@@ -4,13 +4,15 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use crate::acl::{AclOperation, AclResource};
-use crate::types::{Instant, Requester};
+use crate::types::{Instant, Principal, Requester};
 
 /// How long equal events are counted before they are written as one line.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Limit on distinct events of one kind per shard and period. Each kind has its own share, so a
-/// flood of failed logins or denials cannot push out a change.
+/// Limit on distinct logins or accesses of one kind per shard and period. Changes are limited by
+/// an [`AuditRoom`] instead, since one request can make many more.
 const EVENTS_MAX: usize = 2048;
+/// The memory of an [`AuditRoom`] for each kind of event.
+const ROOM_BYTES: usize = 16 << 20;
 /// Texts that clients choose are cut to this length.
 const TEXT_BYTES_MAX: usize = 1024;
 
@@ -36,7 +38,7 @@ pub enum AuditEvent {
         resource: AclResource,
         name: String,
     },
-    /// A change of ACLs, users, tokens or other metadata.
+    /// A change of ACLs, users, tokens or other metadata, or a deletion of records or offsets.
     Change {
         api: &'static str,
         description: String,
@@ -54,6 +56,40 @@ impl AuditEvent {
             Self::Access { .. } => 3,
             Self::Change { .. } => 4,
         }
+    }
+
+    fn text_bytes(&self) -> usize {
+        match self {
+            Self::Login { listener, mechanism, failure } => {
+                listener.len() + mechanism.len() + failure.as_ref().map_or(0, String::len)
+            }
+            Self::Access { name, .. } => name.len(),
+            Self::Change { description, .. } => description.len(),
+        }
+    }
+}
+
+/// Shares the memory for events that wait to be written. Each kind has its own, and a principal
+/// takes at most as much of that as it leaves free. So a flood displaces only its own events.
+#[derive(Debug, Default)]
+pub struct AuditRoom {
+    /// For each kind, the bytes in use and each principal's part of them.
+    kinds: [(usize, BTreeMap<Principal, usize>); AuditEvent::KINDS],
+}
+
+impl AuditRoom {
+    /// Reserves memory for an event. Returns `false` if the event must be dropped.
+    pub fn admit(&mut self, who: &Requester, event: &AuditEvent) -> bool {
+        let texts = who.principal.as_str().len() + event.text_bytes();
+        let bytes = size_of::<(Requester, AuditEvent, u64)>() + texts;
+        let (used, by_principal) = &mut self.kinds[event.kind()];
+        let own = by_principal.get(&who.principal).unwrap_or(&0) + bytes;
+        let fits = *used + bytes + own <= ROOM_BYTES;
+        if fits {
+            *used += bytes;
+            by_principal.insert(who.principal.clone(), own);
+        }
+        fits
     }
 }
 
@@ -76,6 +112,7 @@ pub struct AuditBuffer {
     batch: AuditBatch,
     places: BTreeMap<(Requester, AuditEvent), usize>,
     distinct: [usize; AuditEvent::KINDS],
+    room: AuditRoom,
     due: Option<Instant>,
 }
 
@@ -85,7 +122,13 @@ impl AuditBuffer {
         let (distinct, key) = (&mut self.distinct[event.kind()], (who.clone(), event));
         if let Some(place) = self.places.get(&key) {
             self.batch.events[*place].2 += 1;
-        } else if *distinct < EVENTS_MAX {
+            return;
+        }
+        let fits = match key.1 {
+            AuditEvent::Change { .. } => self.room.admit(who, &key.1),
+            _ => *distinct < EVENTS_MAX,
+        };
+        if fits {
             *distinct += 1;
             self.places.insert(key.clone(), self.batch.events.len());
             self.batch.events.push((key.0, key.1, 1));
@@ -111,7 +154,23 @@ impl AuditBuffer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Principal;
+
+    #[test]
+    fn the_changes_of_one_principal_leave_room_for_those_of_others() {
+        let [app, admin] = ["app", "admin"]
+            .map(|name| Requester { principal: Principal::user(name), host: [10, 0, 0, 1].into() });
+        let change = |index: usize| AuditEvent::Change {
+            api: "DeleteGroups",
+            description: format!("{index:<1000}"),
+        };
+        let mut buffer = AuditBuffer::default();
+        (0..20_000).for_each(|index| buffer.record(Instant::new(0), &app, change(index)));
+        buffer.record(Instant::new(0), &admin, change(0));
+        let batch = buffer.take();
+        assert_eq!(batch.events.last(), Some(&(admin, change(0), 1)));
+        assert!((2 * EVENTS_MAX..ROOM_BYTES / 2000).contains(&batch.events.len()));
+        assert_eq!(batch.events.len() as u64 + batch.dropped, 20_001);
+    }
 
     #[test]
     fn a_flood_is_counted_and_leaves_room_for_changes() {

@@ -9,7 +9,7 @@ pub use self::admit::{Asked, Gate, Party, Refusal, Session};
 pub use self::login::{Login, LoginFailure, LoginReply};
 pub use self::operation::{Kind, Operation, Operations, Settled};
 pub use self::table::{
-    Handler, ListenerKind, Route, Traits, access, guard, is_forwarded, permission, served,
-    supported_versions, traits, without_controller,
+    Auditing, Handler, ListenerKind, Route, Traits, access, auditing, guard, is_forwarded,
+    permission, served, supported_versions, traits, without_controller,
 };
 pub use crate::handlers::control::ControllerHandler;

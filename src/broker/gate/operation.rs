@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use slab::Slab;
 
+use super::table::{Auditing, auditing};
 use crate::connection::Turn;
 use crate::controller;
 use crate::handlers::fetch::{self, Fetch, FollowerFetch};
@@ -13,7 +14,10 @@ use crate::partitions::{Answer, OperationId};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
 use crate::request::context::{Context, Pending, Step};
-use crate::types::{ConnectionId, Instant};
+use crate::types::{ConnectionId, Instant, Requester};
+
+/// Once the requests of closed connections hold this much memory, a shard keeps no further ones.
+const ORPHAN_BYTES_MAX: usize = 8 << 20;
 
 /// The API-specific state of a pending request. Only Produce and Fetch have dedicated variants.
 #[derive(Debug)]
@@ -192,6 +196,10 @@ impl Operation {
         Settled::Responded
     }
 
+    fn total_bytes(&self) -> usize {
+        size_of::<Self>() + self.memory_bytes
+    }
+
     fn follow(&mut self, step: Step) -> Settled {
         match step {
             Step::Waiting => Settled::Waiting,
@@ -216,7 +224,7 @@ impl Operation {
     }
 
     /// Cleans up an operation whose response is no longer needed.
-    pub fn abandon(&mut self, ctx: &mut Context<'_>) {
+    fn abandon(&mut self, ctx: &mut Context<'_>) {
         match &mut self.kind {
             Kind::Fetch(fetch) => fetch.unwatch(ctx),
             Kind::FollowerFetch(fetch) => fetch.abandon(ctx),
@@ -246,6 +254,8 @@ pub struct Operations {
     /// Counts insertions, so that a reused slot gets a different id.
     generation: u32,
     deadlines: BTreeSet<(Instant, OperationId)>,
+    /// The memory of the requests that have outlived their connections.
+    orphan_bytes: usize,
 }
 
 impl Operations {
@@ -279,6 +289,29 @@ impl Operations {
             self.deadlines.remove(&(deadline, id));
         }
         Some(operation)
+    }
+
+    /// Ends the request `ctx.operation`, whose connection has closed. An audited request stays
+    /// until it has its result, or a client could hide a change by disconnecting.
+    pub(crate) fn disconnect(&mut self, ctx: &mut Context<'_>, who: &Requester) {
+        let Some(operation) = self.get_mut(ctx.operation) else { return };
+        let (api, bytes) = (operation.api, operation.total_bytes());
+        if ctx.has_audit_file() && auditing(api) == Auditing::Audited {
+            if self.orphan_bytes < ORPHAN_BYTES_MAX {
+                self.orphan_bytes += bytes;
+                return;
+            }
+            let description = "disconnected before the result of the request was known";
+            ctx.audit_change_by(who, api.name(), || description.to_owned());
+        }
+        if let Some(mut operation) = self.remove(ctx.operation) {
+            operation.abandon(ctx);
+        }
+    }
+
+    /// Releases the memory of a request that [`Operations::disconnect`] has kept.
+    pub(crate) fn orphan_settled(&mut self, operation: &Operation) {
+        self.orphan_bytes = self.orphan_bytes.saturating_sub(operation.total_bytes());
     }
 
     pub fn get_mut(&mut self, id: OperationId) -> Option<&mut Operation> {

@@ -1,9 +1,10 @@
-//! The API table, one row per API: its listeners, versions, routes, data access and permission. An
-//! API without a row is neither advertised nor admitted, and a row without a [`Rule`] does not
-//! compile.
+//! The API table, one row per API: its listeners, versions, routes, data access, permission and
+//! auditing. An API without a row is neither advertised nor admitted, and a row without a [`Rule`]
+//! or an [`Auditing`] does not compile.
 
 use core::ops::RangeInclusive;
 
+use self::Auditing::{Audited, CreationsOnly, Unaudited};
 use super::operation::Kind;
 use crate::acl::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
@@ -81,6 +82,17 @@ enum Rule {
     InHandler(Permission),
 }
 
+/// Whether an API leaves `change` events in the audit log. Denials are recorded for all APIs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Auditing {
+    /// The handler records the changes. A waiting request outlives its connection to do so.
+    Audited,
+    /// The handler records the topics that a request creates as a side effect.
+    CreationsOnly,
+    /// The API only reads, or is the routine work of producers, consumers or nodes.
+    Unaudited,
+}
+
 /// The kinds of listeners. Each serves its own set of APIs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListenerKind {
@@ -136,6 +148,7 @@ impl Traits {
 struct Row {
     api: ApiKey,
     access: Access,
+    auditing: Auditing,
     traits: Traits,
     /// Builder state: the rule that later calls of `broker` and `controller` assign to their
     /// service.
@@ -144,13 +157,14 @@ struct Row {
     on_controller: Option<Service>,
 }
 
-const fn row(api: ApiKey, access: Access) -> Row {
-    Row { api, access, traits: Traits::NONE, rule: None, on_broker: None, on_controller: None }
+const fn row(api: ApiKey, access: Access, auditing: Auditing) -> Row {
+    let traits = Traits::NONE;
+    Row { api, access, auditing, traits, rule: None, on_broker: None, on_controller: None }
 }
 
 /// Creates the row of an API that only nodes send.
 const fn of_nodes(api: ApiKey) -> Row {
-    row(api, Neither).guarded(ClusterAction)
+    row(api, Neither, Unaudited).guarded(ClusterAction)
 }
 
 impl Row {
@@ -240,249 +254,267 @@ impl Row {
 }
 
 static TABLE: &[Row] = &[
-    row(ApiKey::Produce, Writes(Records))
+    row(ApiKey::Produce, Writes(Records), Unaudited)
         .data_path()
         .needs(Write, Topic)
         .broker(3..=13, Route::Local(Handler::Inline(produce::handle))),
-    row(ApiKey::Fetch, Reads(Records))
+    row(ApiKey::Fetch, Reads(Records), Unaudited)
         .data_path()
         .needs(Read, Topic)
         .broker(4..=18, Route::Local(Handler::Inline(fetch::handle)))
         .guarded(ClusterAction)
         .quorum(),
-    row(ApiKey::ListOffsets, Reads(Records))
+    row(ApiKey::ListOffsets, Reads(Records), Unaudited)
         .needs(Describe, Topic)
         .local(1..=11, list_offsets::handle),
-    row(ApiKey::Metadata, Neither)
+    row(ApiKey::Metadata, Neither, CreationsOnly)
         .repeatable()
         .needs(Describe, Topic)
         .local(0..=13, metadata::handle),
-    row(ApiKey::OffsetCommit, Writes(Groups))
+    row(ApiKey::OffsetCommit, Writes(Groups), Audited)
         .needs(Read, Group)
         .local(2..=10, offset_commit::handle),
-    row(ApiKey::OffsetFetch, Reads(Groups))
+    row(ApiKey::OffsetFetch, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(1..=10, offset_fetch::handle),
-    row(ApiKey::FindCoordinator, Neither)
+    row(ApiKey::FindCoordinator, Neither, Unaudited)
         .needs(Describe, Group)
         .local(0..=6, find_coordinator::handle),
-    row(ApiKey::JoinGroup, Neither).needs(Read, Group).local(0..=9, join_group::handle),
-    row(ApiKey::Heartbeat, Neither).data_path().needs(Read, Group).local(0..=4, heartbeat::handle),
-    row(ApiKey::LeaveGroup, Writes(Groups)).needs(Read, Group).local(0..=5, leave_group::handle),
-    row(ApiKey::SyncGroup, Neither).needs(Read, Group).local(0..=5, sync_group::handle),
-    row(ApiKey::DescribeGroups, Reads(Groups))
+    row(ApiKey::JoinGroup, Neither, Unaudited).needs(Read, Group).local(0..=9, join_group::handle),
+    row(ApiKey::Heartbeat, Neither, Unaudited)
+        .data_path()
+        .needs(Read, Group)
+        .local(0..=4, heartbeat::handle),
+    row(ApiKey::LeaveGroup, Writes(Groups), Unaudited)
+        .needs(Read, Group)
+        .local(0..=5, leave_group::handle),
+    row(ApiKey::SyncGroup, Neither, Unaudited).needs(Read, Group).local(0..=5, sync_group::handle),
+    row(ApiKey::DescribeGroups, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(0..=6, describe_groups::handle),
-    row(ApiKey::ListGroups, Reads(Groups)).needs(Describe, Group).local(0..=5, list_groups::handle),
-    row(ApiKey::SaslHandshake, Neither)
+    row(ApiKey::ListGroups, Reads(Groups), Unaudited)
+        .needs(Describe, Group)
+        .local(0..=5, list_groups::handle),
+    row(ApiKey::SaslHandshake, Neither, Unaudited)
         .open()
         .broker(0..=1, Route::Login)
         .controller(0..=1, Route::Login),
-    row(ApiKey::ApiVersions, Neither)
+    row(ApiKey::ApiVersions, Neither, Unaudited)
         .open()
         .local(api_versions::VERSIONS, broker_apis)
         .and_controller(controller_apis),
-    row(ApiKey::CreateTopics, Changes)
+    row(ApiKey::CreateTopics, Changes, Audited)
         .mutates_partitions()
         .needs(Create, Topic)
         .forwarded(2..=7, create_topics::handle)
         .and_controller(as_a_command),
-    row(ApiKey::DeleteTopics, Changes)
+    row(ApiKey::DeleteTopics, Changes, Audited)
         .mutates_partitions()
         .needs(Delete, Topic)
         .forwarded(1..=6, delete_topics::handle)
         .and_controller(as_a_command),
-    row(ApiKey::DeleteRecords, Changes).needs(Delete, Topic).local(0..=2, delete_records::handle),
-    row(ApiKey::InitProducerId, Changes)
+    row(ApiKey::DeleteRecords, Changes, Audited)
+        .needs(Delete, Topic)
+        .local(0..=2, delete_records::handle),
+    row(ApiKey::InitProducerId, Changes, Unaudited)
         .data_path()
         .needs(Write, TransactionalId)
         .local(0..=5, init_producer_id::handle),
-    row(ApiKey::OffsetForLeaderEpoch, Reads(Records))
+    row(ApiKey::OffsetForLeaderEpoch, Reads(Records), Unaudited)
         .needs(Describe, Topic)
         .local(2..=4, offset_for_leader_epoch::handle),
-    row(ApiKey::AddPartitionsToTxn, Changes)
+    row(ApiKey::AddPartitionsToTxn, Changes, Unaudited)
         .needs(Write, TransactionalId)
         .local(0..=5, add_partitions_to_txn::handle),
-    row(ApiKey::AddOffsetsToTxn, Changes)
+    row(ApiKey::AddOffsetsToTxn, Changes, Unaudited)
         .needs(Write, TransactionalId)
         .local(0..=4, add_offsets_to_txn::handle),
-    row(ApiKey::EndTxn, Changes)
+    row(ApiKey::EndTxn, Changes, Unaudited)
         .data_path()
         .needs(Write, TransactionalId)
         .local(0..=5, end_txn::handle),
     // Kafka accepts ALTER, as listed here, or else CLUSTER_ACTION, which brokers have.
-    row(ApiKey::WriteTxnMarkers, Changes)
+    row(ApiKey::WriteTxnMarkers, Changes, Audited)
         .needs(Alter, Cluster)
         .local(1..=2, write_txn_markers::handle),
-    row(ApiKey::TxnOffsetCommit, Changes)
+    row(ApiKey::TxnOffsetCommit, Changes, Unaudited)
         .needs(Write, TransactionalId)
         .local(0..=6, txn_offset_commit::handle),
-    row(ApiKey::DescribeAcls, Neither)
+    row(ApiKey::DescribeAcls, Neither, Unaudited)
         .needs(Describe, Cluster)
         .local(1..=3, acls::describe)
         .and_controller(as_on_a_broker),
-    row(ApiKey::CreateAcls, Changes)
+    row(ApiKey::CreateAcls, Changes, Audited)
         .needs(Alter, Cluster)
         .forwarded(1..=3, acls::create)
         .and_controller(as_a_command),
-    row(ApiKey::DeleteAcls, Changes)
+    row(ApiKey::DeleteAcls, Changes, Audited)
         .needs(Alter, Cluster)
         .forwarded(1..=3, acls::delete)
         .and_controller(as_a_command),
-    row(ApiKey::DescribeConfigs, Neither)
+    row(ApiKey::DescribeConfigs, Neither, Unaudited)
         .repeatable()
         .needs(DescribeConfigs, Topic)
         .local(1..=4, describe_configs::handle)
         .and_controller(control::describe_configs),
-    row(ApiKey::AlterConfigs, Changes)
+    row(ApiKey::AlterConfigs, Changes, Audited)
         .needs(AlterConfigs, Topic)
         .forwarded(0..=2, alter_configs::handle)
         .and_controller(as_a_command),
-    row(ApiKey::AlterReplicaLogDirs, Changes)
+    row(ApiKey::AlterReplicaLogDirs, Changes, Audited)
         .guarded(Alter)
         .local(1..=2, alter_replica_log_dirs::handle),
-    row(ApiKey::DescribeLogDirs, Reads(Records))
+    row(ApiKey::DescribeLogDirs, Reads(Records), Unaudited)
         .guarded(Describe)
         .local(1..=5, describe_log_dirs::handle),
-    row(ApiKey::SaslAuthenticate, Neither)
+    row(ApiKey::SaslAuthenticate, Neither, Unaudited)
         .open()
         .broker(0..=2, Route::Login)
         .controller(0..=2, Route::Login),
-    row(ApiKey::CreatePartitions, Changes)
+    row(ApiKey::CreatePartitions, Changes, Audited)
         .mutates_partitions()
         .needs(Alter, Topic)
         .forwarded(0..=3, create_partitions::handle)
         .and_controller(as_a_command),
     // Needs no permission, except CREATE_TOKENS to create a token for another user.
-    row(ApiKey::CreateDelegationToken, Changes)
+    row(ApiKey::CreateDelegationToken, Changes, Audited)
         .open()
         .forwarded(1..=3, delegation_tokens::create)
         .and_controller(as_a_command),
-    row(ApiKey::RenewDelegationToken, Changes)
+    row(ApiKey::RenewDelegationToken, Changes, Audited)
         .open()
         .forwarded(1..=2, delegation_tokens::renew)
         .and_controller(as_a_command),
-    row(ApiKey::ExpireDelegationToken, Changes)
+    row(ApiKey::ExpireDelegationToken, Changes, Audited)
         .open()
         .forwarded(1..=2, delegation_tokens::expire)
         .and_controller(as_a_command),
-    row(ApiKey::DescribeDelegationToken, Neither)
+    row(ApiKey::DescribeDelegationToken, Neither, Unaudited)
         .needs(Describe, DelegationToken)
         .local(1..=3, delegation_tokens::describe),
-    row(ApiKey::DeleteGroups, Changes).needs(Delete, Group).local(0..=3, delete_groups::handle),
-    row(ApiKey::ElectLeaders, Changes)
+    row(ApiKey::DeleteGroups, Changes, Audited)
+        .needs(Delete, Group)
+        .local(0..=3, delete_groups::handle),
+    row(ApiKey::ElectLeaders, Changes, Audited)
         .guarded(Alter)
         .forwarded(0..=2, elect_leaders::handle)
         .and_controller(control::elect_leaders),
-    row(ApiKey::IncrementalAlterConfigs, Changes)
+    row(ApiKey::IncrementalAlterConfigs, Changes, Audited)
         .needs(AlterConfigs, Topic)
         .forwarded(0..=1, alter_configs::handle_incremental)
         .and_controller(as_a_command),
-    row(ApiKey::AlterPartitionReassignments, Changes)
+    row(ApiKey::AlterPartitionReassignments, Changes, Audited)
         .guarded(Alter)
         .forwarded(0..=1, alter_partition_reassignments::handle)
         .and_controller(control::reassign),
-    row(ApiKey::ListPartitionReassignments, Neither)
+    row(ApiKey::ListPartitionReassignments, Neither, Unaudited)
         .guarded(Describe)
         .forwarded(0..=0, list_partition_reassignments::handle)
         .and_controller(control::list_reassignments),
-    row(ApiKey::OffsetDelete, Changes).needs(Delete, Group).local(0..=0, offset_delete::handle),
-    row(ApiKey::DescribeClientQuotas, Neither)
+    row(ApiKey::OffsetDelete, Changes, Audited)
+        .needs(Delete, Group)
+        .local(0..=0, offset_delete::handle),
+    row(ApiKey::DescribeClientQuotas, Neither, Unaudited)
         .repeatable()
         .guarded(DescribeConfigs)
         .local(0..=1, describe_client_quotas::handle),
-    row(ApiKey::AlterClientQuotas, Changes)
+    row(ApiKey::AlterClientQuotas, Changes, Audited)
         .guarded(AlterConfigs)
         .forwarded(0..=1, alter_client_quotas::handle)
         .and_controller(as_a_command),
-    row(ApiKey::DescribeUserScramCredentials, Neither)
+    row(ApiKey::DescribeUserScramCredentials, Neither, Unaudited)
         .needs(Describe, Cluster)
         .local(0..=0, describe_user_scram_credentials::handle),
-    row(ApiKey::AlterUserScramCredentials, Changes)
+    row(ApiKey::AlterUserScramCredentials, Changes, Audited)
         .needs(Alter, Cluster)
         .forwarded(0..=0, alter_user_scram_credentials::handle)
         .and_controller(as_a_command),
-    row(ApiKey::DescribeQuorum, Neither)
+    row(ApiKey::DescribeQuorum, Neither, Unaudited)
         .guarded(Describe)
         .forwarded(0..=2, describe_quorum::handle)
         .quorum(),
-    row(ApiKey::UpdateFeatures, Changes)
+    row(ApiKey::UpdateFeatures, Changes, Audited)
         .guarded(Alter)
         .forwarded(0..=2, update_features::handle)
         .and_controller(as_a_command),
-    row(ApiKey::DescribeCluster, Neither)
+    row(ApiKey::DescribeCluster, Neither, Unaudited)
         .open()
         .local(0..=2, describe_cluster::handle)
         .guarded(Alter)
         .quorum(),
-    row(ApiKey::DescribeProducers, Reads(Records))
+    row(ApiKey::DescribeProducers, Reads(Records), Unaudited)
         .needs(Read, Topic)
         .local(0..=0, describe_producers::handle),
-    row(ApiKey::UnregisterBroker, Changes)
+    row(ApiKey::UnregisterBroker, Changes, Audited)
         .guarded(Alter)
         .forwarded(0..=0, unregister_broker::handle)
         .and_controller(control::unregister_broker),
-    row(ApiKey::DescribeTransactions, Reads(Records))
+    row(ApiKey::DescribeTransactions, Reads(Records), Unaudited)
         .needs(Describe, TransactionalId)
         .local(0..=0, describe_transactions::handle),
-    row(ApiKey::ListTransactions, Reads(Records))
+    row(ApiKey::ListTransactions, Reads(Records), Unaudited)
         .needs(Describe, TransactionalId)
         .local(0..=2, list_transactions::handle),
-    row(ApiKey::ConsumerGroupHeartbeat, Writes(Groups))
+    row(ApiKey::ConsumerGroupHeartbeat, Writes(Groups), Unaudited)
         .data_path()
         .needs(Read, Group)
         .local(0..=1, consumer_group_heartbeat::handle),
-    row(ApiKey::ConsumerGroupDescribe, Reads(Groups))
+    row(ApiKey::ConsumerGroupDescribe, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(0..=1, consumer_group_describe::handle),
-    row(ApiKey::GetTelemetrySubscriptions, Neither).open().local(0..=0, telemetry::subscriptions),
-    row(ApiKey::PushTelemetry, Neither).open().local(0..=0, telemetry::push),
-    row(ApiKey::ListConfigResources, Neither)
+    row(ApiKey::GetTelemetrySubscriptions, Neither, Unaudited)
+        .open()
+        .local(0..=0, telemetry::subscriptions),
+    row(ApiKey::PushTelemetry, Neither, Unaudited).open().local(0..=0, telemetry::push),
+    row(ApiKey::ListConfigResources, Neither, Unaudited)
         .repeatable()
         .guarded(DescribeConfigs)
         .local(0..=1, list_config_resources::handle),
-    row(ApiKey::DescribeTopicPartitions, Neither)
+    row(ApiKey::DescribeTopicPartitions, Neither, Unaudited)
         .repeatable()
         .needs(Describe, Topic)
         .local(0..=0, describe_topic_partitions::handle),
-    row(ApiKey::AddRaftVoter, Changes).guarded(Alter).forwarded(0..=1, raft_voters::add).quorum(),
-    row(ApiKey::RemoveRaftVoter, Changes)
+    row(ApiKey::AddRaftVoter, Changes, Audited)
+        .guarded(Alter)
+        .forwarded(0..=1, raft_voters::add)
+        .quorum(),
+    row(ApiKey::RemoveRaftVoter, Changes, Audited)
         .guarded(Alter)
         .forwarded(0..=0, raft_voters::remove)
         .quorum(),
-    row(ApiKey::ShareGroupHeartbeat, Writes(Groups))
+    row(ApiKey::ShareGroupHeartbeat, Writes(Groups), Unaudited)
         .data_path()
         .needs(Read, Group)
         .local(1..=1, share_groups::heartbeat::handle),
-    row(ApiKey::ShareGroupDescribe, Reads(Groups))
+    row(ApiKey::ShareGroupDescribe, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(1..=1, share_groups::describe::handle),
-    row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
+    row(ApiKey::StreamsGroupHeartbeat, Writes(Groups), CreationsOnly)
         .data_path()
         .needs(Read, Group)
         .local(0..=1, streams_group_heartbeat::handle),
-    row(ApiKey::StreamsGroupDescribe, Reads(Groups))
+    row(ApiKey::StreamsGroupDescribe, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(0..=1, streams_group_describe::handle),
-    row(ApiKey::StreamsGroupTopologyDescriptionUpdate, Neither)
+    row(ApiKey::StreamsGroupTopologyDescriptionUpdate, Neither, Unaudited)
         .needs(Read, Group)
         .local(0..=0, topology_description::handle),
     // A request of a share session must find the acquisitions and acknowledgements of earlier ones.
-    row(ApiKey::ShareFetch, Changes)
+    row(ApiKey::ShareFetch, Changes, Unaudited)
         .data_path()
         .needs(Read, Group)
         .local(1..=2, share_delivery::fetch),
-    row(ApiKey::ShareAcknowledge, Changes)
+    row(ApiKey::ShareAcknowledge, Changes, Unaudited)
         .data_path()
         .needs(Read, Group)
         .local(1..=2, share_delivery::acknowledge),
-    row(ApiKey::DescribeShareGroupOffsets, Reads(Groups))
+    row(ApiKey::DescribeShareGroupOffsets, Reads(Groups), Unaudited)
         .needs(Describe, Group)
         .local(0..=1, share_groups::describe_offsets::handle),
-    row(ApiKey::AlterShareGroupOffsets, Changes)
+    row(ApiKey::AlterShareGroupOffsets, Changes, Audited)
         .needs(Read, Group)
         .local(0..=0, share_groups::alter_offsets::handle),
-    row(ApiKey::DeleteShareGroupOffsets, Changes)
+    row(ApiKey::DeleteShareGroupOffsets, Changes, Audited)
         .needs(Delete, Group)
         .local(0..=0, share_groups::delete_offsets::handle),
     of_nodes(ApiKey::InitializeShareGroupState).local(0..=0, share_state::handle),
@@ -569,6 +601,10 @@ pub fn guard(api: ApiKey, listener: ListenerKind) -> Option<AclOperation> {
 #[inline]
 pub fn access(api: ApiKey) -> Access {
     row_of(api).map_or(Neither, |row| row.access)
+}
+
+pub fn auditing(api: ApiKey) -> Auditing {
+    row_of(api).map_or(Unaudited, |row| row.auditing)
 }
 
 /// Returns the properties of an API that quotas and the shard's scheduling depend on.

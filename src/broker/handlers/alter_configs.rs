@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::audit_trail::AuditTrail;
+use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
 use super::refusals::Reason;
 use super::screening::{Screening, settings_denial, submit};
 use crate::acl::AclOperation;
@@ -99,7 +99,7 @@ fn begin(
         let denial = settings_denial(ctx, frame, AclOperation::AlterConfigs, resource)?;
         Some(malformation(it).unwrap_or(denial))
     });
-    let audit = AuditTrail::new(ctx, frame, validate_only, alterations.iter().map(describe));
+    let audit = AuditTrail::of_parts(ctx, frame, validate_only, alterations.iter().map(describe));
     let unasked = screening.refuses_all().then(|| Answer::Altered(Vec::new()));
     let request = AlterConfigs { version: frame.version, incremental, resources, screening, audit };
     submit(ctx, frame, (Command::AlterSettings { alterations, validate_only }, unasked), request)
@@ -122,9 +122,11 @@ fn malformation(alteration: &Alteration) -> Option<Reason<'static>> {
     Some((ErrorCode::InvalidRequest, problem))
 }
 
-/// Describes an alteration for the audit log. It has no values, since they may be secrets.
-fn describe(alteration: &Alteration) -> String {
-    let Alteration { resource, changes, .. } = alteration;
+/// Describes an alteration for the audit log. Each setting has its own description, so that a long
+/// value cannot hide the next setting.
+fn describe(alteration: &Alteration) -> impl Iterator<Item = String> {
+    let Alteration { resource, changes, replaces, .. } = alteration;
+    let resource = short_name(resource);
     let target = match alteration.resource_type {
         resource_type::TOPIC => format!("the topic {resource}"),
         resource_type::GROUP => format!("the group {resource}"),
@@ -132,9 +134,21 @@ fn describe(alteration: &Alteration) -> String {
         _ if resource.is_empty() => "all brokers".to_owned(),
         _ => format!("node {resource}"),
     };
-    let verb = if alteration.replaces { "replaced" } else { "altered" };
-    let names = Vec::from_iter(changes.iter().map(|it| it.name.as_str()));
-    format!("{verb} the settings of {target}: {}", names.join(", "))
+    let verb = if *replaces { "replaced" } else { "altered" };
+    let reset = (*replaces && changes.is_empty()).then(|| "all removed".to_owned());
+    let changes = changes.iter().map(describe_change).chain(reset);
+    changes.map(move |change| format!("{verb} the settings of {target}: {change}"))
+}
+
+fn describe_change(SettingChange { name, operation, value }: &SettingChange) -> String {
+    let value = setting_value(name, value.as_deref().unwrap_or_default());
+    let name = setting_name(name);
+    match operation {
+        Some(Operation::Set) | None => format!("{name}={value}"),
+        Some(Operation::Append) => format!("{name}+={value}"),
+        Some(Operation::Subtract) => format!("{name}-={value}"),
+        Some(Operation::Delete) => format!("{name} removed"),
+    }
 }
 
 impl Pending for AlterConfigs {

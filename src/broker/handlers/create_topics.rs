@@ -3,7 +3,7 @@
 //! A topic needs CREATE on the cluster or on itself. The response describes a new topic only to a
 //! client with DESCRIBE_CONFIGS on it.
 
-use super::audit_trail::AuditTrail;
+use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
@@ -55,13 +55,22 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let screening = Screening::apply(ctx, &mut topics, |it| it.name.clone(), objection);
     let (version, validate_only) = (frame.version, request.validate_only);
-    let changes = topics.iter().map(|it| format!("created topic {}", it.name));
-    let audit = AuditTrail::new(ctx, frame, validate_only, changes);
+    let audit = AuditTrail::of_parts(ctx, frame, validate_only, topics.iter().map(describe));
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
     let command = Command::CreateTopics { topics, validate_only, allowance };
     let unasked = screening.refuses_all().then(|| Answer::Created(Vec::new()));
     let request = CreateTopics { version, validate_only, names, screening, audit };
     submit(ctx, frame, (command, unasked), request)
+}
+
+/// Describes a creation for the audit log.
+fn describe(topic: &NewTopic) -> impl Iterator<Item = String> {
+    let topic_name = short_name(&topic.name);
+    let settings = topic.settings.iter().map(move |(name, value)| {
+        let value = setting_value(name, value.as_deref().unwrap_or_default());
+        format!("gave the new topic {topic_name} the setting {}={value}", setting_name(name))
+    });
+    [format!("created topic {topic_name}")].into_iter().chain(settings)
 }
 
 fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {

@@ -1,6 +1,7 @@
 //! DeleteGroups: deletes empty groups and their offsets. Share groups take a second request to
 //! their coordinator, which deletes their state at the share coordinators first.
 
+use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::AclOperation;
 use crate::coordinator::group::{GroupError, Request, Response, ShareStateChange};
 use crate::partitions::CoordinatorRequest;
@@ -15,12 +16,14 @@ use crate::request::error::group_error_code;
 #[derive(Debug)]
 struct DeleteGroups {
     places: Vec<usize>,
+    author: ChangeAuthor,
 }
 
 /// The results of all groups, while the share groups among them are being deleted.
 #[derive(Debug)]
 struct DeleteShareGroups {
     groups: Vec<(String, Result<(), GroupError>)>,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -28,7 +31,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a DeleteGroups request that cannot be decoded");
     };
     let groups = (request.groups_names.iter().map(str::to_owned), String::as_str);
-    let (question, api) = (|groups| Request::Delete { groups }, |places| DeleteGroups { places });
+    let (question, author) = (|groups| Request::Delete { groups }, ChangeAuthor::of(ctx, frame));
+    let api = |places| DeleteGroups { places, author };
     ctx.ask_about_groups(frame, AclOperation::Delete, groups, question, api)
 }
 
@@ -38,7 +42,7 @@ impl DeleteGroups {
             Response::Delete(groups) => groups,
             other => unreachable!("a deletion was answered by {other:?}"),
         });
-        DeleteShareGroups { groups: in_order(&self.places, deleted) }
+        DeleteShareGroups { groups: in_order(&self.places, deleted), author: self.author.clone() }
     }
 }
 
@@ -78,6 +82,8 @@ impl Respond for DeleteShareGroups {
                 }
                 Err(error) => group_error_code(*error),
             };
+            self.author
+                .record(ctx, code.code(), || format!("deleted group {}", short_name(group_id)));
             DeletableGroupResult { group_id, error_code: code.code(), error_message: None }
         });
         let results: Vec<_> = results.collect();

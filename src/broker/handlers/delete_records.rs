@@ -8,6 +8,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use super::audit_trail::ChangeAuthor;
 use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::delete_records::{
@@ -31,11 +32,14 @@ struct DeleteRecords {
     version: i16,
     /// Deadline of the wait for followers. `None` for a standalone broker.
     until: Option<Instant>,
+    author: ChangeAuthor,
 }
 
 #[derive(Debug)]
 struct DeletionItem {
     partition: i32,
+    /// The requested log start offset. `None` for the high watermark.
+    offset: Option<Offset>,
     /// The partition, while its leader has yet to delete the records. `None` afterwards, when only
     /// the followers are awaited.
     at_leader: Option<TopicPartition>,
@@ -48,7 +52,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = ctx.cluster.is_member.then(|| ctx.now.instant.after(timeout));
-    let mut call = PartitionCall::new(DeleteRecords { version: frame.version, until });
+    let author = ChangeAuthor::of(ctx, frame);
+    let mut call = PartitionCall::new(DeleteRecords { version: frame.version, until, author });
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         call.begin_topic(topic.name);
@@ -61,12 +66,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 true => deletable(ctx, topic.name, partition),
                 false => Err(ErrorCode::InvalidRequest),
             };
-            let item = DeletionItem { partition, at_leader: id.ok(), result: id.err().map(Err) };
+            let offset = (wanted.offset != HIGH_WATERMARK).then(|| Offset::new(wanted.offset));
+            let item =
+                DeletionItem { partition, offset, at_leader: id.ok(), result: id.err().map(Err) };
             let Ok(id) = id else {
                 call.add_done(item);
                 continue;
             };
-            let offset = (wanted.offset != HIGH_WATERMARK).then(|| Offset::new(wanted.offset));
             let answer = ctx.ask(id, Ask::DeleteRecords { offset }, call.next_index());
             call.add_asked(ctx, item, answer);
         }
@@ -87,6 +93,20 @@ fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPart
     Ok(id)
 }
 
+impl DeleteRecords {
+    /// Records the result at the leader, where the records are gone even if followers lag.
+    fn audit(&self, ctx: &mut Context<'_>, item: &DeletionItem, result: Result<Offset, ErrorCode>) {
+        let (Some(id), image) = (item.at_leader, ctx.image) else { return };
+        self.author.record(ctx, result.err().map_or(0, ErrorCode::code), || {
+            let topic =
+                image.topic(id.topic).map_or(id.topic.to_string(), |it| it.name.to_string());
+            let end = item.offset.or(result.ok());
+            let end = end.map_or("the high watermark".to_owned(), |it| format!("offset {it}"));
+            format!("deleted the records of {topic}-{} before {end}", id.partition)
+        });
+    }
+}
+
 impl PartitionApi for DeleteRecords {
     type Item = DeletionItem;
 
@@ -101,6 +121,7 @@ impl PartitionApi for DeleteRecords {
             unreachable!("a deletion was answered by {answer:?}")
         };
         let result = deleted.map_err(ask_error_code);
+        self.audit(ctx, item, result);
         if let (Ok(offset), Some(until), Some(id)) = (result, self.until, item.at_leader.take()) {
             let answer = ctx.ask(id, Ask::AwaitDeletion { offset, until }, index);
             return answer.is_some_and(|answer| self.answered(ctx, index, item, answer));
@@ -124,6 +145,10 @@ impl PartitionApi for DeleteRecords {
 
     fn deadline(&self) -> Option<Instant> {
         self.until
+    }
+
+    fn timed_out(&self, ctx: &mut Context<'_>, items: &ByTopic<DeletionItem>) {
+        items.iter().for_each(|item| self.audit(ctx, item, Err(ErrorCode::RequestTimedOut)));
     }
 }
 

@@ -51,9 +51,11 @@ pub(super) fn serve(
         }
         decided.retain(|(_, results)| !results.is_empty());
     }
+    let manner =
+        if matches!(kind, Ok(ElectionKind::Unclean)) { " in an unclean election" } else { "" };
     for (topic, results) in &decided {
         for (index, _) in results.iter().filter(|(_, (code, _))| *code == 0) {
-            ctx.audit_change(frame, || format!("elected a leader of {topic}-{index}"));
+            ctx.audit_change(frame, || format!("elected a leader of {topic}-{index}{manner}"));
         }
     }
     let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();

@@ -2,7 +2,9 @@
 //! existing partitions to the coordinator.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
+use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
@@ -15,7 +17,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Caller, Respond, only};
 use crate::request::error::group_error_code;
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, Requester, Uuid};
+use crate::types::{CollectTree as _, LeaderEpoch, Offset, PartitionIndex, Requester, Uuid};
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
@@ -37,6 +39,17 @@ pub(super) struct OutlinedTopic {
     pub(super) id: Uuid,
     /// Each partition's index, with an error code if it is rejected without asking the coordinator.
     partitions: Vec<(i32, Option<ErrorCode>)>,
+}
+
+/// A commit by a client that is not a member of the group, which is how tools reset offsets.
+///
+/// Consumers that assign their own partitions commit in the same way. The descriptions therefore
+/// have no offsets, so that the commits of a second are one line of the audit log.
+#[derive(Debug)]
+struct OutsideCommit {
+    outline: CommitOutline,
+    group: String,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -70,7 +83,30 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         topics,
     };
     let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::Commit(commit))], outline)
+    let questions = vec![(id, Request::Commit(commit))];
+    if request.generation_id_or_member_epoch >= 0 || !ctx.has_audit_file() {
+        return ctx.ask_groups(frame, questions, outline);
+    }
+    let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
+    ctx.ask_groups(frame, questions, OutsideCommit { outline, group, author })
+}
+
+impl Respond for OutsideCommit {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        let [Response::Commit(topics)] = &answers[..] else {
+            unreachable!("a commit was asked for")
+        };
+        for topic in topics {
+            let errors = topic.partitions.iter().map(|(_, result)| result.err());
+            let codes = errors.map(|error| error.map_or(0, |it| group_error_code(it).code()));
+            for code in codes.collect_tree::<BTreeSet<_>>() {
+                self.author.record(ctx, code, || {
+                    format!("set offsets of group {} for topic {}", self.group, topic.name)
+                });
+            }
+        }
+        self.outline.respond(ctx, answers, to);
+    }
 }
 
 impl CommitOutline {

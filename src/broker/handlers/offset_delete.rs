@@ -1,5 +1,6 @@
 //! OffsetDelete: deletes a group's offsets for topics that it no longer consumes (KIP-496).
 
+use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
 use crate::protocol::messages::offset_delete::{
@@ -15,7 +16,9 @@ use crate::types::PartitionIndex;
 /// The request's topics, kept for the response.
 #[derive(Debug)]
 struct OffsetDelete {
+    group: String,
     topics: Vec<Topic>,
+    author: ChangeAuthor,
 }
 
 #[derive(Debug)]
@@ -56,7 +59,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let delete = DeleteOffsetsRequest { group: request.group_id.to_owned(), topics };
     let id = ctx.partition_of_group(request.group_id);
     let question = (id, Request::DeleteOffsets(delete));
-    ctx.ask_groups(frame, vec![question], OffsetDelete { topics: outline })
+    let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
+    ctx.ask_groups(frame, vec![question], OffsetDelete { group, topics: outline, author })
 }
 
 impl Respond for OffsetDelete {
@@ -68,6 +72,8 @@ impl Respond for OffsetDelete {
             Ok(deleted) => deleted,
             Err(error) => {
                 let error_code = group_error_code(error).code();
+                self.author
+                    .record(ctx, error_code, || format!("deleted offsets of group {}", self.group));
                 let response = OffsetDeleteResponse { error_code, ..Default::default() };
                 return ctx.responder.respond(to.correlation_id, to.version, &response, []);
             }
@@ -85,6 +91,16 @@ impl Respond for OffsetDelete {
             .iter()
             .map(|topic| topic.partitions.iter().copied().map(&mut partition).collect())
             .collect();
+        for (Topic { name, .. }, results) in self.topics.iter().zip(&partitions) {
+            for OffsetDeleteResponsePartition { partition_index, error_code } in results {
+                self.author.record(ctx, *error_code, || {
+                    format!(
+                        "deleted the offset of group {} for {name}-{partition_index}",
+                        self.group
+                    )
+                });
+            }
+        }
         let topics: Vec<OffsetDeleteResponseTopic<'_>> = self
             .topics
             .iter()

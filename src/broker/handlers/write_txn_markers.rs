@@ -2,8 +2,10 @@
 //! brokers' coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster,
 //! commit markers require the inter-broker listener.
 
-use crate::acl::AclOperation;
+use super::audit_trail::ChangeAuthor;
+use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::partitions::CoordinatorRequest;
+use crate::peers;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -15,13 +17,16 @@ use crate::request::error::append_error_code;
 use crate::store::{AppendAnswer, Marker};
 use crate::types::{ClientFault, ProducerEpoch, ProducerId};
 
+/// A Kafka broker sends its markers with the client id `broker-ID-txn-marker-sender`.
+const KAFKA_CLIENT_ID_END: &str = "-txn-marker-sender";
+
 /// A topic's partitions, each with an error code if no marker was sent to it.
 type MarkedTopic = (String, Vec<(i32, Option<ErrorCode>)>);
 
 #[derive(Debug)]
 struct WriteTxnMarkers {
-    /// The producer id and the topics of each marker.
-    markers: Vec<(i64, Vec<MarkedTopic>)>,
+    markers: Vec<(Marker, Vec<MarkedTopic>)>,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -60,10 +65,48 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             let partitions = topic.partition_indexes.iter().map(|it| (it, send(topic.name, it)));
             (topic.name.to_owned(), partitions.collect())
         });
-        markers.push((written.producer_id, topics.collect()));
+        markers.push((marker, topics.collect()));
     }
-    let api = CallingApi::Markers(Box::new(WriteTxnMarkers { markers }));
+    let author = match ctx.has_audit_file() && !is_from_coordinator(ctx, frame) {
+        true => ChangeAuthor::of(ctx, frame),
+        false => ChangeAuthor::default(),
+    };
+    let api = CallingApi::Markers(Box::new(WriteTxnMarkers { markers, author }));
     ctx.call_coordinators(Caller::of(frame), questions, api).into()
+}
+
+/// Whether another broker has sent the request. Those markers end every transaction, and are not
+/// audited. The client id is believed only with CLUSTER_ACTION, which can act as any principal anyway.
+fn is_from_coordinator(ctx: &mut Context<'_>, frame: &Frame<'_>) -> bool {
+    let is_of_broker = |id: &str| id == peers::CLIENT_ID || id.ends_with(KAFKA_CLIENT_ID_END);
+    ctx.cluster.is_member
+        && frame.client_id.is_some_and(is_of_broker)
+        && !ctx.is_on_client_listener(frame)
+        && ctx.sees(
+            frame.requester,
+            AclOperation::ClusterAction,
+            AclResource::Cluster,
+            CLUSTER_NAME,
+        )
+}
+
+impl WriteTxnMarkers {
+    /// `results` has one element for each topic of each marker.
+    fn audit(&self, ctx: &mut Context<'_>, results: &[Vec<WritableTxnMarkerPartitionResult>]) {
+        let topics = self
+            .markers
+            .iter()
+            .flat_map(|(marker, topics)| topics.iter().map(move |(name, _)| (marker, name)));
+        for ((marker, topic), results) in topics.zip(results) {
+            let verb = if marker.committed { "committed" } else { "aborted" };
+            for result in results {
+                let (producer, index) = (marker.producer_id, result.partition_index);
+                self.author.record(ctx, result.error_code, || {
+                    format!("{verb} the transaction of producer {producer} in {topic}-{index}")
+                });
+            }
+        }
+    }
 }
 
 impl Respond<AppendAnswer> for WriteTxnMarkers {
@@ -77,6 +120,7 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
         let topics = || self.markers.iter().flat_map(|(_, topics)| topics);
         let partitions: Vec<Vec<_>> =
             topics().map(|(_, partitions)| partitions.iter().map(&mut result).collect()).collect();
+        self.audit(ctx, &partitions);
         let topics: Vec<_> = topics()
             .zip(&partitions)
             .map(|((name, _), it)| WritableTxnMarkerTopicResult {
@@ -88,9 +132,12 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
         let markers: Vec<_> = self
             .markers
             .iter()
-            .map(|(producer_id, own)| {
+            .map(|(marker, own)| {
                 let own = rest.split_off(..own.len()).expect("each topic has its result");
-                WritableTxnMarkerResult { producer_id: *producer_id, topics: Array::new(own) }
+                WritableTxnMarkerResult {
+                    producer_id: marker.producer_id.get(),
+                    topics: Array::new(own),
+                }
             })
             .collect();
         let response = WriteTxnMarkersResponse { markers: Array::new(&markers) };

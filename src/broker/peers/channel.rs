@@ -13,7 +13,7 @@ use crate::protocol::{
 };
 use crate::types::{ConnectionId, Instant};
 
-const CLIENT_ID: &str = "millstream-node";
+pub(crate) const CLIENT_ID: &str = "millstream-node";
 /// An idle connection is closed after this time. It is below the default of
 /// `connections.max.idle.ms`, so that this side closes before the peer does.
 const IDLE_MAX: Duration = Duration::from_secs(300);

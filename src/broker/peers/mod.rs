@@ -13,6 +13,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
+pub(crate) use self::channel::CLIENT_ID;
 use self::channel::Channel;
 pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;

@@ -237,6 +237,11 @@ impl Context<'_> {
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
+    /// Whether changes are recorded.
+    pub(crate) fn has_audit_file(&self) -> bool {
+        self.settings.security.audit.file.is_some()
+    }
+
     /// Records a change in the audit log. `description` must not contain a secret.
     pub(crate) fn audit_change(&mut self, frame: &Frame<'_>, description: impl FnOnce() -> String) {
         self.audit_change_by(frame.requester, frame.api.name(), description);
@@ -249,7 +254,7 @@ impl Context<'_> {
         api: &'static str,
         description: impl FnOnce() -> String,
     ) {
-        if self.settings.security.audit.file.is_some() {
+        if self.has_audit_file() {
             let event = AuditEvent::Change { api, description: bounded(&description()).to_owned() };
             self.authorizer.audit.record(self.now.instant, who, event);
         }

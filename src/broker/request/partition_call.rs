@@ -30,6 +30,9 @@ pub(crate) trait PartitionApi: Debug + Send + 'static {
     fn deadline(&self) -> Option<Instant> {
         None
     }
+
+    /// Runs before the response if the deadline has passed.
+    fn timed_out(&self, _ctx: &mut Context<'_>, _items: &ByTopic<Self::Item>) {}
 }
 
 /// A request's partitions in request order, grouped by topic.
@@ -136,6 +139,7 @@ impl<A: PartitionApi> Pending for PartitionCall<A> {
         if self.api.deadline().is_none() {
             return Step::Waiting;
         }
+        self.api.timed_out(ctx, &self.items);
         self.api.respond(&self.items, ctx.responder, correlation_id);
         Step::Responded
     }

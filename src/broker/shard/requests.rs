@@ -19,7 +19,7 @@ use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::quota::Verdict;
-use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Subject};
+use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Mutations, Subject};
 use crate::trace::Event;
 use crate::types::{ClientFault, ConnectionId, LoginStep, Now, ShardId};
 
@@ -538,7 +538,11 @@ impl Shard {
         let operation = self.operations.remove(id).expect("it has just been settled");
         self.timing.answered(now, &operation, &self.connections, &mut self.metrics);
         let Operation { connection, turn, memory_bytes, api, version, .. } = operation;
-        let Some(open) = self.connections.get_mut(connection) else { return };
+        let Some(open) = self.connections.get_mut(connection) else {
+            // The next client must not be charged for this request.
+            self.parts.mutations = Mutations::default();
+            return self.operations.orphan_settled(&operation);
+        };
         open.waiting.retain(|waiting| *waiting != id);
         open.waiting_bytes -= memory_bytes;
         open.written(gate::access(api));
@@ -677,9 +681,7 @@ impl Shard {
             self.effects.send(ShardId::FIRST, message);
         }
         for id in closed.waiting {
-            if let Some(mut operation) = self.operations.remove(id) {
-                operation.abandon(&mut self.parts.context(now, id));
-            }
+            self.operations.disconnect(&mut self.parts.context(now, id), &closed.session.requester);
         }
         self.delivery.connection_closed(connection, &mut self.parts);
         drop((closed.outbox, closed.pipeline));

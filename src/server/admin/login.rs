@@ -109,7 +109,11 @@ impl AdminLogins {
             Some(None) => return Err(AdminRefusal::NoLogin),
             Some(Some(HttpLogin::Bearer(token))) => match &settings.operation.admin_token {
                 // The token is the operator's own grant, and has no principal for ACLs.
-                Some(expected) if token.matches(expected) => return Ok(()),
+                Some(expected) if token.matches(expected) => {
+                    let principal = Principal::new("Token", "admin.login.token");
+                    self.record(&Requester { principal, host }, login(BEARER, None));
+                    return Ok(());
+                }
                 Some(_) => (BEARER, None, "the token is not admin.login.token"),
                 None => (BEARER, None, "admin.login.token is not set"),
             },

@@ -1,6 +1,7 @@
 //! Tests of a shard without I/O, from a client's bytes to effects: allocations per request,
 //! timeouts and quotas.
 
+mod audit;
 mod controller_away;
 mod crowds;
 mod gate;

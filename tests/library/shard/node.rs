@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 
+use millstream::audit::AuditEvent;
 use millstream::config::Endpoint;
 use millstream::connection::Piece;
 use millstream::io::DiskRequest;
@@ -47,6 +48,7 @@ pub struct Node {
     pub link: Link,
     /// If set, disk requests wait for [`Node::answer_stalled`].
     pub is_disk_stalled: bool,
+    pub audited: Vec<AuditEvent>,
     stalled: Vec<DiskRequest>,
     disk: Disk,
     inputs: VecDeque<Input>,
@@ -63,22 +65,28 @@ impl Node {
 
     /// A node that is the broker and controller of a single-node cluster.
     pub fn member() -> Self {
-        let mut config = config(&[
+        Self::member_with(&[])
+    }
+
+    pub fn member_with(settings: &[&str]) -> Self {
+        let roles = [
             "process.roles=broker,controller",
             "controller.listener.names=CONTROLLER",
             "listeners=PLAINTEXT://here:9092,CONTROLLER://here:9093",
-        ]);
+        ];
+        let mut config = config(&[&roles, settings].concat());
         config.identity.controller_endpoints =
             vec![Endpoint { name: "CONTROLLER".into(), host: "here".into(), port: 9093 }];
         config.identity.own_controller = Some(Address { host: "here".into(), port: 9093 });
         Self::start(config)
     }
 
-    fn start(config: ShardConfig) -> Self {
+    pub fn start(config: ShardConfig) -> Self {
         let mut node = Self {
             shard: Shard::new(config),
             link: Link::Up,
             is_disk_stalled: false,
+            audited: Vec::new(),
             stalled: Vec::new(),
             disk: Disk::default(),
             inputs: [Input::Start].into(),
@@ -123,6 +131,11 @@ impl Node {
 
     pub fn begin_reading(&mut self, client: ConnectionId) {
         self.ends.get_mut(&client).expect("it is connected").is_deaf = false;
+    }
+
+    pub fn disconnect(&mut self, client: ConnectionId) {
+        self.ends.remove(&client);
+        self.shard.handle(self.now(), Input::Closed(client));
     }
 
     pub fn is_connected(&self, client: ConnectionId) -> bool {
@@ -277,6 +290,7 @@ impl Node {
                     self.inputs.push_back(Input::Closed(other));
                 }
             }
+            Effect::Audit(batch) => self.audited.extend(batch.events.into_iter().map(|it| it.1)),
             Effect::Listen => self.is_listening = true,
             Effect::Exit(exit) => panic!("the shard ends: {exit:?}"),
             _ => {}

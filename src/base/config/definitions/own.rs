@@ -104,7 +104,7 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "The file for logins, denials and changes, in JSON lines; if unset, only denials and \
          failed logins are written, to the broker's log."),
     row("audit.log.bytes", Long, Some("268435456"), from(1 << 16), ReadOnly, Effective,
-        "The maximum size of the audit log and its one predecessor together."),
+        "The maximum size of all files of the audit log together."),
     row("audit.log.allowed", Boolean, Some("false"), Any, ReadOnly, Effective,
         "Whether the audit log also counts allowed requests; it always does with \
          authorizer.mode=log."),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::{admit_change, code_fields, refusal_fields};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
+use crate::handlers::audit_trail::{ChangeAuthor, short_name};
 use crate::protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -17,7 +18,9 @@ use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
 
 #[derive(Debug)]
 struct AlterShareOffsets {
+    group: String,
     topics: Vec<AlteredShareTopic>,
+    author: ChangeAuthor,
 }
 
 #[derive(Debug)]
@@ -25,8 +28,8 @@ struct AlteredShareTopic {
     name: String,
     /// Zero if the topic is unknown or the client may not read it.
     id: Uuid,
-    /// Each partition, with the reason if it did not reach the coordinator.
-    partitions: Vec<(PartitionIndex, ErrorCode)>,
+    /// Each partition and its offset, with the reason if it did not reach the coordinator.
+    partitions: Vec<(PartitionIndex, i64, ErrorCode)>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -59,7 +62,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                     ErrorCode::None
                 }
             };
-            (partition, code)
+            (partition, wanted.start_offset, code)
         });
         topics.push(AlteredShareTopic {
             name: name.to_owned(),
@@ -69,21 +72,32 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
     let (group, change) = (request.group_id.to_owned(), ShareStateChange::SetOffsets(offsets));
     let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
-    ctx.ask_groups(frame, vec![question], AlterShareOffsets { topics })
+    let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
+    ctx.ask_groups(frame, vec![question], AlterShareOffsets { group, topics, author })
 }
 
 impl Respond for AlterShareOffsets {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
         let failures = match only(answers) {
             Response::ChangeShareState(Ok(outcome)) => outcome.failures,
-            Response::ChangeShareState(Err(refused)) => return refuse(ctx, &refused, to),
+            Response::ChangeShareState(Err(refused)) => {
+                let description = || format!("set offsets of share group {}", self.group);
+                self.author.record(ctx, refusal_fields(&refused).0, description);
+                return refuse(ctx, &refused, to);
+            }
             other => unreachable!("a change of offsets was answered by {other:?}"),
         };
         let partitions = self.topics.iter().map(|topic| {
-            let results = topic.partitions.iter().map(|&(partition, code)| {
+            let results = topic.partitions.iter().map(|&(partition, offset, code)| {
                 let failure = failures.get(&TopicPartition { topic: topic.id, partition });
                 let (error_code, error_message) =
                     failure.map_or(code_fields(code), |it| (it.code.code(), Some(&*it.message)));
+                self.author.record(ctx, error_code, || {
+                    let (group, topic) = (&self.group, &topic.name);
+                    format!(
+                        "set the offset of share group {group} for {topic}-{partition} to {offset}"
+                    )
+                });
                 let partition_index = partition.get();
                 AlterShareGroupOffsetsResponsePartition {
                     partition_index,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{admit_change, code_fields, refusal_fields};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
+use crate::handlers::audit_trail::{ChangeAuthor, short_name};
 use crate::protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     DeleteShareGroupOffsetsResponseTopic,
@@ -18,6 +19,8 @@ use crate::types::{CollectTree as _, Uuid};
 struct DeleteShareOffsets {
     /// Each topic's name, and its id or the reason why it did not reach the coordinator.
     topics: Vec<(String, Result<Uuid, ErrorCode>)>,
+    group: String,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -41,14 +44,19 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let ids = topics.iter().filter_map(|(_, id)| id.ok()).collect_tree();
     let (group, change) = (request.group_id.to_owned(), ShareStateChange::DeleteTopics(ids));
     let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
-    ctx.ask_groups(frame, vec![question], DeleteShareOffsets { topics })
+    let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
+    ctx.ask_groups(frame, vec![question], DeleteShareOffsets { topics, group, author })
 }
 
 impl Respond for DeleteShareOffsets {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
         let outcome = match only(answers) {
             Response::ChangeShareState(Ok(outcome)) => outcome,
-            Response::ChangeShareState(Err(refused)) => return refuse(ctx, &refused, to),
+            Response::ChangeShareState(Err(refused)) => {
+                let description = || format!("deleted offsets of share group {}", self.group);
+                self.author.record(ctx, refusal_fields(&refused).0, description);
+                return refuse(ctx, &refused, to);
+            }
             other => unreachable!("a deletion of offsets was answered by {other:?}"),
         };
         let failures: BTreeMap<_, _> =
@@ -70,6 +78,9 @@ impl Respond for DeleteShareOffsets {
                     (Uuid::ZERO, (ErrorCode::UnknownTopicOrPartition.code(), Some(message)))
                 }
             };
+            self.author.record(ctx, error_code, || {
+                format!("deleted the offsets of share group {} for topic {topic_name}", self.group)
+            });
             Some(DeleteShareGroupOffsetsResponseTopic {
                 topic_name,
                 topic_id,

@@ -165,12 +165,13 @@ fn the_controller_decides_as_the_client_and_audits_its_changes() {
     let read = || std::fs::read_to_string(folder.path().join("audit")).unwrap_or_default();
     let audit = eventually(read, |audit| audit.contains("topic remote"));
     let has = |parts: &[&str]| audit.lines().any(|line| parts.iter().all(|it| line.contains(it)));
-    for change in ["created topic own", "grew topic own", "own: retention.ms", "deleted topic own"]
+    for change in
+        ["created topic own", "grew topic own", "own: retention.ms=7654321", "deleted topic own"]
     {
         assert!(has(&["User:alice", change]), "{change}: {audit}");
     }
     assert!(has(&["User:bob", "192.0.2.1", "created topic remote"]), "{audit}");
-    assert!(!has(&["User:alice", "topic other"]) && !has(&["7654321"]), "{audit}");
+    assert!(!has(&["User:alice", "topic other"]), "{audit}");
 
     // The connections are spread over both cores of the broker.
     let mut bobs = [(); 6].map(|()| login(cluster.0[1].broker, "bob"));

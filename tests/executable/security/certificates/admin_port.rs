@@ -146,6 +146,7 @@ fn the_login_takes_a_token_a_password_or_a_certificate() {
     eventually(|| folder.read("audit.log"), |it| it.contains("issuer is unknown"));
     let logs = folder.read("audit.log") + &broker.stop_cleanly();
     has(&logs, "User:nobody");
+    has(&logs, r#""outcome":"succeeded","principal":"Token:admin.login.token""#);
     assert!(!logs.contains("not-it") && !logs.contains("the-toke"), "{logs}");
 }
 

@@ -63,8 +63,17 @@ impl SecuredCluster {
                 Some(jars) => cluster.kafka.push(start_kafka(jars, &file)),
                 None => {
                     let admin = format!("admin.listen={}", free_address());
-                    let options =
-                        ["--config", file.to_str().unwrap(), "--cores", "2", "--set", &admin];
+                    let audit = format!("audit.log.file={}/{index}.audit", root.display());
+                    let options = [
+                        "--config",
+                        file.to_str().unwrap(),
+                        "--cores",
+                        "2",
+                        "--set",
+                        &admin,
+                        "--set",
+                        &audit,
+                    ];
                     let broker = Broker::launch(&mut serve_command(None, &options), None).unwrap();
                     cluster.millstream.push(broker);
                 }
@@ -74,6 +83,19 @@ impl SecuredCluster {
             broker.wait_until_serving().unwrap();
         }
         cluster
+    }
+
+    /// The API and the description of each change in the nodes' audit logs.
+    pub fn audited_changes(&self) -> Vec<[String; 2]> {
+        let names = (0..self.millstream.len()).map(|index| format!("{index}.audit.changes"));
+        let logs = names.filter(|it| self.folder.has(it)).map(|it| self.folder.read(&it));
+        let text = Vec::from_iter(logs).join("\n");
+        let lines = text.lines().filter(|line| line.contains(r#""event":"change""#));
+        // The last line may be incomplete.
+        let changes = lines.filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        changes
+            .map(|it| ["api", "description"].map(|name| it[name].as_str().unwrap().to_owned()))
+            .collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The permissions of each API, compared with Kafka's. See `tests/security/permissions/README.md`.
 
+mod audit;
 mod changes;
 mod cluster;
 mod codec;
@@ -74,6 +75,7 @@ fn compare_with_kafka(layout: Layout, recording: &str) {
     for (index, Difference { case, reason, .. }) in differences.iter().enumerate() {
         assert!(used.contains(&index), "{case} no longer has this difference: {reason}");
     }
+    audit::compare_with_table(&cluster, layout);
 }
 
 #[test]

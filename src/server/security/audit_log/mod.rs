@@ -1,26 +1,27 @@
 //! Writes the shards' audit events as JSON lines, on a thread of its own. A core never waits for
 //! it: events that do not fit into the queue are dropped and counted.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::sync::Arc;
+mod extract;
+mod files;
+#[cfg(test)]
+mod tests;
+
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millstream_security::SecurityError;
 use serde_json::{Value, json};
 
+use self::files::{AuditFiles, EventLine};
 use super::TARGET;
-use crate::audit::{AccessOutcome, AuditBatch, AuditEvent};
+use crate::audit::{AccessOutcome, AuditBatch, AuditEvent, AuditRoom};
 use crate::clock;
 use crate::config::SecuritySettings;
 use crate::log::{LeftOut, Limiter};
 use crate::types::{Requester, Timestamp};
 
-/// Capacity of the queue, in batches.
-const QUEUE_LEN: usize = 128;
 /// How often the thread looks for drops, and how long a shutdown waits for the thread.
 const PATIENCE: Duration = Duration::from_secs(1);
 
@@ -35,60 +36,82 @@ pub(crate) struct AuditCounts {
     pub(crate) dropped: AtomicU64,
 }
 
-enum AuditOrder {
-    Write(Timestamp, AuditBatch),
-    /// Reply once all earlier batches are written.
-    Confirm(SyncSender<()>),
+/// The work that waits for the thread. The lock is never held during I/O.
+#[derive(Debug, Default)]
+struct AuditQueue {
+    batches: Vec<(Timestamp, AuditBatch)>,
+    room: AuditRoom,
+    /// Gets a message once `batches` are written.
+    confirm: Option<SyncSender<()>>,
+}
+
+impl AuditQueue {
+    /// Queues the events that fit. Returns the number of occurrences that are lost, here or before.
+    fn push(&mut self, time: Timestamp, mut batch: AuditBatch) -> u64 {
+        let all = occurrences(&batch) + batch.dropped;
+        batch.events.retain(|(who, event, _)| self.room.admit(who, event));
+        batch.events.shrink_to_fit();
+        let kept = occurrences(&batch);
+        if kept > 0 {
+            self.batches.push((time, batch));
+        }
+        all - kept
+    }
+}
+
+fn lock(queue: &Mutex<AuditQueue>) -> MutexGuard<'_, AuditQueue> {
+    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[derive(Debug)]
 pub(crate) struct AuditLog {
-    /// `None` if no setting can cause an event.
-    orders: Option<SyncSender<AuditOrder>>,
+    /// Wakes the thread. `None` if no setting can cause an event.
+    wake: Option<SyncSender<()>>,
+    queue: Arc<Mutex<AuditQueue>>,
     pub(crate) counts: Arc<AuditCounts>,
 }
 
 impl AuditLog {
     pub(super) fn start(settings: &SecuritySettings) -> Result<Self, SecurityError> {
         let (counts, audit) = (Arc::<AuditCounts>::default(), &settings.audit);
+        let queue = Arc::default();
         if !settings.is_used {
-            return Ok(Self { orders: None, counts });
+            return Ok(Self { wake: None, queue, counts });
         }
-        let file =
-            audit.file.clone().map(|path| AuditFile { path, bytes_max: audit.bytes_max / 2 });
-        if let Some(file) = &file {
-            let path = &file.path;
-            file.open()
-                .map_err(|error| SecurityError(format!("audit.log.file={path}: {error}")))?;
-        }
+        let open = |path: &str| {
+            AuditFiles::open(path, audit.bytes_max)
+                .map_err(|error| SecurityError(format!("audit.log.file={path}: {error}")))
+        };
+        let file = audit.file.as_deref().map(open).transpose()?;
         let writer = AuditWriter {
             file,
             counts: Arc::clone(&counts),
+            queue: Arc::clone(&queue),
             reported_drops: 0,
             limiter: Limiter::new(),
         };
-        let (orders, received) = sync_channel(QUEUE_LEN);
-        let started = std::thread::Builder::new()
-            .name("audit".to_owned())
-            .spawn(move || writer.run(&received));
+        let (wake, woken) = sync_channel(1);
+        let started =
+            std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&woken));
         started.map_err(|error| SecurityError(format!("cannot start a thread: {error}")))?;
-        Ok(Self { orders: Some(orders), counts })
+        Ok(Self { wake: Some(wake), queue, counts })
     }
 
     pub(crate) fn write(&self, time: Timestamp, batch: AuditBatch) {
-        let sent = self.orders.as_ref().map(|it| it.try_send(AuditOrder::Write(time, batch)));
-        if let Some(Err(TrySendError::Full(AuditOrder::Write(_, batch)))) = sent {
-            self.counts.dropped.fetch_add(occurrences(&batch) + batch.dropped, Ordering::Relaxed);
-        }
+        let Some(wake) = &self.wake else { return };
+        let dropped = lock(&self.queue).push(time, batch);
+        self.counts.dropped.fetch_add(dropped, Ordering::Relaxed);
+        // If the channel is full, the thread wakes anyway.
+        let _ = wake.try_send(());
     }
 
     /// Waits briefly until the queued events are written.
     pub(crate) fn finish(&self) {
+        let Some(wake) = &self.wake else { return };
         let (confirm, confirmed) = sync_channel(1);
-        if self.orders.as_ref().is_some_and(|it| it.try_send(AuditOrder::Confirm(confirm)).is_ok())
-        {
-            let _ = confirmed.recv_timeout(PATIENCE);
-        }
+        lock(&self.queue).confirm = Some(confirm);
+        let _ = wake.try_send(());
+        let _ = confirmed.recv_timeout(PATIENCE);
     }
 }
 
@@ -96,37 +119,9 @@ fn occurrences(batch: &AuditBatch) -> u64 {
     batch.events.iter().map(|(_, _, count)| count).sum()
 }
 
-struct AuditFile {
-    path: String,
-    /// At this size the file replaces its predecessor, `PATH.1`.
-    bytes_max: u64,
-}
-
-impl AuditFile {
-    fn open(&self) -> io::Result<File> {
-        OpenOptions::new().append(true).create(true).mode(0o600).open(&self.path)
-    }
-
-    /// Appends lines. The file is opened each time, so that logrotate may move it.
-    fn append(&self, lines: &[String]) -> io::Result<()> {
-        let mut file = io::BufWriter::new(self.open()?);
-        let found = file.get_ref().metadata()?;
-        let mut bytes = found.len();
-        for line in lines {
-            if found.is_file() && bytes + line.len() as u64 > self.bytes_max {
-                file.flush()?;
-                std::fs::rename(&self.path, format!("{}.1", self.path))?;
-                (file, bytes) = (io::BufWriter::new(self.open()?), 0);
-            }
-            file.write_all(line.as_bytes())?;
-            bytes += line.len() as u64;
-        }
-        file.flush()
-    }
-}
-
 struct AuditWriter {
-    file: Option<AuditFile>,
+    file: Option<AuditFiles>,
+    queue: Arc<Mutex<AuditQueue>>,
     counts: Arc<AuditCounts>,
     /// The part of `counts.dropped` that the file already tells of.
     reported_drops: u64,
@@ -134,46 +129,55 @@ struct AuditWriter {
 }
 
 impl AuditWriter {
-    fn run(mut self, orders: &Receiver<AuditOrder>) {
-        loop {
-            match orders.recv_timeout(PATIENCE) {
-                Ok(AuditOrder::Write(time, batch)) => self.write(time, &batch),
-                Ok(AuditOrder::Confirm(confirm)) => drop(confirm.send(())),
-                Err(RecvTimeoutError::Timeout) => {
-                    self.write(clock::now().timestamp, &AuditBatch::default())
-                }
-                Err(RecvTimeoutError::Disconnected) => return,
+    fn run(mut self, woken: &Receiver<()>) {
+        while woken.recv_timeout(PATIENCE) != Err(RecvTimeoutError::Disconnected) {
+            let AuditQueue { batches, confirm, .. } = std::mem::take(&mut *lock(&self.queue));
+            for (time, batch) in batches {
+                self.write(time, &batch);
+            }
+            // Reports the drops that no batch has followed.
+            self.write(clock::now().timestamp, &AuditBatch::default());
+            if let Some(confirm) = confirm {
+                let _ = confirm.send(());
             }
         }
     }
 
     fn write(&mut self, time: Timestamp, batch: &AuditBatch) {
-        let dropped =
-            self.counts.dropped.fetch_add(batch.dropped, Ordering::Relaxed) + batch.dropped;
+        let dropped = self.counts.dropped.load(Ordering::Relaxed);
         for (who, event, count) in &batch.events {
             self.count(who, event, *count);
         }
         let Some(file) = &self.file else { return };
-        let events = batch.events.iter().map(|(who, event, count)| (fields(who, event), *count));
-        let drops = (dropped > self.reported_drops)
-            .then(|| (json!({"event": "dropped"}), dropped - self.reported_drops));
         let time = time.to_rfc3339();
-        let line = |(mut fields, count): (Value, u64)| {
+        let line = |event, mut fields: Value, count: u64| {
             (fields["time"], fields["count"]) = (json!(time), json!(count));
-            format!("{fields}\n")
+            EventLine { event, text: format!("{fields}\n") }
         };
-        let lines: Vec<String> = events.chain(drops).map(line).collect();
+        let events = batch
+            .events
+            .iter()
+            .map(|(who, event, count)| line(Some(event), fields(who, event), *count));
+        let drops = (dropped > self.reported_drops)
+            .then(|| line(None, json!({"event": "dropped"}), dropped - self.reported_drops));
+        let lines: Vec<_> = events.chain(drops).collect();
         if lines.is_empty() {
             return;
         }
-        match file.append(&lines) {
-            Ok(()) => self.reported_drops = dropped,
+        let problem = match file.append(&lines) {
+            Ok(()) => {
+                self.reported_drops = dropped;
+                file.append_extracts(&lines).err()
+            }
             Err(error) => {
                 self.counts.dropped.fetch_add(occurrences(batch), Ordering::Relaxed);
-                if self.limiter.admit(clock::instant(), String::new()).is_some() {
-                    tracing::warn!(target: TARGET, "audit.log.file={}: {error}: events are dropped", file.path);
-                }
+                Some(format!("{error}: events are dropped"))
             }
+        };
+        if let Some(problem) = problem
+            && self.limiter.admit(clock::instant(), String::new()).is_some()
+        {
+            tracing::warn!(target: TARGET, "audit.log.file={}: {problem}", file.path);
         }
     }
 
