@@ -89,6 +89,11 @@ pub enum Event {
         /// Number of records that are archived without letters; 0 if the write is retried.
         dropped: u64,
     },
+    /// A share group's setting for dead letters has no effect.
+    DeadLetterSettingIgnored {
+        group: String,
+        problem: String,
+    },
     /// A connection was closed because its address has reached the connection limit.
     TooManyConnections {
         address: IpAddr,

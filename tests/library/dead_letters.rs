@@ -212,10 +212,33 @@ fn a_letter_has_kafkas_headers_and_its_record_only_on_request() {
     assert_eq!(bench.letters[0].headers, expected.map(|(key, value)| (key.into(), value.into())));
     assert_eq!(bench.letters[1].headers[5].1, "Offset delivery count exceeded the threshold.");
     assert_eq!(bench.letters[0].key, None);
+}
+
+#[test]
+fn a_letter_in_a_compacted_topic_has_a_key_of_its_own_and_a_value() {
+    let mut bench = Bench::new();
+    let (mut builder, mut bytes) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+    for value in [Some(&b"abc"[..]), None] {
+        let timestamp = Timestamp::new(5);
+        builder.append(&NewRecord { timestamp, key: Some(b"same"), value, headers: &[] }).unwrap();
+    }
+    builder.finish(&mut bytes).unwrap();
+    bench.log.push((1, bytes));
     bench.topic.needs_keys = true;
-    bench.reject(8, 8);
+    bench.reject(0, 1);
     bench.run(1);
-    assert_eq!(bench.letters[2].key.as_deref(), Some("jobs:3:8"));
+    bench.topic.copies = false;
+    bench.push("other", 0, 0, DeadCause::Rejected);
+    bench.run(1);
+    assert_eq!(bench.written(), [(0, Some(3)), (1, Some(0)), (0, Some(0))]);
+    let further = [("__dlq.errors.key", "same"), ("__dlq.errors.tombstone", "true")];
+    let further = further.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for (letter, (origin, count)) in
+        bench.letters.iter().zip([("0:g", 1), ("1:g", 2), ("0:other", 0)])
+    {
+        assert_eq!(letter.key, Some(format!("jobs:3:{origin}:{}", partition(1).topic)));
+        assert_eq!(letter.headers[6..], further[..count]);
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
+use super::dead_letter_access;
 use super::refusals::Reason;
 use super::screening::{Screening, settings_denial, submit};
 use crate::acl::AclOperation;
@@ -96,7 +97,8 @@ fn begin(
     let resources = alterations.iter().map(resource).collect();
     let screening = Screening::apply(ctx, &mut alterations, resource, |ctx, it| {
         let resource = (it.resource_type, it.resource.as_str());
-        let denial = settings_denial(ctx, frame, AclOperation::AlterConfigs, resource)?;
+        let denial = settings_denial(ctx, frame, AclOperation::AlterConfigs, resource)
+            .or_else(|| dead_letter_access::denial(ctx, frame.requester, it))?;
         Some(malformation(it).unwrap_or(denial))
     });
     let audit = AuditTrail::of_parts(ctx, frame, validate_only, alterations.iter().map(describe));

@@ -16,6 +16,7 @@ pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod control;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
+mod dead_letter_access;
 pub(crate) mod delegation_tokens;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;

@@ -35,6 +35,7 @@ static BUCKET: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static DEAD_LETTERS: Mutex<Limiter<(String, bool)>> = Mutex::new(Limiter::new());
+static LETTER_SETTINGS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TRANSACTIONS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 
@@ -64,6 +65,9 @@ impl Log {
             ) => admit(&TRANSACTIONS, now, transactional_id.clone()),
             Event::NoDeadLetters { group, dropped, .. } => {
                 admit(&DEAD_LETTERS, now, (group.clone(), *dropped > 0))
+            }
+            Event::DeadLetterSettingIgnored { group, .. } => {
+                admit(&LETTER_SETTINGS, now, group.clone())
             }
             Event::Cluster(_) => Some(LeftOut::default()),
             Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
@@ -190,6 +194,9 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         }
         Event::NoDeadLetters { group, topic, problem, dropped } => {
             dead_letters(shard, group, topic, problem, *dropped, left_out)
+        }
+        Event::DeadLetterSettingIgnored { group, problem } => {
+            log!(warn, shard, group, problem, "dead letter setting ignored");
         }
         Event::TooManyConnections { address } => {
             log!(warn, shard, %address, "connections refused: see max.connections.per.ip");

@@ -50,6 +50,11 @@ fn operation(api: ApiKey, resource: AclResource) -> AclOperation {
     }
 }
 
+/// Whether the broker's message names a permission that does not follow from the API.
+pub(super) fn is_explained(message: &str) -> bool {
+    message.contains("errors.deadletterqueue.topic.name")
+}
+
 /// Describes the missing permission; `None` if `code` is not a denial.
 pub(super) fn explain(api: ApiKey, code: ErrorCode) -> Option<String> {
     let resource = denied_resource(code)?;

@@ -72,6 +72,7 @@ impl ClientError {
     /// Names the missing permission if the error is the denial of a request to `api`.
     pub(super) fn during(mut self, api: ApiKey) -> Self {
         if let Self::Refused { code: Some(code), detail, .. } = &mut self
+            && !denial::is_explained(detail)
             && let Some(explanation) = denial::explain(api, *code)
         {
             *detail = explanation;

@@ -148,9 +148,11 @@ fn dead_letters_survive_a_kill_follow_the_rules_and_reach_other_brokers() {
     worker.join();
     // Without level 2 this record gets no letter.
     worker.produce_and_settle(&node, 0, REJECT);
+    eventually(|| node.last_words(), |log| log.contains("needs share.version=2"));
     run(&node, "cluster set-feature share.version=2");
     survive_a_kill(&mut node, worker);
     follow_the_rules(&node);
+    keep_copies_from_other_readers(&mut node);
     reach_another_broker(&mut node);
 }
 
@@ -188,6 +190,24 @@ fn follow_the_rules(node: &Node) {
     assert_eq!(letters(node, "dlq.new"), letter(6, REJECTED));
 }
 
+fn keep_copies_from_other_readers(node: &mut Node) {
+    node.stop();
+    node.restart_with(&words(&format!(
+        "{SMALL} --set super.users=User:ANONYMOUS \
+         --set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    )));
+    let mut worker = Worker::new(node);
+    let bare = letter(7, REJECTED).replace("k7:v7", ":");
+    for (offset, topic, expected) in [(7, "dlq.new", bare), (8, "jobs", letter(8, REJECTED))] {
+        run(node, &format!("acls create --principal eve --operation read --topic {topic}"));
+        worker.produce_and_settle(node, offset, REJECT);
+        let all =
+            eventually(|| letters(node, "dlq.new"), |it| it.contains(&format!("offset={offset}")));
+        assert!(all.contains(&expected), "{all}");
+    }
+    eventually(|| node.last_words(), |log| log.contains("User:eve may read dlq.new but not jobs"));
+}
+
 fn reach_another_broker(node: &mut Node) {
     let [first, second] = [free_address(), free_address()];
     node.stop();
@@ -201,7 +221,7 @@ fn reach_another_broker(node: &mut Node) {
     );
     let reassign = words("topics reassign dlq.far --to 2 --execute");
     eventually(|| finish(node.command(&reassign), b""), |it| it.status.success());
-    Worker::new(node).produce_and_settle(node, 7, REJECT);
-    eventually(|| letters(node, "dlq.far"), |it| it.contains(&letter(7, REJECTED)));
+    Worker::new(node).produce_and_settle(node, 9, REJECT);
+    eventually(|| letters(node, "dlq.far"), |it| it.contains(&letter(9, REJECTED)));
     assert_eq!(metric(node, "dead_letters_dropped"), 0.0);
 }

@@ -13,6 +13,10 @@ use crate::types::{Offset, Timestamp};
 
 /// Upper bound on the bytes of a letter's lengths, deltas and attributes.
 const FRAMING_BYTES_MAX: usize = 36;
+/// The same for each header that stands for a part of the record in a compacted topic.
+const HEADER_FRAMING_BYTES_MAX: usize = 6;
+/// The number of headers that every letter has.
+const USUAL_HEADERS: usize = 6;
 /// Limit on a record that is copied out of a compressed batch, even if the topic allows more.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
@@ -135,7 +139,7 @@ impl Composer<'_> {
         let LetterOrder { key, topic, fill_bytes, now, .. } = self.order;
         let (partition, offset) = (key.partition.partition.to_string(), self.next.to_string());
         let deliveries = range.delivery_count.to_string();
-        let headers = [
+        let headers: [_; USUAL_HEADERS] = [
             ("__dlq.errors.topic", &*topic.source),
             ("__dlq.errors.partition", &partition),
             ("__dlq.errors.offset", &offset),
@@ -144,11 +148,22 @@ impl Composer<'_> {
             ("__dlq.errors.message", message(range.cause)),
         ]
         .map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-        let origin = topic.needs_keys.then(|| format!("{}:{partition}:{offset}", topic.source));
+        // Groups may share the topic, and a source that is created again repeats its offsets.
+        let origin = topic.needs_keys.then(|| {
+            format!("{}:{partition}:{offset}:{}:{}", topic.source, key.group, key.partition.topic)
+        });
         let origin = origin.as_deref().map(str::as_bytes);
-        let bare = NewRecord { timestamp: *now, key: origin, value: None, headers: &headers };
+        let no_value = topic.needs_keys.then_some(&[][..]);
+        let bare = NewRecord { timestamp: *now, key: origin, value: no_value, headers: &headers };
+        let extended =
+            original.filter(|_| topic.needs_keys).map(|it| compacted_headers(&headers, it));
         let copy = original
-            .map(|it| NewRecord { key: it.key.or(origin), value: it.value, ..bare })
+            .map(|it| NewRecord {
+                key: origin.or(it.key),
+                value: it.value.or(no_value),
+                headers: extended.as_deref().unwrap_or(&headers),
+                ..bare
+            })
             .filter(|it| HEADER_BYTES + size_of_letter(it) <= topic.bytes_max);
         let letter = copy.unwrap_or(bare);
         let total = self.builder.total_bytes() + size_of_letter(&letter);
@@ -168,6 +183,14 @@ impl Composer<'_> {
     }
 }
 
+/// The headers of a copy in a compacted topic. The record's key and a null value become headers,
+/// since in their own places they would make compaction delete letters.
+fn compacted_headers<'a>(usual: &[Header<'a>], original: &Record<'a>) -> Vec<Header<'a>> {
+    let key = original.key.map(|key| Header { key: b"__dlq.errors.key", value: Some(key) });
+    let tombstone = Header { key: b"__dlq.errors.tombstone", value: Some(b"true") };
+    usual.iter().copied().chain(key).chain(original.value.is_none().then_some(tombstone)).collect()
+}
+
 /// The values of the header `__dlq.errors.message`. They are Kafka's, since readers match on them.
 fn message(cause: DeadCause) -> &'static str {
     match cause {
@@ -179,7 +202,8 @@ fn message(cause: DeadCause) -> &'static str {
 fn size_of_letter(letter: &NewRecord<'_>) -> usize {
     let headers = letter.headers.iter().flat_map(|header| [Some(header.key), header.value]);
     let fields = headers.chain([letter.key, letter.value]).flatten();
-    FRAMING_BYTES_MAX + fields.map(<[u8]>::len).sum::<usize>()
+    let further = (letter.headers.len() - USUAL_HEADERS) * HEADER_FRAMING_BYTES_MAX;
+    FRAMING_BYTES_MAX + further + fields.map(<[u8]>::len).sum::<usize>()
 }
 
 /// Replaces `out` with the next record of `source`, including its length. Returns `false` if the

@@ -9,6 +9,7 @@
 //! letters if the settings forbid their topic, since waiting would stop the group.
 
 mod compose;
+mod readers;
 mod topic;
 
 use core::ops::RangeInclusive;
@@ -17,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use self::compose::{LetterBatch, LetterOrder, Originals};
-pub use self::topic::{LetterRoute, LetterTopic};
+pub(crate) use self::readers::ReaderCheck;
+pub use self::topic::{LEVEL_TOO_LOW, LetterRoute, LetterTopic};
 use super::delivery::DeadRange;
 use super::questions::AskError;
 use crate::controller::NewTopic;
@@ -176,7 +178,7 @@ impl LetterWriter {
     }
 
     /// Starts the attempts that are due. Each one asks `route`, so it follows changed settings.
-    pub fn tick(&mut self, now: Now, route: impl Fn(&ShareKey) -> LetterRoute) {
+    pub fn tick(&mut self, now: Now, mut route: impl FnMut(&ShareKey) -> LetterRoute) {
         while self.deadline().is_some_and(|due| due <= now.instant)
             && let Some((_, key)) = self.waiting.pop_first()
         {

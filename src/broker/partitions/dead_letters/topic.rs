@@ -10,6 +10,9 @@ use crate::partitions::Topics;
 use crate::record::Compression;
 use crate::types::{PartitionIndex, TopicPartition};
 
+/// Why a group that names a dead letter topic gets no letters below [`DEAD_LETTERS_LEVEL`].
+pub const LEVEL_TOO_LOW: &str = "errors.deadletterqueue.topic.name needs share.version=2: run \
+                                 `millstream cluster set-feature share.version=2`";
 const CONSENT: &str = "errors.deadletterqueue.group.enable";
 
 /// The partition that receives a share partition's letters, and the form that they take there.
@@ -21,7 +24,7 @@ pub struct LetterTopic {
     pub source: Arc<str>,
     /// Whether a letter has the key and value of its record.
     pub copies: bool,
-    /// Set for a compacted topic, which refuses records without a key.
+    /// Set for a compacted topic, where a letter lasts only with a unique key and a value.
     pub needs_keys: bool,
     /// Size of the largest batch that the topic takes.
     pub bytes_max: usize,
@@ -30,7 +33,7 @@ pub struct LetterTopic {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LetterRoute {
-    /// Dead letters are switched off, or the records' topic is gone.
+    /// The group names no topic, or the records' topic is gone.
     Off,
     /// The settings forbid the topic that the group names.
     Refused {
@@ -44,13 +47,15 @@ pub enum LetterRoute {
 impl LetterRoute {
     /// Applies the rules of KIP-1191 to the present settings.
     pub fn find(key: &ShareKey, image: &Image, topics: &Topics, broker: &BrokerSettings) -> Self {
-        let is_enabled = image.feature_level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL;
-        let overrides = image.settings(resource_type::GROUP, &key.group).filter(|_| is_enabled);
+        let overrides = image.settings(resource_type::GROUP, &key.group);
         let (Some(overrides), Some(source)) = (overrides, image.topic(key.partition.topic)) else {
             return Self::Off;
         };
         let Some(name) = dead_letter_topic(overrides) else { return Self::Off };
         let refused = |problem: String| Self::Refused { topic: name.into(), problem };
+        if image.feature_level(SHARE_VERSION) < DEAD_LETTERS_LEVEL {
+            return refused(LEVEL_TOO_LOW.to_owned());
+        }
         let rules = &broker.dead_letters;
         if name.starts_with("__") {
             return refused("its name starts with __, which marks internal topics".to_owned());

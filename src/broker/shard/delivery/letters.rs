@@ -1,14 +1,15 @@
 //! Hosts the writer of dead letters: it carries out the writer's reads, jobs, appends and topic
 //! creations, and reports the finished ranges to their share partitions.
 
-use super::DeliveryHost;
+use super::{DeliveryHost, HostedShare};
 use crate::calls::letters::{self, append_fault};
 use crate::controller::{self, Allowance, Command, NewTopic};
 use crate::coordinator::share::ShareKey;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::NO_LEADER;
 use crate::partitions::dead_letters::{
-    AttemptId, LetterBatch, LetterFault, LetterOutput, LetterRoute, LetterWriter,
+    AttemptId, LEVEL_TOO_LOW, LetterBatch, LetterFault, LetterOutput, LetterRoute, LetterWriter,
+    ReaderCheck,
 };
 use crate::partitions::delivery::DeadRange;
 use crate::partitions::{Answer, Ask, Job, Prepared};
@@ -28,6 +29,7 @@ pub(in crate::shard) const LETTERS_DISK: u32 = 5;
 #[derive(Debug, Default)]
 pub(in crate::shard) struct DeadLetters {
     writer: LetterWriter,
+    readers: ReaderCheck,
     /// Produce requests for other brokers. The shard sends them right after the job that composed
     /// their batches.
     calls: Vec<(AttemptId, NodeId, Call)>,
@@ -70,10 +72,31 @@ impl DeliveryHost<'_> {
         self.delivery.letters.writer.forget(key);
     }
 
+    /// Warns if the group names a dead letter topic, but `share.version` rules letters out.
+    pub(super) fn warn_of_ignored_letters(&mut self, share: &HostedShare) {
+        if share.settings.has_dead_letter_topic && !self.rules(&share.settings).has_dead_letters {
+            let (group, problem) = (share.key.group.to_string(), LEVEL_TOO_LOW.to_owned());
+            self.effects.log(Event::DeadLetterSettingIgnored { group, problem });
+        }
+    }
+
     pub(super) fn tick_letters(&mut self) {
         let Parts { image, topics, settings, .. } = &*self.parts;
-        let route = |key: &ShareKey| LetterRoute::find(key, image, topics, settings);
-        self.delivery.letters.writer.tick(self.now, route);
+        let DeadLetters { writer, readers, .. } = &mut self.delivery.letters;
+        let authorizer = settings.security.authorizer.as_ref().filter(|it| it.enforces);
+        writer.tick(self.now, |key| {
+            let mut route = LetterRoute::find(key, image, topics, settings);
+            if let (LetterRoute::To(topic), Some(authorizer)) = (&mut route, authorizer)
+                && topic.copies
+                && let Some(problem) =
+                    readers.objection(&authorizer.policy, image.carried.acls(), topic)
+            {
+                topic.copies = false;
+                let group = key.group.to_string();
+                self.effects.log(Event::DeadLetterSettingIgnored { group, problem });
+            }
+            route
+        });
         self.run_letters();
     }
 

@@ -308,6 +308,7 @@ impl DeliveryHost<'_> {
                 if is_configured {
                     share.settings = host.settings_of(&share.key.group);
                 }
+                host.warn_of_ignored_letters(share);
                 let rules = host.rules(&share.settings);
                 if let Some(machine) = share.machine() {
                     machine.rules = rules;

@@ -7,6 +7,7 @@ mod codec;
 #[allow(dead_code, unused_imports, reason = "only the parser of the schema compiler is used")]
 #[path = "../../../../schema/compile/mod.rs"]
 mod compile;
+mod dead_letters;
 mod driver;
 mod transcript;
 mod user;
