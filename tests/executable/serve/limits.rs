@@ -8,6 +8,9 @@ use std::time::Duration;
 use millstream::protocol::messages::create_topics::{
     CreatableTopic, CreateTopicsRequest, CreateTopicsResponse,
 };
+use millstream::protocol::messages::get_telemetry_subscriptions::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+};
 use millstream::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -206,8 +209,12 @@ fn what_clients_tell_of_themselves_is_among_the_metrics() {
     let resource = ResourceMetrics { scope_metrics, ..Default::default() };
     let bytes = MetricsData { resource_metrics: vec![resource] }.encode_to_vec();
     let client_instance_id = Uuid::from_halves(1, 2);
-    let push = |terminating| {
+    let push = |client_instance_id, terminating| {
+        let frame =
+            ask(broker.address, 0, &GetTelemetrySubscriptionsRequest { client_instance_id });
+        let subscribed: GetTelemetrySubscriptionsResponse<'_> = decode(&frame, 0);
         let request = PushTelemetryRequest {
+            subscription_id: subscribed.subscription_id,
             client_instance_id,
             terminating,
             metrics: &bytes,
@@ -222,9 +229,13 @@ fn what_clients_tell_of_themselves_is_among_the_metrics() {
          {{client_id=\"{CLIENT_ID}\",client_instance_id=\"{client_instance_id}\"}}"
     );
     let seen = || samples(&page(broker.admin_address(), "/metrics").1).get(name.as_str()).copied();
-    push(false);
+    let unasked = Uuid::from_halves(3, 4);
+    push(unasked, false);
+    set(broker.address, (16, "m"), "metrics", "org.apache.kafka.consumer.");
+    push(client_instance_id, false);
     eventually(seen, |value| *value == Some(0.5));
-    push(true);
+    assert!(!page(broker.admin_address(), "/metrics").1.contains(&unasked.to_string()));
+    push(client_instance_id, true);
     eventually(seen, Option::is_none);
     broker.stop_cleanly();
 }
