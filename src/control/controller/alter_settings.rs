@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, tiering};
 use crate::config::{
-    self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, altered_list,
-    check_alterable,
+    self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
+    altered_list, check_alterable,
 };
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
@@ -261,7 +261,25 @@ fn value_after(
     Ok(Some(list))
 }
 
-/// Validates the complete settings that the resource would have. As in Kafka, an invalid broker
+/// Returns `after` without the unchanged settings that were already invalid in `before`. Another
+/// release may have stored them. Brokers skip them, so they must not block a change.
+fn in_effect((before, after): (&Settings, &Settings), fit: impl Fn(&Settings) -> bool) -> Settings {
+    let mut after = after.clone();
+    if before.is_empty() || fit(before) {
+        return after;
+    }
+    let mut kept = Settings::new();
+    // A setting may be valid only beside a later one, so each is tried twice.
+    for (name, value) in before.iter().chain(before) {
+        if kept.insert(name.clone(), value.clone()).is_none() && !fit(&kept) {
+            kept.remove(name);
+        }
+    }
+    after.retain(|name, value| kept.contains_key(name) || before.get(name) != Some(value));
+    after
+}
+
+/// Validates the settings that would be in effect for the resource. As in Kafka, an invalid broker
 /// setting is reported as an invalid request.
 fn check_settings(
     image: &Image,
@@ -271,18 +289,27 @@ fn check_settings(
 ) -> Result<(), AlterSettingsError> {
     let result = match alteration.resource_type {
         resource_type::TOPIC => {
+            let fit = |it: &Settings| TopicSettings::resolve(it, policy.settings).is_ok();
+            let after = &in_effect((before, after), fit);
             return tiering::check_topic(image, policy, [before, after])
                 .map_err(AlterSettingsError::Setting);
         }
-        resource_type::GROUP => GroupSettings::resolve(after, policy.settings).map(drop),
+        resource_type::GROUP => {
+            let check = |it: &Settings| GroupSettings::resolve(it, policy.settings).map(drop);
+            check(&in_effect((before, after), |it| check(it).is_ok()))
+        }
         resource_type::CLIENT_METRICS => {
+            let after =
+                &in_effect((before, after), |it| ClientMetricsSettings::resolve(it).is_ok());
             let error = ClientMetricsSettings::resolve(after).err();
             return error.map_or(Ok(()), |error| match error.name.as_str() {
                 "match" => Err(AlterSettingsError::Setting(error.to_string())),
                 _ => Err(request(error.to_string())),
             });
         }
-        resource_type::BROKER => return check_broker(image, policy, &alteration.resource, after),
+        resource_type::BROKER => {
+            return check_broker(image, policy, &alteration.resource, (before, after));
+        }
         _ => Ok(()),
     };
     result.map_err(|error| AlterSettingsError::Setting(error.to_string()))
@@ -292,9 +319,10 @@ fn check_broker(
     image: &Image,
     policy: &Policy<'_>,
     resource: &str,
-    after: &Settings,
+    (before, after): (&Settings, &Settings),
 ) -> Result<(), AlterSettingsError> {
-    let is_pinned = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
+    let is_pinned = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0
+        && before.get(IN_SYNC_MIN_SETTING) != after.get(IN_SYNC_MIN_SETTING);
     if is_pinned && after.contains_key(IN_SYNC_MIN_SETTING) != resource.is_empty() {
         return Err(AlterSettingsError::Setting(format!(
             "while {ELIGIBLE_LEADERS_VERSION} is 1, {IN_SYNC_MIN_SETTING} must be set for all \
@@ -313,15 +341,22 @@ fn check_broker(
         after.remove("cordoned.log.dirs");
     }
     let after = &after;
-    check_alterable(after, resource.is_empty()).map_err(|error| request(error.to_string()))?;
+    let mut changed = after.clone();
+    changed.retain(|name, value| before.get(name) != Some(value));
+    check_alterable(&changed, resource.is_empty()).map_err(|error| request(error.to_string()))?;
     let (own, none) = (policy.broker.to_string(), Settings::new());
     let other = if resource.is_empty() { own.as_str() } else { "" };
     let other = image.settings(resource_type::BROKER, other).map_or(&none, |settings| settings);
-    let (for_all, for_this) = if resource.is_empty() { (after, other) } else { (other, after) };
-    let check = |for_all, for_this| {
+    let (altered, other) = ((before, after), (other, other));
+    let (for_all, for_this) = if resource.is_empty() { (altered, other) } else { (other, altered) };
+    let check = |for_all: &Settings, for_this: &Settings| {
         let altered = policy.settings.altered(for_all, for_this);
         altered.map(drop).map_err(|errors| request(errors.to_string()))
     };
+    let fit_for_all = |it: &Settings| check(it, &none).is_ok();
+    let beneath = in_effect((for_all.0, for_all.0), fit_for_all);
+    let for_this = &in_effect(for_this, |it| check(&beneath, it).is_ok());
+    let for_all = &in_effect(for_all, fit_for_all);
     // Check the cluster-wide values alone too: a broker's overrides could mask errors in them.
     check(for_all, &none)?;
     check(for_all, for_this)

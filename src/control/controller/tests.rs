@@ -653,3 +653,30 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     cluster.command(&start(&broker));
     assert_eq!(state(&cluster).1, None, "nobody can go to where nothing is");
 }
+
+#[test]
+fn a_stored_setting_that_is_invalid_here_blocks_no_other_change() {
+    use resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+    let mut cluster = with_topic();
+    for (resource_type, resource, name, other) in [
+        (TOPIC, "t", "message.format.version", "retention.ms"),
+        (TOPIC, "t", "segment.bytes", "segment.ms"),
+        (BROKER, "1", "log.segment.bytes", "log.retention.ms"),
+        (BROKER, "", "num.partitions", "log.roll.ms"),
+        (GROUP, "g", "unknown", "consumer.session.timeout.ms"),
+        (CLIENT_METRICS, "m", "unknown", "interval.ms"),
+    ] {
+        let records = vec![MetadataRecord::Setting {
+            resource_type,
+            resource: resource.to_owned(),
+            name: name.to_owned(),
+            value: Some("3".to_owned()),
+        }];
+        let at = LogIndex { term: 1, index: cluster.image.at.index + 1 };
+        cluster.image = cluster.image.apply(&JournalEntry { at, records }).unwrap();
+        let mut alter = |change: String| cluster.alter(resource_type, resource, &[&change]);
+        assert_eq!(alter(format!("{other}=50000")), FREE);
+        assert!(alter(format!("{other}=x")).contains(other));
+        assert!(alter(format!("{name}=4")).contains(name));
+    }
+}

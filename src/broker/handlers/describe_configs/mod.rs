@@ -8,6 +8,7 @@
 mod figures;
 mod hidden_topics;
 mod id_shortage;
+mod unused;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -162,7 +163,7 @@ impl Known<'_> {
             let settings = self.image.settings(resource.resource_type, name);
             settings.map(|settings| BTreeMap::clone(settings)).unwrap_or_default()
         };
-        match resource.resource_type {
+        let rows = match resource.resource_type {
             resource_type::TOPIC => self.topic(name, wanted),
             resource_type::BROKER if name.is_empty() => {
                 Ok(describe_broker_defaults(self.settings, wanted))
@@ -181,7 +182,8 @@ impl Known<'_> {
             resource_type::CLIENT_METRICS => Ok(describe_client_metrics(&own(), wanted)),
             resource_type::GROUP => Ok(describe_group(self.settings, &own(), wanted)),
             other => Err(invalid(format!("resources of type {other} have no settings"))),
-        }
+        };
+        Ok(unused::add(rows?, self.image, (resource.resource_type, name), wanted))
     }
 
     fn topic(&self, name: &str, wanted: impl Fn(&str) -> bool) -> Rows {

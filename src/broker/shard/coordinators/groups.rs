@@ -23,9 +23,7 @@ pub(super) fn settings(parts: &Parts) -> Settings {
     let (broker, image) = (&parts.settings, &parts.image);
     let own = image.resources(resource_type::GROUP).map(|group| {
         let settings = image.settings(resource_type::GROUP, group).expect("it has some");
-        // The overrides were valid when set; if they no longer are, use the broker's defaults.
-        let settings = GroupSettings::resolve(settings, broker).unwrap_or(broker.group_defaults);
-        (group.to_owned(), settings)
+        (group.to_owned(), GroupSettings::resolve_fitting(settings, broker))
     });
     let own = Arc::new(own.collect_tree());
     Settings {
