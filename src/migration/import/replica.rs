@@ -2,7 +2,10 @@
 //!
 //! After a clean stop, Kafka's indexes and its last producer snapshot have the state, and only the
 //! end of the last segment is read. Otherwise the segments from the recovery point on are read
-//! whole, and repaired as Kafka's own recovery would.
+//! whole, and repaired as Kafka's own recovery would. Any segment that lacks an index is read whole
+//! too, and gets new indexes.
+
+use core::ops::Range;
 
 use super::segments::{PartitionFiles, Segment, WalkEnd, Walked};
 use crate::disk::Change;
@@ -95,8 +98,8 @@ pub(super) fn damaged(segment: &Segment, position: u64) -> Obstacle {
     Obstacle::new(
         ObstacleKind::Damage,
         format!("{} is damaged at byte {position}, although Kafka had synced it", segment.path()),
-        "restore the file; or, if another replica is in sync, move this partition's directory away \
-         and let Kafka copy it again",
+        "restore the file; or, only if another broker leads the partition, move its directory out \
+         of the log directories and let Kafka copy it again",
     )
 }
 
@@ -174,13 +177,19 @@ impl Examination<'_> {
         let unsynced = self.replica.recovery_point.map(|offset| self.files.floor(offset));
         let live = self.files.floor(self.replica.start_offset);
         let synced = self.files.segments.iter().take(unsynced.unwrap_or(last + 1)).skip(live);
-        // Newest first, so that the cure for one segment of old messages covers all of them.
-        for segment in synced.rev() {
-            self.check_synced(segment, reads_all)?;
+        let (mut producers, mut verdict) = (Producers::default(), Ok(()));
+        for segment in synced {
+            // The newest obstacle counts, so that one cure covers all segments of old messages.
+            if let Err(obstacle) = self.check_synced(segment, reads_all.then_some(&mut producers)) {
+                (producers, verdict) = (Producers::default(), Err(obstacle));
+            }
         }
+        verdict?;
+        self.rebuild_indexes(live..unsynced.unwrap_or(last))?;
         let epochs = self.disk.read_file(&self.files.directory.join(LEADER_EPOCHS_FILE))?;
         let epochs = epochs.and_then(|bytes| LeaderEpochs::parse(&bytes));
         if let (None, Some(epochs)) = (unsynced, &epochs)
+            && !self.files.lacks_index(&self.files.segments[last])
             && let Some(end) = self.closed_end(&self.files.segments[last], epochs.clone())?
         {
             return Ok(end);
@@ -196,31 +205,82 @@ impl Examination<'_> {
     }
 
     /// Checks a segment that needs no recovery. Damage refuses only a full check: after the import,
-    /// the scrubber finds it and repairs it from another replica.
-    fn check_synced(&self, segment: &Segment, reads_all: bool) -> Result<(), Obstacle> {
+    /// the scrubber finds it and repairs it from another replica. A full check passes the
+    /// `producers` of the earlier segments, and compares the abort markers with the index.
+    fn check_synced(
+        &self,
+        segment: &Segment,
+        producers: Option<&mut Producers>,
+    ) -> Result<(), Obstacle> {
         if let Err(WalkEnd::OldFormat(format)) = segment.first_header(self.disk)? {
             return Err(self.old_format(segment, format));
         }
-        if !reads_all {
-            return Ok(());
-        }
-        let walked = segment.walk(self.disk, 0, |_| {})?;
-        match walked.end {
-            WalkEnd::Whole if self.aborted_in(segment)?.is_some() => Ok(()),
-            WalkEnd::Whole => Err(Obstacle::new(
+        let Some(producers) = producers else { return Ok(()) };
+        let indexed = self.aborted_in(segment)?;
+        let (mut is_complete, indexed) = (indexed.is_some(), indexed.unwrap_or_default());
+        let walked = segment.walk(self.disk, 0, |batch| {
+            let header = batch.header();
+            // The cleaner may drop the entry of a transaction that has no records left.
+            if header.record_count == 0 || header.next_offset() <= self.replica.start_offset {
+                return;
+            }
+            if let Some(found) = producers.appended(header, batch.stored_section(), self.now) {
+                let at = indexed.binary_search_by_key(&found.marker_offset, |it| it.marker_offset);
+                is_complete &= at.is_ok();
+            }
+            producers.settle_markers(header.next_offset());
+        })?;
+        self.check_whole(segment, walked)?;
+        let offsets = self.files.index_of(segment, FileKind::OffsetIndex);
+        match offsets.filter(|_| !is_complete && !self.files.lacks_index(segment)) {
+            None => Ok(()),
+            Some(offsets) => Err(Obstacle::new(
                 ObstacleKind::Damage,
-                format!("{} is damaged", self.files.path(segment.base, FileKind::TransactionIndex)),
-                "delete it and the segment's .index, and start Kafka, which rebuilds both",
+                format!(
+                    "{} is damaged or missing, so consumers would get aborted records",
+                    self.files.path(segment.base, FileKind::TransactionIndex)
+                ),
+                format!("run `rm {offsets}`: either program then rebuilds the segment's indexes"),
             )),
+        }
+    }
+
+    fn check_whole(&self, segment: &Segment, walked: Walked) -> Result<(), Obstacle> {
+        match walked.end {
+            WalkEnd::Whole => Ok(()),
             WalkEnd::OldFormat(format) => Err(self.old_format(segment, format)),
             WalkEnd::Invalid => Err(damaged(segment, walked.position)),
         }
     }
 
+    /// Plans new indexes for the `sealed` segments that lack one. A transaction may begin in an
+    /// earlier segment, so the reading starts at a producer snapshot.
+    fn rebuild_indexes(&mut self, sealed: Range<usize>) -> Result<(), Obstacle> {
+        let (segments, mut changes) = (&self.files.segments, Vec::new());
+        let (mut end, mut unread) = (LogEnd::default(), sealed.start);
+        for index in sealed.filter(|index| self.files.lacks_index(&segments[*index])) {
+            let (known, producers) = self.snapshot_before(segments[index].base)?;
+            if known >= end.offset {
+                (end.producers, unread) = (producers, unread.max(self.files.floor(known)));
+            }
+            for segment in &segments[unread..=index] {
+                let (walked, batches) = self.replay(segment, known, &mut end)?;
+                self.check_whole(segment, walked)?;
+                if self.files.lacks_index(segment) {
+                    self.plan_indexes(batches, true, &mut changes);
+                }
+            }
+            unread = index + 1;
+        }
+        self.files.changes.extend(changes);
+        Ok(())
+    }
+
     /// The entries of a segment's transaction index; `None` if the index is damaged.
     fn aborted_in(&self, segment: &Segment) -> Result<Option<Vec<AbortedTransaction>>, Obstacle> {
-        let bytes = self.read(segment.base, FileKind::TransactionIndex)?;
-        Ok(AbortedTransaction::parse_index(&bytes))
+        let path = self.files.index_of(segment, FileKind::TransactionIndex);
+        let bytes = path.map(|path| self.disk.read_file(&path)).transpose()?;
+        Ok(AbortedTransaction::parse_index(&bytes.flatten().unwrap_or_default()))
     }
 
     /// The content of a segment's small file; empty if the file is missing.
@@ -308,7 +368,8 @@ impl Examination<'_> {
             if index >= rebuilt {
                 let path = self.files.path(segment.base, FileKind::Log);
                 changes.push(Change::SyncFile(path, walked.position));
-                end.aborted = self.plan_indexes(batches, &mut changes);
+                end.aborted =
+                    self.plan_indexes(batches, self.files.lacks_index(segment), &mut changes);
             }
             if walked.end == WalkEnd::Invalid {
                 (self.torn_bytes, kept) = (segment.bytes - walked.position, index + 1);
@@ -357,17 +418,24 @@ impl Examination<'_> {
     }
 
     /// Plans the indexes of a segment, and returns its aborted transactions.
-    fn plan_indexes(&self, batches: KeptBatches, out: &mut Vec<Change>) -> Vec<AbortedTransaction> {
+    fn plan_indexes(
+        &self,
+        batches: KeptBatches,
+        lacks_index: bool,
+        out: &mut Vec<Change>,
+    ) -> Vec<AbortedTransaction> {
         let base = batches.segment();
         let ([offsets, times], aborted) = batches.into_indexes();
         let transactions = self.files.path(base, FileKind::TransactionIndex);
+        out.push(match aborted.is_empty() {
+            true => Change::Remove(transactions),
+            false => Change::Replace(transactions, AbortedTransaction::encode_index(&aborted)),
+        });
+        // Once the other two indexes exist, both programs believe the transaction index.
+        out.extend(lacks_index.then(|| Change::SyncDirectory(self.files.directory.clone())));
         out.extend([
             Change::Replace(self.files.path(base, FileKind::OffsetIndex), offsets),
             Change::Replace(self.files.path(base, FileKind::TimeIndex), times),
-            match aborted.is_empty() {
-                true => Change::Remove(transactions),
-                false => Change::Replace(transactions, AbortedTransaction::encode_index(&aborted)),
-            },
         ]);
         aborted
     }
@@ -416,7 +484,7 @@ impl Examination<'_> {
         let header = builder.finish(&mut bytes).expect("it is empty");
         let (mut batches, mut changes) = (KeptBatches::new(base_offset), Vec::new());
         batches.add(&header, None, &indexing(0));
-        self.plan_indexes(batches, &mut changes);
+        self.plan_indexes(batches, false, &mut changes);
         changes.push(Change::Replace(self.files.path(base_offset, FileKind::Log), bytes));
         self.files.changes.extend(changes);
         Ok(())

@@ -47,6 +47,8 @@ pub(super) struct PartitionFiles {
     pub(super) segments: Vec<Segment>,
     /// The offsets of the producer snapshots, ascending.
     pub(super) snapshots: Vec<Offset>,
+    /// The offset from which `.swap` files are incomplete.
+    unfinished: Option<Offset>,
     /// The changes that finish the compaction.
     pub(super) changes: Vec<Change>,
 }
@@ -113,12 +115,30 @@ impl PartitionFiles {
             names,
             segments: segments.into_values().collect(),
             snapshots: snapshots.map(|it| it.0).collect(),
+            unfinished,
             changes: steps.concat(),
         })
     }
 
     pub(super) fn path(&self, base: Offset, kind: FileKind) -> FileName {
         self.directory.join(&file_name(base, kind))
+    }
+
+    /// The present path of the file that will be this index of the segment; `None` if it is missing.
+    pub(super) fn index_of(&self, segment: &Segment, kind: FileKind) -> Option<FileName> {
+        let name = file_name(segment.base, kind);
+        let is_complete = self.unfinished.is_none_or(|first| segment.base < first);
+        let swap = is_complete.then(|| format!("{name}.swap"));
+        let plain = (!segment.path.ends_with(".swap")).then_some(name);
+        let found = swap.into_iter().chain(plain).find(|name| self.names.contains(name))?;
+        Some(self.directory.join(&found))
+    }
+
+    /// Whether an index is missing that each segment has. A missing transaction index then proves
+    /// nothing about aborted transactions.
+    pub(super) fn lacks_index(&self, segment: &Segment) -> bool {
+        let kinds = [FileKind::OffsetIndex, FileKind::TimeIndex];
+        segment.bytes > 0 && kinds.into_iter().any(|kind| self.index_of(segment, kind).is_none())
     }
 
     /// The index of the last segment that begins at or before `offset`, or else 0.

@@ -161,13 +161,17 @@ fn tree_of(sample: &Sample) -> Tree {
     tree
 }
 
-/// Gives a killed Kafka's files a torn batch before a later segment, and an unfinished compaction.
+/// Gives a killed Kafka's files a torn batch before a later segment, an unfinished compaction, and a
+/// synced segment without indexes.
 fn tear(sample: &Sample) {
     let (home, segments) = (sample.partition("plain-0"), sample.files("plain-0", "log"));
     fs::write(home.with_file_name("recovery-point-offset-checkpoint"), "").unwrap();
     change(&segments[segments.len() - 2], |bytes| bytes.truncate(bytes.len() - 7));
     let merged = [fs::read(&segments[0]).unwrap(), fs::read(&segments[1]).unwrap()].concat();
     fs::write(segments[0].with_extension("log.swap"), merged).unwrap();
+    let aborted = sample.files("exact-0", "txnindex").remove(0);
+    fs::remove_file(aborted.with_extension("index")).unwrap();
+    fs::remove_file(aborted).unwrap();
 }
 
 fn assert_equal(found: &Tree, expected: &Tree, context: &str) {
