@@ -3,6 +3,7 @@
 use core::fmt;
 
 use crate::io::DiskError;
+use crate::metadata::OFFSETS_TOPIC;
 use crate::types::Offset;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,6 +22,8 @@ pub enum ObstacleKind {
     /// The node has not stopped cleanly.
     UncleanStop,
     Disk,
+    /// The machine denies a port, io_uring or another resource.
+    Machine,
     /// Nodes or replicas are down or lag.
     Health,
     /// Clients would have to wait while a node is stopped.
@@ -42,6 +45,7 @@ impl ObstacleKind {
             Self::InUse => "in_use",
             Self::UncleanStop => "unclean_stop",
             Self::Disk => "disk",
+            Self::Machine => "machine",
             Self::Health => "health",
             Self::Availability => "availability",
         }
@@ -72,9 +76,9 @@ impl Obstacle {
                 "topic {topic} uses tiered storage, and Kafka and Millstream cannot read each other's"
             ),
             format!(
-                "copy its records to a topic without tiered storage, or give up the remote \
-                 ones with `kafka-configs.sh --alter --topic {topic} --add-config \
-                 remote.storage.enable=false,remote.log.delete.on.disable=true`"
+                "copy its records to a topic without tiered storage, unless you can do without the \
+                 remote ones; then delete those for good with `millstream configs set --topic \
+                 {topic} remote.storage.enable=false remote.log.delete.on.disable=true`"
             ),
         )
     }
@@ -86,19 +90,13 @@ impl Obstacle {
         place: &str,
         end: Option<Offset>,
     ) -> Self {
-        let end = end.map_or("OFFSET".to_owned(), |end| end.to_string());
         Self::new(
             ObstacleKind::OldMessageFormat,
             format!(
                 "{topic}-{partition} has messages of format {format}, from before Kafka 0.11, \
                  {place}"
             ),
-            format!(
-                "while Kafka runs, produce the records that you need again, then delete all \
-                 segments with old messages by `millstream topics trim {topic} --partition \
-                 {partition} --before {end} --execute`; a compacted topic needs \
-                 cleanup.policy=compact,delete for that"
-            ),
+            old_messages_cure(topic, partition, end),
         )
     }
 
@@ -114,6 +112,29 @@ impl Obstacle {
     pub(crate) fn directory(problem: String, cure: impl Into<String>) -> Self {
         Self::new(ObstacleKind::Directory, problem, cure)
     }
+}
+
+/// Kafka trims only topics whose policy includes `delete`, and that policy also turns retention on.
+/// So retention is off for as long as a compacted topic has that policy.
+fn old_messages_cure(topic: &str, partition: i32, end: Option<Offset>) -> String {
+    if topic == OFFSETS_TOPIC {
+        return "while Kafka runs, let each group commit its offsets again, delete the groups that \
+                are no longer used, and wait until Kafka has compacted this partition"
+            .to_owned();
+    }
+    let unknown = " (where the segments with old messages end; the check of a stopped node names \
+                   it, unless it is the partition's present end)";
+    let (end, meaning) = end.map_or(("OFFSET".to_owned(), unknown), |it| (it.to_string(), ""));
+    let set = format!("millstream configs set --topic {topic}");
+    format!(
+        "while Kafka runs: (1) produce the records before offset {end}{meaning} again if you need \
+         them, but in a compacted topic only those whose key has no later record; (2) if the \
+         topic's policy is only compact, note its settings, and run `{set} retention.ms=-1 \
+         retention.bytes=-1 cleanup.policy=compact,delete`; (3) delete the old records with \
+         `millstream topics trim {topic} --partition {partition} --before {end} --execute`; (4) if \
+         you did step 2, first run `{set} cleanup.policy=compact`, then `millstream configs delete \
+         --topic {topic} retention.ms retention.bytes`, and set these two again if the topic had them"
+    )
 }
 
 impl fmt::Display for Obstacle {

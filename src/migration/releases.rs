@@ -57,12 +57,15 @@ pub fn features_beyond_millstream(levels: &BTreeMap<String, i16>) -> Vec<Obstacl
     let obstacle = |(name, level): (&String, &i16)| {
         let range = supported.iter().find(|it| it.name == name);
         let (min, max) = range.map_or((0, 0), |it| (it.level_min, it.level_max));
-        let (action, wanted) = if *level < min { ("upgrade", min) } else { ("downgrade", max) };
         let problem = format!("{name} has level {level}, and this release supports {min} to {max}");
-        let cure = format!(
-            "run `kafka-features.sh {action} --feature {name}={wanted}`, or use a later release \
-             of Millstream"
-        );
+        let set = format!("while Kafka runs, run `millstream cluster set-feature {name}");
+        let later = "use a later release of Millstream";
+        let cure = match name.as_str() {
+            _ if *level < min => format!("{set}={min}`"),
+            // Kafka refuses to lower these, or loses metadata by it.
+            METADATA_VERSION | KRAFT_VERSION => later.to_owned(),
+            _ => format!("{later}; or, if no client needs that level, {set}={max} --downgrade`"),
+        };
         (*level > 0 && !(min..=max).contains(level))
             .then(|| Obstacle::new(ObstacleKind::Feature, problem, cure))
     };
@@ -80,4 +83,17 @@ pub fn features_beyond_kafka(levels: &BTreeMap<String, i16>) -> Option<Obstacle>
              {SHARE_VERSION}={SHARE_GROUPS_LEVEL} --downgrade`"
         ),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_downgrade_is_offered_only_if_kafka_can_make_it() {
+        for name in [METADATA_VERSION, KRAFT_VERSION, GROUP_VERSION] {
+            let found = features_beyond_millstream(&[(name.to_owned(), 99)].into());
+            assert_eq!(found[0].cure.contains("downgrade"), name == GROUP_VERSION, "{found:?}");
+        }
+    }
 }

@@ -70,7 +70,7 @@ impl Inventory<'_> {
             if let Some(other) = replicas.insert(replica.id, replica) {
                 let (one, other) = (directory.home.path.join(directory.name), other.directory);
                 let problem = format!("{one} and {other} are the same partition");
-                let cure = "move the one with the older records away";
+                let cure = "move the one with the older records out of the log directories";
                 return Err(Obstacle::directory(problem, cure).into());
             }
         }
@@ -189,7 +189,8 @@ impl Inventory<'_> {
         })?;
         Some(Obstacle::directory(
             format!("{} is missing, but had records", home.path.join(&format!("{topic}-{index}"))),
-            "put it back; or start Kafka, and stop it once it has copied the replica again",
+            "put it back; or, if another broker leads the partition, start Kafka, and stop it once \
+             it has copied the replica again",
         ))
     }
 
