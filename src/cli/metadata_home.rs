@@ -22,10 +22,17 @@ use crate::types::{ClusterId, NodeId, Uuid};
 const SETTING: &str = "metadata.log.dir";
 
 /// The value of `name` in a properties file; `None` if the file or the value is missing.
-pub(super) fn property(file: &FileName, name: &str) -> Option<String> {
+fn property(file: &FileName, name: &str) -> Option<String> {
     let bytes = files::read_file(file, META_BYTES_MAX).ok()?;
     let properties = Properties::parse_bytes(file, &bytes).ok()?;
     properties.counting().find(|it| it.name == name).map(|it| it.value.trim().to_owned())
+}
+
+/// The node that a directory's `meta.properties` names.
+pub(super) fn stored_node(directory: &FileName) -> Option<NodeId> {
+    MetaProperties::node_in(
+        &files::read_file(&directory.join(META_PROPERTIES), META_BYTES_MAX).ok()?,
+    )
 }
 
 fn has(directory: &FileName, name: &str) -> bool {
@@ -83,9 +90,9 @@ impl MetadataHome {
         let is_used = has(path, META_PROPERTIES) || log.as_ref().is_ok_and(|it| !it.is_empty());
         let (is_known, is_formatted) =
             (has(root, METADATA_LOG_POINTER), has(root, META_PROPERTIES));
-        let owner = property(&path.join(META_PROPERTIES), "node.id");
+        let owner = stored_node(path);
         let clusters = cluster_id(path).zip(cluster_id(root));
-        let (problem, cure) = if owner.is_some_and(|owner| owner != node.to_string())
+        let (problem, cure) = if owner.is_some_and(|owner| owner != node)
             || clusters.is_some_and(|(one, other)| one != other)
         {
             (
@@ -104,8 +111,10 @@ impl MetadataHome {
             && is_broker
             && (!is_formatted || (has(path, COMMITTED_FILE) && !has_kafka_run))
         {
-            let cure =
-                format!("mount the missing disk of log.dirs; if it is lost, empty {path} too");
+            let cure = format!(
+                "mount the missing disk of log.dirs; if it is lost and other controllers have a \
+                 leader, move the content of {path} away"
+            );
             (format!("has this node's metadata log, but {root} lacks the node's data"), cure)
         } else {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use super::json::Json;
 use crate::insight::copy_meter::CopyMeter;
-pub(super) use crate::insight::stalls::{is_lasting, old_messages, reasons, tiered};
+pub(super) use crate::insight::stalls::{is_lasting, old_messages, reasons};
 use crate::migration::Obstacle;
 
 /// Describes the moves: by their progress, or by the `reasons` for its lack. `count` says how many

@@ -9,7 +9,7 @@
 //! An import goes down this table, and an export goes up. `wal/handover` holds a snapshot of the
 //! journal, because Kafka does not start beside the journal's own directory.
 
-use crate::consensus::METADATA_DIRECTORY;
+use crate::consensus::{KAFKA_BARRIER_FILE, METADATA_DIRECTORY};
 use crate::disk::{Change, has};
 use crate::io::{DirectoryEntry, FileName};
 use crate::metadata::Image;
@@ -41,6 +41,15 @@ pub struct NodeDirectories {
 impl NodeDirectories {
     pub(crate) fn log_directories(&self) -> impl Iterator<Item = &FileName> {
         std::iter::once(&self.root).chain(&self.others)
+    }
+
+    /// The log directories, and `metadata.log.dir` if it is not one of them.
+    pub fn all(&self) -> impl Iterator<Item = &FileName> {
+        self.log_directories().chain((self.metadata != self.root).then_some(&self.metadata))
+    }
+
+    pub(crate) fn metadata_log(&self) -> FileName {
+        self.metadata.join(METADATA_DIRECTORY)
     }
 
     pub(crate) fn wal(&self) -> FileName {
@@ -134,6 +143,25 @@ pub fn finish_handover(disk: Disk<'_>, directories: &NodeDirectories) -> Result<
         Change::SyncDirectory(wal),
     ]);
     disk.apply(&changes)
+}
+
+/// Makes Kafka exit before it writes to the metadata log of a Millstream node, until the export.
+/// Kafka opens that log, and may elect itself, before it tries the lock of its log directories.
+///
+/// # Errors
+///
+/// A file cannot be read or written.
+pub fn bar_kafka(disk: Disk<'_>, directories: &NodeDirectories) -> Result<(), Obstacle> {
+    let log = directories.metadata_log();
+    let entries = disk.list(&log)?;
+    if entries.is_empty()
+        || has(&entries, KAFKA_BARRIER_FILE)
+        || occupant(disk, directories)? != Occupant::Millstream
+    {
+        return Ok(());
+    }
+    let barrier = Change::Write(log.join(KAFKA_BARRIER_FILE), Vec::new());
+    disk.apply(&[barrier, Change::SyncDirectory(log)])
 }
 
 /// Plans to take back the lanes that an export has hidden from Kafka.

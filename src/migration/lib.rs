@@ -9,6 +9,7 @@
 //!
 //! The crate performs no I/O itself: all requests go through [`BlockingFiles`] or the bucket's store.
 
+mod conditions;
 mod disk;
 mod export;
 mod handover;
@@ -24,9 +25,10 @@ use millstream_control::{consensus, metadata};
 use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, types};
 
+pub use self::conditions::{NodeLayers, Objections, SettingValues};
 pub use self::disk::{BlockingFiles, Disk};
 pub use self::export::{ExportPlan, ExportSummary};
-pub use self::handover::{NodeDirectories, Occupant, finish_handover, occupant};
+pub use self::handover::{NodeDirectories, Occupant, bar_kafka, finish_handover, occupant};
 pub use self::import::{ImportOptions, ImportPlan, ImportSummary};
 pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{

@@ -29,6 +29,7 @@ mod producer;
 mod released;
 mod sandbox;
 mod sent;
+mod takeover;
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -103,6 +104,7 @@ const TESTS: &[(&str, Test)] = &[
     ),
     ("an_old_metadata_log_deletes_nothing", history::an_old_metadata_log_deletes_nothing),
     ("an_emptied_controller_deletes_nothing", history::an_emptied_controller_deletes_nothing),
+    ("kafka_is_not_locked_out", takeover::kafka_is_not_locked_out),
     ("every_byte_sent_is_counted_once", sent::every_byte_sent_is_counted_once),
     ("a_broker_is_reached_at_its_second_address", names::a_broker_is_reached_at_its_second_address),
     (

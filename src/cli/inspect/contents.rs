@@ -9,6 +9,7 @@ use super::directories::Directories;
 use crate::cli::CliError;
 use crate::cli::files::{self, Files};
 use crate::cli::json::Json;
+use crate::cli::metadata_home::stored_node;
 use crate::io::{DiskError, FileName};
 use crate::log::{Finding, LogSurvey};
 use crate::metadata::{Image, SnapshotFault};
@@ -17,7 +18,7 @@ use crate::store::{
     CLEAN_MARKER, LOCK_FILE, LastUse, PartitionSource, Sources, clean_marker,
     refuse_partitions_of_kafka,
 };
-use crate::types::{ClusterId, Instant, NodeId, Now, Timestamp, TopicPartition, Uuid};
+use crate::types::{ClusterId, Instant, Now, Timestamp, TopicPartition, Uuid};
 use crate::wal::{EntryKind as LogEntryKind, Replayed};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -106,7 +107,7 @@ impl Contents {
     }
 
     fn survey(&mut self, root: &FileName) {
-        let node = self.property("node.id").and_then(|id| id.parse().ok()).map(NodeId::new);
+        let node = stored_node(root);
         let marker = files::read_file(&root.join(CLEAN_MARKER), SMALL_FILE_BYTES_MAX).ok();
         let is_closed = node.is_some_and(|node| marker == Some(clean_marker(node, false)));
         let Some(image) = &self.image else { return };

@@ -3,14 +3,14 @@
 use clap::{ArgGroup, Args};
 
 use super::stopped::{NodeArgs, NodeSettings, StoppedDirectories};
-use super::{list_obstacles, now};
+use super::{list_obstacles, now, ownership};
 use crate::cli::files::Files;
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, node_layout, units};
 use crate::config::Endpoint;
 use crate::migration::{
-    Disk, ExportPlan, ExportSummary, NodeDirectories, Obstacle, ObstacleKind, Occupant,
+    Disk, ExportPlan, ExportSummary, NodeDirectories, NodeLayers, Obstacle, ObstacleKind, Occupant,
     finish_handover,
 };
 
@@ -50,7 +50,12 @@ pub(super) fn plan(
         )]);
     }
     finish_handover(Disk(files), directories)?;
-    ExportPlan::read(&Files::ReadOnly, directories, settings.controller_endpoint(), now())
+    let plan =
+        ExportPlan::read(&Files::ReadOnly, directories, settings.controller_endpoint(), now())?;
+    let layers = NodeLayers::new(directories.node, settings.fixed(), Some(&plan.cluster));
+    let obstacles =
+        [layers.obstacles_for_kafka(), ownership::left_by_root(&plan.directories)].concat();
+    if obstacles.is_empty() { Ok(plan) } else { Err(obstacles) }
 }
 
 pub(super) fn run(args: &ExportArgs) -> Result<(), CliError> {

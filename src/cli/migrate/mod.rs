@@ -3,6 +3,7 @@
 mod check;
 mod export;
 mod fleet;
+pub(super) mod ownership;
 mod plan;
 mod status;
 mod stopped;
@@ -13,8 +14,9 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::json::Json;
 use super::{CliError, timestamp};
-use crate::migration::{ImportOptions, Obstacle};
-use crate::types::{Instant, Now};
+use crate::config::{BrokerSettings, Source, describe_broker};
+use crate::migration::{ImportOptions, Obstacle, SettingValues};
+use crate::types::{CollectTree as _, Instant, Now};
 
 /// Maximum number of obstacles of one kind in text output. JSON lists all.
 const SHOWN_MAX: usize = 10;
@@ -82,6 +84,14 @@ pub(super) fn import_options(compacts_by_default: bool, reads_all: bool) -> Impo
     let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = time.as_nanos() as u64 ^ (u64::from(std::process::id()) << 32);
     ImportOptions { now: now(), seed, compacts_by_default, reads_all }
+}
+
+/// The settings of the file and the command line as a running node reports them: with variables
+/// replaced, and without secrets.
+pub(super) fn fixed_values(settings: &BrokerSettings) -> SettingValues {
+    let all = describe_broker(settings, |_| true).into_iter().flat_map(|it| it.synonyms);
+    let fixed = all.filter(|it| it.source == Source::Static);
+    fixed.filter_map(|it| Some((it.name, it.value?))).collect_tree()
 }
 
 /// Formats each obstacle as a line with the problem and a line with the cure.

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::cli::files::Files;
-use crate::cli::metadata_home::{MetadataHome, property};
+use crate::cli::metadata_home::{MetadataHome, stored_node};
 use crate::cli::node_layout::KAFKA_DEFAULT_DIRECTORY;
 use crate::cli::serve::surroundings::Process;
 use crate::cli::{CliError, node_layout, serve};
 use crate::config::{BrokerSettings, Endpoint, Machine, Properties, SettingError, Sources};
-use crate::migration::{Disk, NodeDirectories, Obstacle, ObstacleKind, Occupant, occupant};
+use crate::migration::{
+    Disk, NodeDirectories, Obstacle, ObstacleKind, Occupant, SettingValues, occupant,
+};
 use crate::store::META_PROPERTIES;
-use crate::types::NodeId;
 
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
@@ -51,11 +52,16 @@ impl NodeArgs {
         self.path.is_some() || self.data.is_some() || self.config.is_some()
     }
 
-    pub(super) fn settings(&self) -> Result<NodeSettings, CliError> {
-        let (file, data) = match &self.path {
+    /// The file of settings and the log directories, as far as they are given.
+    pub(super) fn paths(&self) -> (Option<&Path>, Option<&Path>) {
+        match self.path.as_deref() {
             Some(path) if path.is_file() => (Some(path), None),
-            path => (self.config.as_ref(), path.as_ref().or(self.data.as_ref())),
-        };
+            path => (self.config.as_deref(), path.or(self.data.as_deref())),
+        }
+    }
+
+    pub(super) fn settings(&self) -> Result<NodeSettings, CliError> {
+        let (file, data) = self.paths();
         let file = file.map(|path| {
             let bytes =
                 std::fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
@@ -95,6 +101,16 @@ impl NodeArgs {
 }
 
 impl NodeSettings {
+    /// The settings of the file, with variables replaced if Millstream accepts the file.
+    pub(super) fn fixed(&self) -> SettingValues {
+        let mut values = SettingValues::new();
+        let written = self.file.iter().flat_map(Properties::counting);
+        values.extend(written.map(|it| (it.name.clone(), it.value.clone())));
+        values.extend(self.resolved.iter().flat_map(super::fixed_values));
+        values.insert("log.dirs".to_owned(), self.log_directories.join(","));
+        values
+    }
+
     /// The first controller listener, or else Kafka's usual one.
     pub(super) fn controller_endpoint(&self) -> Endpoint {
         let cluster = self.resolved.as_ref().and_then(|settings| settings.cluster.as_ref());
@@ -111,18 +127,18 @@ impl NodeSettings {
         let root = node_layout::absolute(&root);
         let last_used = MetadataHome::last_used(&root).map(|home| home.path.to_string());
         let for_metadata = self.for_metadata.clone().or(last_used);
-        let owner = |directory: &str| {
-            let file = node_layout::absolute(directory).join(META_PROPERTIES);
-            property(&file, "node.id").or_else(|| property(&file, "broker.id"))?.parse().ok()
-        };
+        let owner = |directory: &str| stored_node(&node_layout::absolute(directory));
         let stored = self.log_directories.iter().chain(&for_metadata).find_map(|path| owner(path));
-        let stored = stored.map(NodeId::new).ok_or_else(|| {
+        let stored = stored.ok_or_else(|| {
             CliError::Message(format!(
                 "{root} has no {META_PROPERTIES}: it is not a log directory of Kafka or Millstream"
             ))
         })?;
-        let sets_id =
-            self.file.iter().flat_map(Properties::counting).any(|it| it.name == "node.id");
+        let sets_id = self
+            .file
+            .iter()
+            .flat_map(Properties::counting)
+            .any(|it| ["node.id", "broker.id"].contains(&&*it.name));
         let node = self.resolved.as_ref().filter(|_| sets_id).map_or(stored, |it| it.node_id);
         let (directories, home) =
             match node_layout::directories(node, &self.log_directories, for_metadata.as_deref()) {

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-use crate::cli::node_layout::is_same;
-use crate::config::Properties;
+use crate::cli::metadata_home::stored_node;
+use crate::cli::node_layout::{absolute, is_same};
 use crate::consensus::{COMMITTED_FILE, METADATA_DIRECTORY};
 use crate::store::{META_PROPERTIES, METADATA_LOG_POINTER};
 
@@ -34,12 +34,7 @@ pub(super) fn has_data(root: &Path) -> bool {
 /// Returns the node id stored in the first directory that has one. Unreadable files are skipped
 /// here; the broker validates them when it opens the directories.
 pub(super) fn node_id(directories: &[String]) -> Option<i32> {
-    directories.iter().find_map(|directory| {
-        let bytes = fs::read(Path::new(directory).join(META_PROPERTIES)).ok()?;
-        let file = Properties::parse_bytes(META_PROPERTIES, &bytes).ok()?;
-        let id = file.counting().find(|property| property.name == "node.id")?;
-        id.value.trim().parse().ok().filter(|id| *id >= 0)
-    })
+    directories.iter().filter_map(|it| Some(stored_node(&absolute(it))?.get())).find(|id| *id >= 0)
 }
 
 /// Returns true if `directory` is in `all`, after resolving relative paths and symlinks.

@@ -19,11 +19,20 @@ pub(super) struct OpenListeners {
     pub(super) warnings: Vec<String>,
 }
 
+fn wanted(start: &Start) -> Result<Vec<Opening>, ServeError> {
+    let for_clients = openings(&start.settings.listeners, false)?;
+    Ok([for_clients, openings(start.controller_listeners(), true)?].concat())
+}
+
+/// Binds all listener ports, and releases them again.
+pub(super) fn try_all(start: &Start) -> Result<(), ServeError> {
+    Ok(Claim::try_listeners(&wanted(start)?, &start.settings.network)?)
+}
+
 /// Locks the data directory and binds all listener ports.
 pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError> {
     let (settings, controllers) = (&start.settings, start.controller_listeners());
-    let wanted = [openings(&settings.listeners, false)?, openings(controllers, true)?].concat();
-    let claim = Claim::new(&start.root, &wanted, start.cores, &settings.network)?;
+    let claim = Claim::new(&start.root, &wanted(start)?, start.cores, &settings.network)?;
     let (of_clients, of_controller) = claim.bound().split_at(settings.listeners.len());
     let for_clients = opened(&settings.listeners, of_clients);
     let for_controller = opened(controllers, of_controller);

@@ -10,6 +10,7 @@ mod logs;
 mod lower_settings;
 mod machine;
 mod options;
+pub(super) mod rehearsal;
 mod service;
 mod shards;
 mod signals;
@@ -42,7 +43,7 @@ use crate::web::Console;
 ///
 /// Without any option this is a standalone broker: it listens on 127.0.0.1:9092 and
 /// keeps its data in ./millstream-data.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 #[command(after_help = "\
 Examples:
   millstream serve
@@ -130,6 +131,9 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
             start.root
         )));
     }
+    if !args.restoring {
+        takeover::refuse_root(&start)?;
+    }
     logs::begin(&start.settings.operation);
     let voice = if args.restoring { Voice::Port } else { Voice::of(&start) };
     if start.settings.operation.log_format == LogFormat::Text {
@@ -158,7 +162,7 @@ fn serve(
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
     let (claim, open) = claim(&mut start, voice)?;
     open.warnings.iter().for_each(|warning| voice.notice(warning));
-    let metadata_home = takeover::prepare(&mut start, voice)?;
+    let directories = takeover::prepare(&mut start, voice)?;
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
@@ -173,7 +177,7 @@ fn serve(
         }
         Err(error) => return Err(error.into()),
     }
-    metadata_home.iter().for_each(|home| home.complete(voice));
+    directories.complete(voice);
     voice.greet(start, &open, admin, is_slow, begun.elapsed());
     service::ready(broker.observer());
     broker.wait()?;

@@ -81,6 +81,12 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
         .collect()
 }
 
+/// The disk space of the first two files of each write-ahead log.
+pub(super) fn first_bytes(start: &Start) -> u64 {
+    let limits = wal_limits(&start.settings.storage, start.cores.into(), 0);
+    2 * limits.first_file_bytes * u64::from(start.cores)
+}
+
 fn system_seed() -> [u8; 32] {
     let mut seed = [0; 32];
     let random = crate::security::rustls::crypto::aws_lc_rs::default_provider().secure_random;

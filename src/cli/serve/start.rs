@@ -113,6 +113,12 @@ impl Start {
         sign.map_or(Ok(()), |sign| Err(not_alone(reason, &sign)))
     }
 
+    /// The log directories and `metadata.log.dir`.
+    pub(super) fn all_directories(&self) -> Vec<&str> {
+        let logs = self.settings.log_directories.iter().map(String::as_str);
+        logs.chain(self.settings.metadata_log_directory()).collect()
+    }
+
     /// Formats the log directories for display.
     pub(super) fn directories(&self) -> String {
         let full = |path: &String| {

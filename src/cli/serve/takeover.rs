@@ -6,34 +6,51 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::ServeError;
 use super::greeting::Voice;
 use super::start::Start;
+use super::{ServeError, rehearsal};
 use crate::cli::files::Files;
 use crate::cli::metadata_home::MetadataHome;
-use crate::cli::migrate::{import_options, list_obstacles};
+use crate::cli::migrate::{import_options, list_obstacles, ownership};
 use crate::cli::{CliError, node_layout, units};
 use crate::migration::{
-    Disk, ImportPlan, ImportSummary, NodeDirectories, Obstacle, Occupant, finish_handover, occupant,
+    Disk, ImportOptions, ImportPlan, ImportSummary, NodeDirectories, Obstacle, ObstacleKind,
+    Occupant, bar_kafka, finish_handover, occupant,
 };
 use crate::prng::Prng;
 use crate::runtime::restrict_existing;
-use crate::types::{NodeId, Uuid};
+use crate::types::Uuid;
 
 /// `metadata.log.dir`, locked while the node runs.
-pub(super) struct HeldHome {
+struct HeldHome {
     home: MetadataHome,
-    files: Files,
-    node: NodeId,
     _lock: File,
 }
 
-impl HeldHome {
-    /// Call once the node serves. A failure is harmless, because the next start repeats the step.
+/// The directories of a node whose shards may start.
+pub(super) struct PreparedDirectories {
+    directories: NodeDirectories,
+    held: Option<HeldHome>,
+    files: Files,
+    /// Set for a broker of a cluster. Kafka locks a controller's metadata log before it opens it.
+    bars_kafka: bool,
+}
+
+impl PreparedDirectories {
+    /// Call once the node serves. A failure is harmless, because the next start repeats the steps.
     pub(super) fn complete(&self, voice: Voice) {
-        if let Err(error) = self.home.complete(self.files, self.node) {
+        if let Some(HeldHome { home, .. }) = &self.held
+            && let Err(error) = home.complete(self.files, self.directories.node)
+        {
             voice.notice(&error.to_string());
         }
+        if let Err(Obstacle { problem, .. }) = self.bar_kafka() {
+            voice.notice(&format!("{problem}: a start of Kafka could damage the metadata log"));
+        }
+    }
+
+    fn bar_kafka(&self) -> Result<(), Obstacle> {
+        if self.bars_kafka { bar_kafka(Disk(&self.files), &self.directories) } else { Ok(()) }
     }
 }
 
@@ -45,11 +62,21 @@ fn refused(obstacles: impl Into<Vec<Obstacle>>) -> CliError {
     ))
 }
 
-pub(super) fn prepare(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, ServeError> {
-    open(start, voice).map_err(|error| ServeError::Request(error.to_string()))
+/// Fails if root would lock the node's user out. Call it before the lock file is created.
+pub(super) fn refuse_root(start: &Start) -> Result<(), ServeError> {
+    let obstacle = ownership::start_as_root(&start.all_directories());
+    obstacle.map_or(Ok(()), |it| Err(ServeError::Request(refused(it).to_string())))
 }
 
-fn open(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, CliError> {
+pub(super) fn prepare(start: &mut Start, voice: Voice) -> Result<PreparedDirectories, ServeError> {
+    let prepared = open(start, voice).map_err(|error| ServeError::Request(error.to_string()))?;
+    restrict_existing(Path::new(&start.root));
+    // `complete` repeats this for a new metadata log, and reports a failure.
+    drop(prepared.bar_kafka());
+    Ok(prepared)
+}
+
+fn open(start: &mut Start, voice: Voice) -> Result<PreparedDirectories, CliError> {
     let settings = Arc::clone(&start.settings);
     let (node, configured) = (settings.node_id, settings.metadata_log_directory());
     let files = Files::like(&start.root)?;
@@ -62,7 +89,8 @@ fn open(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, CliError> {
             (NodeDirectories { node, metadata: root.clone(), root, others }, None)
         }
     };
-    let is_kafkas = occupant(Disk(&files), &directories).map_err(refused)? == Occupant::Kafka;
+    let occupant = occupant(Disk(&files), &directories).map_err(refused)?;
+    let is_kafkas = occupant == Occupant::Kafka;
     let Some(cluster) = &settings.cluster else {
         if is_kafkas {
             return Err(CliError::Message(format!(
@@ -72,7 +100,8 @@ fn open(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, CliError> {
                 directories.root
             )));
         }
-        return finish(files, &directories).map(|()| None);
+        finish(files, &directories)?;
+        return Ok(PreparedDirectories { directories, held: None, files, bars_kafka: false });
     };
     if let Some(path) = configured.filter(|it| !node_layout::is_same(it, &directories.metadata)) {
         let root = &directories.root;
@@ -83,15 +112,14 @@ fn open(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, CliError> {
     let held = home.map(|home| {
         home.check(node, cluster.is_broker, is_kafkas).map_err(refused)?;
         std::fs::create_dir_all(&*home.path).map_err(|error| CliError::io(&home.path, &error))?;
-        Ok::<_, CliError>(HeldHome { _lock: files.lock(&home.path)?, home, files, node })
+        Ok::<_, CliError>(HeldHome { _lock: files.lock(&home.path)?, home })
     });
     let (held, begun) = (held.transpose()?, Instant::now());
     // The first shard locks these directories again.
     let others = directories.others.iter().filter(|it| is_kafkas && Path::new(&***it).is_dir());
     let _locks = others.map(|path| files.lock(path)).collect::<Result<Vec<_>, _>>()?;
     let options = import_options(settings.topic_defaults.cleanup.compact, false);
-    let plan = is_kafkas.then(|| ImportPlan::read(&Files::ReadOnly, &directories, options));
-    let plan = plan.transpose().map_err(refused)?;
+    let plan = examine(start, (&directories, occupant), options, voice).map_err(refused)?;
     if let Some(HeldHome { home, .. }) = &held {
         let mut prng = Prng::new(!options.seed);
         home.adopt(files, node, Uuid::from_random(|| prng.next_u64()))?;
@@ -106,7 +134,36 @@ fn open(start: &mut Start, voice: Voice) -> Result<Option<HeldHome>, CliError> {
         let cluster = Arc::make_mut(&mut start.settings).cluster.as_mut().expect("checked above");
         cluster.metadata_log_home = Some((home.path.to_string(), id));
     }
-    Ok(held)
+    Ok(PreparedDirectories { directories, held, files, bars_kafka: cluster.is_broker })
+}
+
+/// Makes all checks that precede the first change of Kafka's files. Returns the import of a broker.
+fn examine(
+    start: &Start,
+    (directories, occupant): (&NodeDirectories, Occupant),
+    options: ImportOptions,
+    voice: Voice,
+) -> Result<Option<ImportPlan>, Vec<Obstacle>> {
+    use ObstacleKind::{Damage, Directory, Disk};
+    let (cluster, plan) = match occupant {
+        Occupant::Millstream => return Ok(None),
+        Occupant::Kafka => {
+            let plan = ImportPlan::read(&Files::ReadOnly, directories, options)?;
+            (plan.cluster.clone(), Some(plan))
+        }
+        Occupant::Nobody => match ImportPlan::check_controller(&Files::ReadOnly, directories) {
+            // A new node has no metadata log, and the quorum repairs or reports a damaged one.
+            Err(all) if all.iter().all(|it| matches!(it.kind, Directory | Damage | Disk)) => {
+                return Ok(None);
+            }
+            checked => (checked?, None),
+        },
+    };
+    let found = rehearsal::rehearse(start, Some(directories), Some(&cluster));
+    if !found.warnings.is_empty() {
+        voice.notice(list_obstacles(&found.warnings).trim_end());
+    }
+    if found.obstacles.is_empty() { Ok(plan) } else { Err(found.obstacles) }
 }
 
 fn finish(files: Files, directories: &NodeDirectories) -> Result<(), CliError> {

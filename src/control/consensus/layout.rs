@@ -24,6 +24,9 @@ pub(super) const RESERVE_FILE: &str = "reserve";
 pub(super) const REPAIR_FILE: &str = "needs-repair";
 /// Marker file that exists once this node has been a voter.
 pub(super) const VOTER_FILE: &str = "was-voter";
+/// Empty file that keeps Kafka from opening the metadata log. Kafka reads an offset from the name of
+/// each producer snapshot before it loads a segment, and exits with this name in its message.
+pub const KAFKA_BARRIER_FILE: &str = "run-millstream-migrate-export-before-kafka.snapshot";
 pub(super) const PARTIAL_SUFFIX: &str = ".part";
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 
@@ -57,7 +60,7 @@ pub(super) fn parse_snapshot_name(name: &str) -> Option<LogPoint> {
 /// Millstream does not update those indexes, and Kafka rebuilds them if they are missing.
 pub(super) fn is_leftover(name: &str) -> bool {
     let endings = [PARTIAL_SUFFIX, ".deleted", "index", ".snapshot", "leader-epoch-checkpoint"];
-    endings.iter().any(|ending| name.ends_with(ending))
+    name != KAFKA_BARRIER_FILE && endings.iter().any(|ending| name.ends_with(ending))
 }
 
 pub(super) fn encode_committed(offset: i64) -> Vec<u8> {

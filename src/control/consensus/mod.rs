@@ -35,7 +35,7 @@ use std::collections::VecDeque;
 pub use fitness::VoterFitness;
 pub use generations::has_recovery_between;
 pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
-pub use layout::{COMMITTED_FILE, METADATA_DIRECTORY, METADATA_TOPIC};
+pub use layout::{COMMITTED_FILE, KAFKA_BARRIER_FILE, METADATA_DIRECTORY, METADATA_TOPIC};
 pub use survivor::{BlockingDisk, SurvivingLog, founding_snapshot};
 
 use crate::config::{ClusterSettings, Endpoint};

@@ -85,9 +85,29 @@ impl SurvivingLog {
     /// The record values of the snapshot and of all later batches. Batches not known to be
     /// committed are included, because the node may not have learned of their commit.
     pub fn records(&self) -> Vec<Vec<u8>> {
+        self.records_before(i64::MAX)
+    }
+
+    /// Like [`Self::records`], but only as far as the log is known to be committed.
+    pub fn committed_records(&self) -> Vec<Vec<u8>> {
+        self.records_before(self.found.committed)
+    }
+
+    /// The name and content of a snapshot file that replaces [`Self::committed_records`] by
+    /// `records`; `None` if no batch is known to be committed.
+    pub fn committed_snapshot(&self, records: Vec<Vec<u8>>) -> Option<(String, Vec<u8>)> {
+        let (log, end) = (&self.found.log, self.found.committed);
+        let last = log.since(end - 1).next().filter(|last| last.point.end == end)?;
+        let content = SnapshotContent { voters: log.voters_at(end).cloned(), records };
+        let bytes = content.encode(last.point.epoch, last.batch().header().max_timestamp);
+        Some((layout::snapshot_name(last.point), bytes))
+    }
+
+    fn records_before(&self, end: i64) -> Vec<Vec<u8>> {
         let snapshot = self.found.snapshot.as_ref().filter(|_| self.found.log.start().end > 0);
         let mut records = snapshot.map(|(_, records)| records.clone()).unwrap_or_default();
-        self.found.log.since(0).for_each(|logged| collect_values(&logged.batch(), &mut records));
+        let batches = self.found.log.since(0).take_while(|logged| logged.point.end <= end);
+        batches.for_each(|logged| collect_values(&logged.batch(), &mut records));
         records
     }
 
@@ -109,6 +129,11 @@ impl SurvivingLog {
         let is_repairing = self.found.has(layout::REPAIR_FILE) && !self.is_just_recovered();
         let repair = || is_repairing.then(|| "its repair from the leader is unfinished".to_owned());
         self.found.damage().or_else(repair)
+    }
+
+    /// Whether `quorum-state` exists but cannot be parsed, which ends the start of a controller.
+    pub fn has_corrupt_vote(&self) -> bool {
+        self.found.has(layout::ELECTION_FILE) && self.found.election.is_none()
     }
 
     /// Whether [`Self::recover`] was run on this log, and the node has not led since.

@@ -1,13 +1,15 @@
 //! Hands the directories of a stopped Millstream node to Kafka.
 
 mod directory;
+mod lowered;
 mod replica;
 
 use self::replica::StoredReplica;
 use crate::config::Endpoint;
 use crate::config::asks_for_tiering;
 use crate::consensus::{
-    COMMITTED_FILE, InheritedImage, METADATA_DIRECTORY, SurvivingLog, founding_snapshot,
+    COMMITTED_FILE, InheritedImage, KAFKA_BARRIER_FILE, METADATA_DIRECTORY, SurvivingLog,
+    founding_snapshot,
 };
 use crate::disk::{Change, apply_all, has};
 use crate::handover::{STAGING_DIRECTORY, handover_file};
@@ -36,11 +38,13 @@ pub struct ExportSummary {
     pub founds_cluster: bool,
 }
 
-/// An export that nothing stands in the way of.
+/// An export that no file stands in the way of.
 #[derive(Debug)]
 pub struct ExportPlan {
     pub summary: ExportSummary,
-    directories: NodeDirectories,
+    /// The node's metadata, whose settings the caller has to judge.
+    pub cluster: Image,
+    pub directories: NodeDirectories,
     /// The changes in each partition directory.
     completions: Vec<Vec<Change>>,
     /// The changes in the log directories, up to the commit.
@@ -74,7 +78,7 @@ impl ExportPlan {
         let mut obstacles = Vec::from_iter(features_beyond_kafka(&image.features));
         let tiered = image.topics().filter(|topic| asks_for_tiering(&topic.settings));
         obstacles.extend(tiered.map(|topic| Obstacle::tiered_topic(&topic.name)));
-        obstacles.extend(check_metadata_log(disk, node, &image).err());
+        let snapshot = plan_metadata_log(disk, node, &image).map_err(|it| obstacles.push(it));
         let completions = files.map(&replicas, |disk, replica| replica.plan(disk));
         let completions = all_or_obstacles(completions, obstacles)?;
 
@@ -101,7 +105,12 @@ impl ExportPlan {
             }
             handover.push(Change::SyncDirectory(path.clone()));
         }
-        handover.push(Change::Rename(node.wal(), node.staging()));
+        handover.extend(snapshot.unwrap_or_default());
+        handover.extend([
+            Change::Remove(node.metadata_log().join(KAFKA_BARRIER_FILE)),
+            Change::SyncDirectory(node.metadata_log()),
+            Change::Rename(node.wal(), node.staging()),
+        ]);
         let summary = ExportSummary {
             replicas: replicas.len(),
             log_directories: homes.into_iter().map(|(_, path)| path).collect(),
@@ -110,7 +119,7 @@ impl ExportPlan {
         };
         let others = summary.log_directories[1..].to_vec();
         let directories = NodeDirectories { others, ..node.clone() };
-        Ok(Self { summary, directories, completions, handover })
+        Ok(Self { summary, cluster: image, directories, completions, handover })
     }
 
     /// Makes the changes. After a failure or a crash, the directories are either Kafka's, or
@@ -242,12 +251,13 @@ fn stored_replicas(
     Ok(replicas)
 }
 
-/// Kafka knows neither mark by which this node refrains from voting with an incomplete log.
-fn check_metadata_log(
+/// Plans the changes of the metadata log, which must be complete: Kafka knows neither mark by which
+/// this node refrains from voting with an incomplete log.
+fn plan_metadata_log(
     disk: Disk<'_>,
     node: &NodeDirectories,
     image: &Image,
-) -> Result<(), Obstacle> {
+) -> Result<Vec<Change>, Obstacle> {
     let unready = |problem: String| {
         let cure = "start Millstream, and stop it once `millstream cluster health` passes";
         Obstacle::new(ObstacleKind::Health, problem, cure)
@@ -261,10 +271,10 @@ fn check_metadata_log(
         return Err(unready(format!("node {} has not finished joining its cluster", node.node)));
     }
     let log = SurvivingLog::read(metadata, node.node, Uuid::ZERO, &mut |op| disk.0.perform(op));
-    match log.map_err(unready)?.damage() {
-        Some(damage) => Err(unready(format!("the metadata log in {metadata}: {damage}"))),
-        None => Ok(()),
-    }
+    let log = log.map_err(unready)?;
+    let plan = || lowered::plan_snapshot(&log, &node.metadata_log(), image.cluster_id);
+    let changes = log.damage().map_or_else(plan, Err);
+    changes.map_err(|problem| unready(format!("the metadata log in {metadata}: {problem}")))
 }
 
 /// Plans the metadata log of a cluster whose only node is this standalone broker.

@@ -6,8 +6,8 @@ use crate::io::{DirectoryEntry, FileName};
 use crate::kafka_files::{self, OffsetCheckpoint, UNKNOWN_EPOCH};
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties, WAL_DIRECTORY};
-use crate::types::{BrokerEpoch, NodeId, Uuid};
-use crate::{Disk, Obstacle, ObstacleKind};
+use crate::types::{BrokerEpoch, Uuid};
+use crate::{Disk, NodeDirectories, Obstacle, ObstacleKind};
 
 #[derive(Debug)]
 pub(super) struct KafkaDirectory {
@@ -22,11 +22,12 @@ pub(super) struct KafkaDirectory {
     pub(super) first_dirty_offsets: OffsetCheckpoint,
 }
 
-/// Reads `meta.properties`. Before Kafka 3.7 it had no directory id: `changes` then adds one.
+/// Reads `meta.properties`. `changes` adds the directory id, which Kafka writes only since 3.7, and
+/// `node.id`, which earlier releases of Millstream need. Kafka ignores `node.id` beside `broker.id`.
 pub(super) fn read_properties(
     disk: Disk<'_>,
     directory: &FileName,
-    node: NodeId,
+    node: &NodeDirectories,
     (prng, changes): (&mut Prng, &mut Vec<Change>),
 ) -> Result<MetaProperties, Obstacle> {
     let path = directory.join(META_PROPERTIES);
@@ -38,12 +39,22 @@ pub(super) fn read_properties(
     })?;
     let mut text = String::from_utf8_lossy(&bytes).into_owned();
     let sets = |name: &str| text.lines().any(|line| line.split('=').next() == Some(name));
-    if sets("broker.id") && !sets("node.id") {
-        return Err(Obstacle::zookeeper(format!("{directory} is of a broker in ZooKeeper mode")));
+    let mut added = String::new();
+    if let Some(id) = MetaProperties::node_in(&bytes).filter(|_| !sets("node.id")) {
+        // The file keeps its form after a migration to KRaft.
+        if disk.list(&node.metadata_log())?.is_empty() {
+            return Err(Obstacle::zookeeper(format!(
+                "{directory} is of a broker in ZooKeeper mode, since {} has no metadata log",
+                node.metadata
+            )));
+        }
+        added += &format!("node.id={id}\n");
     }
     if !sets("directory.id") {
-        let id = Uuid::from_random(|| prng.next_u64());
-        text = format!("{}\ndirectory.id={id}\n", text.trim_end());
+        added += &format!("directory.id={}\n", Uuid::from_random(|| prng.next_u64()));
+    }
+    if !added.is_empty() {
+        text = format!("{}\n{added}", text.trim_end());
         let replace = Change::Replace(path.clone(), text.clone().into_bytes());
         changes.extend([replace, Change::SyncDirectory(directory.clone())]);
     }
@@ -54,7 +65,7 @@ pub(super) fn read_properties(
     };
     let properties = MetaProperties::parse(text.as_bytes());
     let properties = properties.map_err(|problem| refuse(format!("{path} {problem}")))?;
-    properties.check_node(directory, node).map_err(refuse)?;
+    properties.check_node(directory, node.node).map_err(refuse)?;
     Ok(properties)
 }
 

@@ -43,10 +43,12 @@ pub struct ImportSummary {
     pub torn_bytes: u64,
 }
 
-/// An import that nothing stands in the way of.
+/// An import that no file stands in the way of.
 #[derive(Debug)]
 pub struct ImportPlan {
     pub summary: ImportSummary,
+    /// The content of the metadata log, whose settings the caller has to judge.
+    pub cluster: Image,
     directories: NodeDirectories,
     /// The changes in each partition directory.
     repairs: Vec<Vec<Change>>,
@@ -69,13 +71,13 @@ impl ImportPlan {
         let (disk, mut prng, mut handover) = (Disk(files), Prng::new(seed), Vec::new());
         let mut directories = Vec::new();
         for path in node.log_directories() {
-            let properties = read_properties(disk, path, node.node, (&mut prng, &mut handover))?;
+            let properties = read_properties(disk, path, node, (&mut prng, &mut handover))?;
             directories.push(KafkaDirectory::read(disk, path, properties)?);
             handover.push(Change::SyncDirectory(path.clone()));
         }
         let of_metadata = match directories.iter().find(|it| it.path == node.metadata) {
             Some(directory) => directory.properties,
-            None => read_properties(disk, &node.metadata, node.node, (&mut prng, &mut handover))?,
+            None => read_properties(disk, &node.metadata, node, (&mut prng, &mut handover))?,
         };
         check_ensemble(&directories, (&node.metadata, of_metadata))?;
         let cluster = &read_metadata_log(disk, node, of_metadata)?;
@@ -110,10 +112,10 @@ impl ImportPlan {
             torn_bytes: imported.iter().map(|replica| replica.torn_bytes).sum(),
         };
         let repairs = imported.into_iter().map(|replica| replica.changes).collect();
-        Ok(Self { summary, directories: node.clone(), repairs, handover })
+        Ok(Self { summary, cluster: cluster.clone(), directories: node.clone(), repairs, handover })
     }
 
-    /// Checks the metadata log of a node without replicas, which needs no import.
+    /// Checks the metadata log of a node without replicas, which needs no import. Returns its content.
     ///
     /// # Errors
     ///
@@ -121,11 +123,12 @@ impl ImportPlan {
     pub fn check_controller(
         files: &impl BlockingFiles,
         node: &NodeDirectories,
-    ) -> Result<(), Vec<Obstacle>> {
+    ) -> Result<Image, Vec<Obstacle>> {
         let unused = (&mut Prng::new(0), &mut Vec::new());
-        let properties = read_properties(Disk(files), &node.metadata, node.node, unused)?;
+        let properties = read_properties(Disk(files), &node.metadata, node, unused)?;
         let cluster = read_metadata_log(Disk(files), node, properties)?;
-        all_or_obstacles::<()>(Vec::new(), features_beyond_millstream(&cluster.features)).map(drop)
+        all_or_obstacles::<()>(Vec::new(), features_beyond_millstream(&cluster.features))?;
+        Ok(cluster)
     }
 
     /// Makes the changes. After a failure or a crash, the directories are either still Kafka's, or
@@ -149,25 +152,52 @@ fn read_metadata_log(
 ) -> Result<Image, Obstacle> {
     let path = metadata.join(METADATA_DIRECTORY);
     let damaged = |problem: String| {
-        let cure = "start Kafka on this node, and stop it once it has caught up";
+        // A sole voter would cut its log at the damage, and then delete the topics that it forgot.
+        let cure = "restore it from a copy; or, only if the other controllers have a leader, start \
+                    Kafka on this node, and stop it once it has caught up";
         Obstacle::new(ObstacleKind::Damage, format!("the metadata log {path}: {problem}"), cure)
     };
     let perform = &mut |op| disk.0.perform(op);
     let log = SurvivingLog::read(metadata, *node, properties.directory_id, perform);
     let log = log.map_err(damaged)?;
     log.damage().map_or(Ok(()), |damage| Err(damaged(damage)))?;
+    if log.has_corrupt_vote() {
+        let cure = "delete it once the other controllers, if there are any, have a leader";
+        return Err(Obstacle::new(
+            ObstacleKind::Damage,
+            format!("{path}/quorum-state is corrupt"),
+            cure,
+        ));
+    }
+    let records = log.records();
+    if is_leaving_zookeeper(&records) {
+        return Err(Obstacle::zookeeper(format!(
+            "{path} shows an unfinished migration from ZooKeeper"
+        )));
+    }
     let mut loader = Loader::new(properties.cluster_id);
-    loader.apply(log.end(), log.epoch(), &log.records()).map_err(|problem| {
+    loader.apply(log.end(), log.epoch(), &records).map_err(|problem| {
         let problem = format!("in {path}, {problem}");
         Obstacle::new(ObstacleKind::Release, problem, "use a later release of Millstream")
     })?;
     if loader.image().feature_level(METADATA_VERSION) == 0 {
         return Err(Obstacle::directory(
             format!("the metadata log {path} is missing or empty"),
-            "set metadata.log.dir as it was for Kafka, or let Kafka fetch that log first",
+            "set metadata.log.dir as it was for Kafka; if the log is lost and other controllers have \
+             a leader, let Kafka fetch it first",
         ));
     }
     Ok(Image::clone(loader.image()))
+}
+
+/// Whether the last `ZkMigrationStateRecord` says that brokers may still depend on ZooKeeper.
+fn is_leaving_zookeeper(records: &[Vec<u8>]) -> bool {
+    /// The frame version, the record type and the record version. The state follows.
+    const HEADER: [u8; 3] = [1, 21, 0];
+    const MIGRATION: u8 = 1;
+    const PRE_MIGRATION: u8 = 2;
+    let last = records.iter().rev().find_map(|record| record.strip_prefix(&HEADER));
+    matches!(last, Some([MIGRATION | PRE_MIGRATION, ..]))
 }
 
 /// The changes that stage `wal`, with a checkpoint and the journal's snapshot, and rename it.

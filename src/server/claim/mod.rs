@@ -76,7 +76,6 @@ impl Claim {
         network: &NetworkSettings,
     ) -> Result<Self, StartError> {
         let lock = lock(root)?;
-        private_files::restrict_existing(Path::new(root));
         let mut all: Vec<Vec<ListeningSocket>> = (0..cores).map(|_| Vec::new()).collect();
         let mut bound = Vec::new();
         for &Opening { ref name, ref addresses, is_for_controller } in listeners {
@@ -96,6 +95,19 @@ impl Claim {
             bound.push(of_listener);
         }
         Ok(Self { lock, sockets: all, bound })
+    }
+
+    /// Opens all listeners, and closes them again.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an address cannot be bound.
+    pub fn try_listeners(
+        listeners: &[Opening],
+        network: &NetworkSettings,
+    ) -> Result<(), StartError> {
+        let opened = listeners.iter().map(|it| open(&it.addresses, 1, network));
+        opened.collect::<Result<Vec<_>, _>>().map(drop)
     }
 
     /// The bound addresses of each listener, in listener order. Each has at least one address, all

@@ -13,12 +13,25 @@ const VERSIONS: [&str; 2] = ["0", "1"];
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
     pub cluster_id: ClusterId,
-    /// The `node.id`, if the file has one.
+    /// The node's id, if the file has one.
     pub node: Option<NodeId>,
     pub directory_id: Uuid,
 }
 
+fn value_in<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    let mut pairs = lines.filter_map(|line| line.split_once('='));
+    pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
+}
+
 impl MetaProperties {
+    /// Reads only the node's id. A broker that once ran with ZooKeeper keeps it as `broker.id`.
+    pub fn node_in(bytes: &[u8]) -> Option<NodeId> {
+        let text = String::from_utf8_lossy(bytes);
+        let id = value_in(&text, "node.id").or_else(|| value_in(&text, "broker.id"))?;
+        id.parse().ok().map(NodeId::new)
+    }
+
     /// Parses the contents of `meta.properties`.
     ///
     /// # Errors
@@ -26,11 +39,7 @@ impl MetaProperties {
     /// Returns a description of the problem, worded to follow the file name.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = String::from_utf8_lossy(bytes);
-        let value = |name: &str| {
-            let lines = text.lines().filter(|line| !line.starts_with('#'));
-            let mut pairs = lines.filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
-        };
+        let value = |name: &str| value_in(&text, name);
         if let Some(version) = value("version").filter(|version| !VERSIONS.contains(version)) {
             return Err(format!(
                 "has version {version}, and this release reads versions 0 and 1: start the release \
@@ -44,7 +53,7 @@ impl MetaProperties {
                 // Kafka escapes the padding of a base64 id.
                 .and_then(|value| ClusterId::parse(&value.replace("\\=", "=")))
                 .ok_or_else(|| invalid("cluster.id"))?,
-            node: value("node.id").and_then(|value| value.parse().ok()).map(NodeId::new),
+            node: Self::node_in(bytes),
             directory_id: directory_id.ok_or_else(|| invalid("directory.id"))?,
         })
     }

@@ -1,6 +1,7 @@
 """From Apache Kafka to Millstream and back: by swapping programs in place, and by reassignment."""
 
 import json
+import re
 import struct
 import subprocess
 import zlib
@@ -14,7 +15,7 @@ from cases.failover import GROUP_SETTINGS, SHARE_SETTINGS, transact_through_kill
 from cases.peer import SETTINGS
 from cluster import METADATA_TOPIC, expect, say
 from judge import compare_replicas
-from nodes import CLIENT_PORT, KafkaNode, Node
+from nodes import CLIENT_PORT, STOP_SECONDS, KafkaNode, Node
 from protection import CERTIFICATE, PLAIN, SCRAM, Protection
 from sandbox import host
 
@@ -22,6 +23,8 @@ SECURED = Protection(SCRAM, CERTIFICATE, PLAIN)
 NAMES = {Node: "millstream", KafkaNode: "kafka"}
 # Three JVMs and their clients share two cores, so a session must survive a pause. A clean stop does not wait for it.
 LENIENT = {"broker.session.timeout.ms": 9000, "replica.lag.time.max.ms": 30_000}
+# The cleaner would merge segments.
+UNCLEANED = {"min.compaction.lag.ms": 10**12}
 ALONE = dict.fromkeys((
     "default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor",
     "transaction.state.log.min.isr",
@@ -299,3 +302,72 @@ def old_messages_are_named(cluster):
     admin.wait_assigned(cluster, "old", [[2]])
     check(cluster, Node)
     return "refused by name three times"
+
+
+def cures(*arguments):
+    """The commands in the cures that `migrate check` prints, each as a list of words."""
+    printed = subprocess.run([BINARY, "migrate", "check", "--json", *arguments], capture_output=True, check=False)
+    expect("the exit code of the check", printed.returncode, 3)
+    obstacles = json.loads(printed.stdout)["obstacles"]
+    return [command.split() for it in obstacles for command in re.findall("`(.*?)`", it["cure"])]
+
+
+def await_retention(cluster):
+    """Waits for a whole pass of retention over all topics: the first deletion may be in the middle of one."""
+    for _ in range(2):
+        admin.write(cluster, "canary", "expires")
+        end = admin.offset(cluster, "canary")
+        cluster.wait("retention", lambda end=end: admin.offset(cluster, "canary", which=admin.EARLIEST) == end)
+
+
+def start_kafka_beside(node):
+    log = node.replica(METADATA_TOPIC, 0)
+    vote = (log / "quorum-state").read_bytes()
+    command = [*node.prefix, *KafkaNode.java, "kafka.Kafka", node.properties()]
+    ended = subprocess.run(command, capture_output=True, timeout=STOP_SECONDS, check=False)
+    expect("whether Kafka names the export", b"millstream-migrate-export" in ended.stdout + ended.stderr, True)
+    expect("the vote", (log / "quorum-state").read_bytes(), vote)
+    expect("Kafka's indexes of the metadata log", list(log.glob("*index")), [])
+
+
+@case("peer")
+def cures_keep_records(cluster):
+    """The printed commands lead from Kafka and back, although the default retention would delete every record."""
+    cluster.settings |= ALONE | {"log.retention.ms": 1, "log.retention.bytes": 1}
+    node = cluster.add(1, controllers=[1], kind=KafkaNode)
+    node.settings |= {"log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 200}
+    node.format("--standalone")
+    cluster.start(node)
+    admin.create(cluster, "canary", [[1]])
+    admin.create(cluster, "table", [[1]], {"cleanup.policy": "compact", "segment.ms": 1, **UNCLEANED})
+    for keys in ([0], range(1, 101)):
+        cluster.run("produce", "table", "--key-separator", ":", stdin="".join(f"{it}:{it}\n" for it in keys))
+        await_retention(cluster)
+    node.stop()
+    min(node.replica("table", 0).glob("*.log")).write_bytes(old_message(0))
+    commands = cures("--data", node.data)
+    cluster.start(node)
+    settings = cluster.run("configs", "describe", "--topic", "table")
+    for words in commands:
+        cluster.run(*words[1:])
+        await_retention(cluster)
+    expect("the records after the cure", len(admin.read(cluster, "table")), 100)
+    expect("the settings after the cure", cluster.run("configs", "describe", "--topic", "table"), settings)
+    node.stop()
+    # Kafka applies its stored settings only after it has scheduled retention.
+    node.settings["log.initial.task.delay.ms"] = 600_000
+    cluster.start(swaps.hand_over(node, Node))
+    start_kafka_beside(node)
+
+    rejected = ("num.replica.fetchers=4", "log.cleaner.threads=0", "metric.reporters=a.B")
+    cluster.run("configs", "set", "--all-brokers", "log.retention.ms=-1", "num.io.threads=16", *rejected)
+    cluster.run("cluster", "set-feature", "share.version=2", "--yes")
+    for words in cures("--to", "kafka", "--bootstrap", cluster.bootstrap):
+        cluster.run(*words[1:], *(["--yes"] if "set-feature" in words else []))
+    node.stop()
+    cluster.start(swaps.hand_over(node, KafkaNode))
+    shown = json.loads(cluster.run("configs", "describe", "--topic", "table", "--all", "--json"))
+    expect("Kafka's retention", [it["value"] for it in shown if it["setting"] == "retention.ms"], ["-1"])
+    expect("Kafka's objections", node.says("Invalid dynamic configuration|could not be applied"), None)
+    expect("the records after the export", len(admin.read(cluster, "table")), 100)
+    return "100 records kept"

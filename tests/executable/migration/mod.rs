@@ -1,5 +1,6 @@
 //! Imports and exports of the directories that real Kafka wrote (`tests/imported`).
 
+mod conditions;
 mod metadata_log;
 mod opening;
 mod power_cuts;
@@ -117,6 +118,11 @@ fn run(broker: &Broker, arguments: &[&str], input: &[u8]) -> String {
     let mut command = millstream(arguments);
     command.args(["--bootstrap", &broker.address.to_string()]);
     printed(command, input)
+}
+
+/// The commands that a report quotes.
+fn commands(report: &str) -> Vec<&str> {
+    report.split('`').skip(1).step_by(2).collect()
 }
 
 fn change(path: &Path, edit: impl FnOnce(&mut Vec<u8>)) {

@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use millstream::consensus::KAFKA_BARRIER_FILE;
 use millstream::record::Batches;
 use millstream_testing::broker::Broker;
 use millstream_testing::client::Client;
 
-use super::{NEWEST, RELEASES, STATES, Sample, base_offset, change, run};
+use super::{NEWEST, RELEASES, SETTINGS, STATES, Sample, base_offset, change, commands, run};
 
 fn offsets(broker: &Broker, options: &[&str]) -> Vec<i64> {
     let lines = run(broker, &[&["consume", "--format", "%o\\n"], options].concat(), b"");
@@ -179,4 +180,63 @@ fn an_index_entry_for_several_batches_is_used() {
         offsets(&broker, &["plain", "--partition", "0", "--from", &from, "--max", "1"]),
         [named + 1]
     );
+}
+
+#[test]
+fn missing_indexes_are_rebuilt_with_their_aborted_transactions() {
+    for (state, extensions) in [
+        ("clean", &["index", "timeindex", "txnindex"][..]),
+        ("clean", &["index", "txnindex", "snapshot"]),
+        ("killed", &["timeindex", "txnindex"]),
+    ] {
+        let sample = Sample::unpack(NEWEST, state);
+        for extension in extensions {
+            let files = ["exact-0", "keyed-0", "trimmed-0"].map(|it| sample.files(it, extension));
+            files.concat().iter().for_each(|path| fs::remove_file(path).unwrap());
+        }
+        assert_eq!(sample.migrate("check").0, 0);
+        sample.assert_serves_all(&sample.serve());
+    }
+}
+
+#[test]
+fn the_check_finds_an_abort_that_the_index_lacks() {
+    for segment in 0..2 {
+        let sample = Sample::unpack(NEWEST, "clean");
+        fs::remove_file(&sample.files("exact-0", "txnindex")[segment]).unwrap();
+        let (code, report) = sample.migrate("check");
+        assert!(code == 3 && report.contains("txnindex is damaged or missing"), "{report}");
+        fs::remove_file(commands(&report)[0].strip_prefix("rm ").unwrap()).unwrap();
+        assert_eq!(sample.migrate("check").0, 0);
+        sample.assert_serves_all(&sample.serve());
+    }
+}
+
+#[test]
+fn a_broker_that_once_ran_with_zookeeper_moves_both_ways() {
+    let sample = Sample::unpack(NEWEST, "clean");
+    for name in ["a", "b", "meta"].map(|it| format!("{it}/meta.properties")) {
+        let text = sample.folder.read(&name).replace("version=1", "version=0");
+        sample.folder.write(&name, &text.replace("node.id", "broker.id"));
+    }
+    // The id then comes from the directories.
+    sample.folder.write(SETTINGS, &sample.folder.read(SETTINGS).replace("node.id=7", ""));
+    assert_eq!(sample.migrate("check").0, 0);
+    let broker = sample.serve();
+    sample.assert_serves_all(&broker);
+    broker.stop().unwrap();
+    assert_eq!(sample.migrate("export").0, 0);
+    assert!(sample.folder.read("b/meta.properties").contains("broker.id=7"));
+}
+
+#[test]
+fn kafka_is_barred_from_the_metadata_log_until_the_export() {
+    let sample = Sample::unpack(NEWEST, "clean");
+    let barrier = sample.path("meta/__cluster_metadata-0").join(KAFKA_BARRIER_FILE);
+    sample.serve().stop().unwrap();
+    // A restart must not remove it even for a moment.
+    fs::write(&barrier, fs::read_to_string(&barrier).unwrap() + "kept").unwrap();
+    sample.serve().stop().unwrap();
+    assert_eq!(fs::read(&barrier).unwrap(), b"kept");
+    assert!(sample.migrate("export").0 == 0 && !barrier.exists());
 }

@@ -9,14 +9,14 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::{NEWEST, Sample, change, run};
 
-fn assert_refused(sample: &Sample, words: &str) {
+pub(super) fn assert_refused(sample: &Sample, words: &str) {
     let (refusal, (code, report)) = (sample.refusal(), sample.migrate("check"));
     assert!(refusal.contains(words) && refusal.contains("Nothing was changed"), "{refusal}");
     assert!(code == 3 && report.contains(words) && report.contains("cure: "), "{report}");
 }
 
 /// Appends a record in Kafka's encoding to the metadata log.
-fn append_metadata(sample: &Sample, value: &[u8]) {
+pub(super) fn append_metadata(sample: &Sample, value: &[u8]) {
     change(&sample.path("meta/__cluster_metadata-0/00000000000000000000.log"), |log| {
         let last = *Batches::new(log).last().unwrap().header();
         let (base_offset, leader_epoch) = (last.next_offset(), last.leader_epoch);
@@ -99,7 +99,14 @@ fn a_missing_or_foreign_directory_is_refused() {
     sample
         .folder
         .write("a/meta.properties", "version=0\nbroker.id=7\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n");
-    assert_refused(&sample, "ZooKeeper");
+    append_metadata(&sample, b"\x01\x15\x00\x01\x00");
+    let properties = sample.folder.read("a/meta.properties");
+    let cluster = sample.folder.read("b/meta.properties").replace("directory.id", "#");
+    sample.folder.write("a/meta.properties", &cluster);
+    assert_refused(&sample, "an unfinished migration from ZooKeeper");
+    sample.folder.write("a/meta.properties", &properties);
+    sample.set("metadata.log.dir=");
+    assert_refused(&sample, "in ZooKeeper mode");
 }
 
 #[test]

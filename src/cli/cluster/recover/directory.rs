@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::CliError;
 use crate::cli::files::Files;
-use crate::cli::metadata_home::MetadataHome;
+use crate::cli::metadata_home::{MetadataHome, stored_node};
 use crate::config::Properties;
 use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{DiskOp, DiskResult, FileName};
@@ -81,7 +81,7 @@ impl StoppedNode {
             ))
         };
         Ok(Self {
-            id: text("node.id").parse().map(NodeId::new).map_err(|_| invalid("node.id"))?,
+            id: stored_node(&root).ok_or_else(|| invalid("node.id"))?,
             cluster_id: ClusterId::parse(text("cluster.id"))
                 .ok_or_else(|| invalid("cluster.id"))?,
             directory_id: match &home {

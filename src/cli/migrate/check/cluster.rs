@@ -2,19 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CheckReport, refused_setting};
+use super::{CheckReport, described};
 use crate::cli::migrate::Product;
 use crate::cli::migrate::fleet::{Fleet, FleetNode};
 use crate::cli::output::Progress;
 use crate::cli::{CliError, stalls, units};
 use crate::client::configs::{self, in_sync_minimums};
-use crate::client::{ClientError, Cluster, TopicInfo, nodes};
-use crate::config::OBJECTIVES;
+use crate::client::{ClientError, Cluster, TopicInfo};
+use crate::config::{OBJECTIVES, asks_for_tiering};
 use crate::metadata::{METADATA_VERSION, metadata_level};
-use crate::migration::{Obstacle, ObstacleKind, features_beyond_kafka, features_beyond_millstream};
+use crate::migration::{
+    Objections, Obstacle, ObstacleKind, features_beyond_kafka, features_beyond_millstream,
+};
 
 /// Maximum number of topics that one finding names.
 const NAMED_MAX: usize = 5;
+const AS_SUPER_USER: &str =
+    "run this command as a super user, or check each node once it is stopped";
 const DURABILITY: &str = "ack.durability";
 
 pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckReport, CliError> {
@@ -32,7 +36,56 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
             report.warnings.extend(durability(cluster, topics)?);
         }
     }
+    let Objections { obstacles, warnings } = judge_settings(cluster, fleet, topics)?;
+    report.obstacles.extend(obstacles);
+    report.warnings.extend(warnings);
     Ok(report)
+}
+
+fn unchecked(what: String) -> Obstacle {
+    Obstacle::new(ObstacleKind::Health, what, AS_SUPER_USER)
+}
+
+/// The target's objections to the settings of the nodes and of the topics.
+fn judge_settings(
+    cluster: &mut Cluster,
+    fleet: &Fleet,
+    topics: &[TopicInfo],
+) -> Result<Objections, ClientError> {
+    let (mut found, mut unread) = (Objections::default(), Vec::new());
+    // A node that already runs Kafka applies the stored settings anew at its next start.
+    let is_judged =
+        |it: &&FleetNode| fleet.target == Product::Kafka || it.product() != Some(fleet.target);
+    for FleetNode { id, address, software, .. } in fleet.nodes.iter().filter(is_judged) {
+        if let Err(error) = software {
+            found.warnings.push(unchecked(format!(
+                "the release and the settings of node {id} were not checked: {error}"
+            )));
+            continue;
+        }
+        let layers = described::layers(cluster, (*id, address))?;
+        match fleet.target {
+            Product::Millstream => found.judge_node(&layers),
+            Product::Kafka => found.obstacles.extend(layers.obstacles_for_kafka()),
+        }
+    }
+    described::topic_settings(cluster, topics, |topic, values| {
+        let Some(values) = values else { return unread.push(topic.to_owned()) };
+        found.obstacles.extend(asks_for_tiering(values).then(|| Obstacle::tiered_topic(topic)));
+        if fleet.target == Product::Millstream {
+            found.judge_topic(topic, values);
+        }
+    })?;
+    let unread = named(unread.iter().map(String::as_str));
+    found
+        .warnings
+        .extend(unread.map(|it| unchecked(format!("the settings of {it} were not checked"))));
+    // Each node reports the settings for all brokers.
+    for list in [&mut found.obstacles, &mut found.warnings] {
+        list.sort();
+        list.dedup();
+    }
+    Ok(found)
 }
 
 /// The topics whose guarantee changes under Kafka, which has neither `ack.durability` nor
@@ -138,30 +191,11 @@ fn towards_millstream(
     topics: &[TopicInfo],
     CheckReport { obstacles, warnings, .. }: &mut CheckReport,
 ) -> Result<(), CliError> {
-    let unchecked = |what: String, cure: &str| Obstacle::new(ObstacleKind::Health, what, cure);
-    let as_super_user = "run this command as a super user, or check each node once it is stopped";
     if fleet.overview.status.quorum.is_none() && !fleet.features.contains_key(METADATA_VERSION) {
         obstacles.push(Obstacle::zookeeper("the cluster runs in ZooKeeper mode".to_owned()));
     }
     obstacles.extend(features_beyond_millstream(&fleet.features));
-    for node in fleet.left() {
-        let id = node.id;
-        if let Err(error) = &node.software {
-            let what =
-                format!("the release and the settings of node {id} were not checked: {error}");
-            warnings.push(unchecked(what, as_super_user));
-        }
-        obstacles.extend(early_release(node));
-        if node.software.is_ok() {
-            let (owner, set) =
-                (format!("node {id}"), nodes::own_settings(cluster, (id, &node.address), None)?);
-            set.iter().for_each(|(name, value)| super::certificates::warn(warnings, name, value));
-            obstacles.extend(
-                set.iter().filter_map(|(name, value)| refused_setting(&owner, name, value)),
-            );
-        }
-    }
-    obstacles.extend(stalls::tiered(cluster, topics)?.iter().map(|it| Obstacle::tiered_topic(it)));
+    obstacles.extend(fleet.left().filter_map(early_release));
     let (mut progress, mut unread) = (Progress::new(), Vec::new());
     for (done, topic) in topics.iter().enumerate() {
         progress.show("reading the first batches of topics", done, topics.len());
@@ -172,9 +206,10 @@ fn towards_millstream(
             Err(error) => return Err(error.into()),
         }
     }
-    warnings.extend(named(unread.into_iter()).map(|names| {
-        unchecked(format!("the message format of {names} was not checked"), as_super_user)
-    }));
+    warnings.extend(
+        named(unread.into_iter())
+            .map(|names| unchecked(format!("the message format of {names} was not checked"))),
+    );
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod cluster;
+mod described;
 mod node;
 
 use clap::Args;
@@ -11,8 +12,7 @@ use super::{Product, list_obstacles, obstacles_json};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError, units};
-use crate::config::{Effect, Value, broker_setting};
-use crate::migration::{Obstacle, ObstacleKind};
+use crate::migration::Obstacle;
 
 /// Say what stands in the way of a move, and the command that cures it
 ///
@@ -82,30 +82,4 @@ pub(super) fn run(args: &MigrationCheckArgs) -> Result<(), CliError> {
         print(format!("{text}\n{verdict} for {}\n", target.name()))?;
     }
     if obstacles.is_empty() { Ok(()) } else { Err(CliError::Refuted) }
-}
-
-/// The obstacle if Millstream does not start with this setting of `owner`.
-fn refused_setting(owner: &str, name: &str, value: &str) -> Option<Obstacle> {
-    let is_plugin = name.ends_with(".callback.handler.class")
-        && !name.ends_with("client.callback.handler.class")
-        && !value.starts_with("org.apache.kafka.");
-    // A listener's own value has a prefix.
-    let plain = name.strip_prefix("listener.name.").and_then(|rest| Some(rest.split_once('.')?.1));
-    let definition = broker_setting(plain.unwrap_or(name));
-    let cure = match definition.map(|definition| definition.effect) {
-        _ if value.is_empty() => return None,
-        Some(Effect::Refused { harmless, way_out }) if !harmless.contains(&value) => {
-            way_out.to_owned()
-        }
-        _ if name == "remote.log.storage.manager.class.name" => {
-            "Kafka's plugins cannot be loaded: turn tiered storage off for the move, and then set \
-             remote.log.storage.url (docs/tiered-storage.md)"
-                .to_owned()
-        }
-        _ if is_plugin => {
-            "Java classes cannot be loaded: use a mechanism of docs/authentication.md".to_owned()
-        }
-        _ => Value::parse(definition?, value).err()?,
-    };
-    Some(Obstacle::new(ObstacleKind::Setting, format!("{owner} has {name}={value}"), cure))
 }

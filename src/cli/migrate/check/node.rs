@@ -1,66 +1,100 @@
 //! Checks the settings and directories of a stopped node, by planning its import or export.
 
-use super::{CheckReport, refused_setting};
+use super::CheckReport;
 use crate::cli::files::Files;
 use crate::cli::migrate::stopped::{NodeArgs, NodeSettings, StoppedDirectories};
 use crate::cli::migrate::{Product, export, import_options};
+use crate::cli::serve::rehearsal;
 use crate::cli::{CliError, units};
-use crate::config::Properties;
+use crate::metadata::Image;
 use crate::migration::{
-    Disk, ExportPlan, ImportPlan, ImportSummary, Obstacle, ObstacleKind, Occupant,
+    Disk, ExportPlan, ImportPlan, ImportSummary, NodeDirectories, NodeLayers, Objections, Obstacle,
+    ObstacleKind, Occupant,
 };
+use crate::types::NodeId;
 
 pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckReport, CliError> {
     let settings = args.settings()?;
     let node = settings.lock()?;
     let is_ours = node.as_ref().is_ok_and(|node| node.occupant == Occupant::Millstream);
     let target = target.unwrap_or(if is_ours { Product::Kafka } else { Product::Millstream });
-    let mut obstacles = match target {
-        Product::Millstream => setting_obstacles(&settings),
-        Product::Kafka => Vec::new(),
+    let judge = |directories, cluster| match target {
+        Product::Millstream => objections(args, &settings, directories, cluster),
+        Product::Kafka => Objections::default(),
     };
     if let Some(running) = node.as_ref().err().filter(|it| it.kind == ObstacleKind::InUse) {
         let subject = "the settings of a running node; its directories were not read".to_owned();
-        return Ok(CheckReport { target, subject, obstacles, warnings: vec![running.clone()] });
+        let Objections { obstacles, mut warnings } = judge(None, None);
+        warnings.push(running.clone());
+        return Ok(CheckReport { target, subject, obstacles, warnings });
     }
-    let read = node.map_err(Vec::from).and_then(|node| match (target, node.occupant) {
+    let (node, mut cluster) = (node.as_ref().map_err(|it| vec![it.clone()]), None);
+    let directories = node.as_ref().ok().map(|node| &node.directories);
+    let read = node.and_then(|node| match (target, node.occupant) {
         (Product::Kafka, Occupant::Millstream) => {
-            let replicas = export::plan(&settings, &node)?.summary.replicas;
+            let replicas = export::plan(&settings, node)?.summary.replicas;
             Ok(format!("Millstream has left {}", units::count(replicas as u64, "replica")))
         }
-        (Product::Millstream, Occupant::Kafka | Occupant::Nobody) => plan_import(&settings, &node),
+        (Product::Millstream, Occupant::Kafka | Occupant::Nobody) => {
+            let (found, image) = plan_import(&settings, node)?;
+            cluster = Some(image);
+            Ok(found)
+        }
         (Product::Kafka, _) => {
             ExportPlan::check_exported(Disk(&Files::ReadOnly), &node.directories)?;
             Ok("Kafka can open them as they are".to_owned())
         }
         (Product::Millstream, _) => Ok("Millstream has already taken them over".to_owned()),
     });
+    let Objections { mut obstacles, warnings } = judge(directories, cluster.as_ref());
     let found = read.map_err(|found| obstacles.extend(found)).map(|text| format!(": {text}"));
     let subject = settings.log_directories.join(", ") + &found.unwrap_or_default();
-    Ok(CheckReport { target, subject, obstacles, warnings: Vec::new() })
+    Ok(CheckReport { target, subject, obstacles, warnings })
 }
 
-fn setting_obstacles(settings: &NodeSettings) -> Vec<Obstacle> {
-    let set = settings.file.iter().flat_map(Properties::counting);
-    let accepted = set.filter(|it| settings.errors.iter().all(|error| error.name != it.name));
-    let plugins = accepted.filter_map(|it| refused_setting("the file", &it.name, it.value.trim()));
-    let rejected = settings.errors.iter().map(|error| {
+/// The objections to a start of Millstream, except those to the content of the directories.
+fn objections(
+    args: &NodeArgs,
+    settings: &NodeSettings,
+    directories: Option<&NodeDirectories>,
+    cluster: Option<&Image>,
+) -> Objections {
+    if let (Some(file), data) = args.paths()
+        && settings.errors.is_empty()
+    {
+        return rehearsal::of_file((file, data), directories, cluster);
+    }
+    let (mut found, mut fixed) = (Objections::default(), settings.fixed());
+    for error in &settings.errors {
         let problem = format!("{}{} keeps Millstream from starting", error.place, error.name);
-        Obstacle::new(ObstacleKind::Setting, problem, &error.problem)
-    });
-    rejected.chain(plugins).collect()
+        found.obstacles.push(Obstacle::new(ObstacleKind::Setting, problem, &error.problem));
+        fixed.remove(&error.name);
+    }
+    let id = ["node.id", "broker.id"].iter().find_map(|it| fixed.get(*it)?.trim().parse().ok());
+    if let Some(node) = directories.map(|it| it.node).or(id.map(NodeId::new)) {
+        found.judge_node(&NodeLayers::new(node, fixed, cluster));
+    }
+    for topic in cluster.iter().flat_map(|it| it.topics()) {
+        found.judge_topic(&topic.name, &topic.settings);
+    }
+    if settings.file.is_none() {
+        let problem = "the node's file of settings, its key stores and its ports were not checked";
+        found.warnings.push(Obstacle::new(ObstacleKind::Setting, problem, "add --config FILE"));
+    }
+    found
 }
 
+/// Returns a description of Kafka's directories, and the content of the metadata log.
 fn plan_import(
     settings: &NodeSettings,
     node: &StoppedDirectories,
-) -> Result<String, Vec<Obstacle>> {
+) -> Result<(String, Image), Vec<Obstacle>> {
     let StoppedDirectories { directories, home, occupant, .. } = node;
     let is_broker = *occupant == Occupant::Kafka;
     home.iter().try_for_each(|home| home.check(directories.node, is_broker, is_broker))?;
     if !is_broker {
-        ImportPlan::check_controller(&Files::ReadOnly, directories)?;
-        return Ok("a controller's metadata log".to_owned());
+        let cluster = ImportPlan::check_controller(&Files::ReadOnly, directories)?;
+        return Ok(("a controller's metadata log".to_owned(), cluster));
     }
     let compacts = settings.resolved.as_ref().is_none_or(|it| it.topic_defaults.cleanup.compact);
     let plan = ImportPlan::read(&Files::ReadOnly, directories, import_options(compacts, true))?;
@@ -70,5 +104,5 @@ fn plan_import(
         false => format!("after a crash, with {} of torn writes", units::bytes(torn_bytes)),
     };
     let (replicas, size) = (units::count(replicas as u64, "replica"), units::bytes(segment_bytes));
-    Ok(format!("Kafka has left {replicas} of {size} {stop}"))
+    Ok((format!("Kafka has left {replicas} of {size} {stop}"), plan.cluster))
 }
