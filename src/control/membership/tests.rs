@@ -319,3 +319,14 @@ fn after_a_lapse_the_session_counts_once_the_metadata_is_applied() {
     assert!(it.session_until(Offset::new(49)) < second(20));
     assert_eq!(it.session_until(Offset::new(50)), second(29));
 }
+
+#[test]
+fn a_member_learns_the_producer_id_that_passes_the_fence_of_a_restore() {
+    let mut local = Image::new(Uuid::ZERO);
+    for (next, known) in [(1000, 0), (2 << 30, 2 << 30), ((2 << 30) + 1000, 2 << 30), (0, 2 << 30)]
+    {
+        let ids = MetadataRecord::ProducerIds { next: crate::types::ProducerId::new(next) };
+        project(&mut local, &with(&cluster(TOPIC, &[1], &[1]), vec![ids]), DISKS[0], &[]);
+        assert_eq!(local.next_producer_id.get(), known);
+    }
+}
