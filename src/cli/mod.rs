@@ -4,6 +4,8 @@ pub mod acls;
 mod admin_port;
 pub mod bench;
 mod bootstrap;
+pub mod bucket;
+mod bucket_access;
 pub mod check;
 mod client_settings;
 pub mod cluster;
@@ -92,6 +94,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Migrate(migrate::MigrateArgs),
     Restore(restore::RestoreArgs),
+    Bucket(bucket::BucketArgs),
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
     LogDirs(log_dirs::LogDirsArgs),
@@ -124,6 +127,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(args) => cluster::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Restore(args) => restore::run(&args),
+        Command::Bucket(args) => bucket::run(&args),
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),
         Command::LogDirs(args) => log_dirs::run(&args),

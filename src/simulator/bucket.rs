@@ -8,7 +8,8 @@ use crate::io::MemoryRange;
 use crate::log::Part;
 use crate::tier::{
     BucketDone, BucketError, BucketOp, BucketResult, MANIFEST, Manifest, ObjectStore,
-    ObjectVersion, ObjectWriter, Precondition, RangeRead, SegmentSource, perform, upload,
+    ObjectVersion, ObjectWriter, Precondition, RangeRead, SegmentName, SegmentSource, perform,
+    upload,
 };
 use crate::types::Offset;
 
@@ -19,6 +20,9 @@ pub(super) struct SimBucket {
     pub(super) highest_ends: RefCell<BTreeMap<String, Offset>>,
     /// Every key that was ever written.
     pub(super) written: RefCell<BTreeSet<String>>,
+    /// The segments that were unnamed when a leader set them aside. An earlier leader's deletion of
+    /// them may still arrive.
+    pub(super) found_unnamed: RefCell<BTreeSet<SegmentName>>,
     writes: Cell<u64>,
 }
 
@@ -101,11 +105,15 @@ impl ObjectStore for SimBucket {
         if precondition != Precondition::None && precondition != holding {
             return Err(BucketError::Conflict);
         }
+        let before = key.ends_with(MANIFEST).then(|| self.manifest(key)).flatten();
         self.writes.set(self.writes.get() + 1);
         let version = ObjectVersion(self.writes.get().to_string());
         self.objects.borrow_mut().insert(key.to_owned(), (bytes, version.clone()));
         self.written.borrow_mut().insert(key.to_owned());
         if let Some(manifest) = key.ends_with(MANIFEST).then(|| self.manifest(key)).flatten() {
+            let named = before.unwrap_or_default().names();
+            let aside = manifest.set_aside.iter().map(|it| it.name);
+            self.found_unnamed.borrow_mut().extend(aside.filter(|it| !named.contains(it)));
             let mut ends = self.highest_ends.borrow_mut();
             let end = ends.entry(key.to_owned()).or_default();
             *end = manifest.end.max(*end);

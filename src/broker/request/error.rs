@@ -12,7 +12,7 @@ use crate::partitions::AskError;
 use crate::partitions::fetch_session::SessionError;
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
-use crate::store::AppendError;
+use crate::store::{AppendBarrier, AppendError};
 
 type Message = Cow<'static, str>;
 
@@ -138,6 +138,21 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
         ),
         AppendError::Stopping => {
             (ErrorCode::NotLeaderOrFollower, Cow::Borrowed("the broker is stopping"))
+        }
+        AppendError::Barred(barrier) => {
+            (ErrorCode::KafkaStorageError, Cow::Borrowed(barrier_message(barrier)))
+        }
+    }
+}
+
+fn barrier_message(barrier: AppendBarrier) -> &'static str {
+    match barrier {
+        AppendBarrier::Checking => "the broker is comparing its logs with the bucket: retry",
+        AppendBarrier::BehindBucket => {
+            "the bucket has records that this partition's log lacks: see the broker's log"
+        }
+        AppendBarrier::Replaced => {
+            "`millstream restore` has replaced this cluster: write to the restored one"
         }
     }
 }

@@ -198,7 +198,7 @@ impl Shard {
             match self.parts.store.slot(id) {
                 Some(slot) => {
                     self.parts.store.set_leader_epoch(slot, state.leader_epoch);
-                    self.parts.store.partition_mut(slot).settings = settings;
+                    self.parts.store.partition_mut(slot).configure(settings);
                 }
                 None if generation > 0 && self.parts.store.is_removing() => {
                     self.images.deferred_topics.insert(topic.id);

@@ -363,7 +363,7 @@ impl Reporter<'_> {
             Some((now.since(since), (Arc::clone(self.parts.image.topic(id.topic)?), id.partition)))
         });
         let backup_age = self.tiering.backup_clock.age(now);
-        Some(TieringReport { settings, upload_lag, backup_age, obstacle: None })
+        Some(TieringReport { settings, upload_lag, backup_age, obstacle: self.tiering.obstacle() })
     }
 
     fn device_reports(&self) -> Vec<DeviceReport> {

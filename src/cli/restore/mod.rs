@@ -4,7 +4,6 @@ mod first_start;
 mod report;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -12,17 +11,14 @@ use std::{fs, io, thread};
 
 use clap::Args;
 
+use super::CliError;
+use super::bucket_access::{AccessSettings, BucketAccess};
 use super::files::Files;
 use super::migrate::import_options;
-use super::serve::surroundings::Process;
-use super::{CliError, serve};
-use crate::config::{
-    BrokerSettings, Machine, Properties, Sources, TIERING_SYSTEM, TieringSettings, broker_setting,
-};
 use crate::io::FileName;
 use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan};
 use crate::runtime::create_directory;
-use crate::types::{ClusterId, NodeId, Timestamp};
+use crate::types::{ClusterId, Timestamp};
 
 /// Build a broker from the bucket of a lost cluster
 ///
@@ -36,12 +32,8 @@ Examples:
   millstream restore --config server.properties --data /var/lib/millstream --execute
   millstream restore --set remote.log.storage.url=file:///mnt/bucket --data ./restored --execute")]
 pub struct RestoreArgs {
-    /// A broker's file of settings, for those that name the bucket
-    #[arg(long, short, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// A setting that wins over the file; may be given several times
-    #[arg(long, short, value_name = "NAME=VALUE")]
-    set: Vec<String>,
+    #[command(flatten)]
+    access: BucketAccess,
     /// The new broker's log directory, which must be empty or missing
     #[arg(long, short, value_name = "DIR")]
     data: PathBuf,
@@ -63,50 +55,7 @@ fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
     ClusterId::parse(text).ok_or("expected a cluster id, as in meta.properties")
 }
 
-/// The settings that a restore takes from the user. The others may describe the lost cluster.
-struct RestoreSettings {
-    /// As a file of settings. They may be secret.
-    text: String,
-    node: NodeId,
-    tiering: TieringSettings,
-}
-
 impl RestoreArgs {
-    fn settings(&self) -> Result<RestoreSettings, CliError> {
-        const TAKEN: [&str; 5] =
-            ["remote.log.", "config.providers", "node.id", "broker.id", "offsets.topic.num."];
-        let parse = |name: &str, bytes: &[u8]| {
-            Properties::parse_bytes(name, bytes).map_err(|it| CliError::Message(it.to_string()))
-        };
-        let mut pairs = BTreeMap::new();
-        if let Some(path) = &self.config {
-            let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
-            let file = parse(&path.to_string_lossy(), &bytes)?;
-            pairs.extend(file.counting().map(|it| (it.name.to_string(), it.value.to_string())));
-        }
-        pairs.retain(|name, _| TAKEN.iter().any(|prefix| name.starts_with(prefix)));
-        for pair in &self.set {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if broker_setting(name).is_none() && !name.starts_with("config.providers") {
-                let name = crate::config::shown_argument(name);
-                return Err(CliError::Message(format!("--set {name}: unknown setting")));
-            }
-            pairs.insert(name.to_owned(), value.to_owned());
-        }
-        pairs.insert(TIERING_SYSTEM.to_owned(), "true".to_owned());
-        let line = |(name, value): (&String, &String)| {
-            format!("{name}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n"))
-        };
-        let text: String = pairs.iter().map(line).collect();
-        let file = parse("the settings", text.as_bytes())?;
-        let machine = Machine { memory_bytes: serve::memory_bytes(), cores: serve::cores() };
-        let sources = Sources { file: Some(&file), overrides: &[], machine, strict: false };
-        let resolved = BrokerSettings::resolve_in(&sources, &Process);
-        let settings = resolved.map_err(|errors| CliError::Message(errors.to_string()))?.settings;
-        let tiering = TieringSettings::clone(settings.tiering.as_ref().expect("it is turned on"));
-        Ok(RestoreSettings { text, node: settings.node_id, tiering })
-    }
-
     fn check_empty(&self) -> Result<(), CliError> {
         if self.data.to_string_lossy().contains(',') {
             return Err(CliError::Message(
@@ -131,7 +80,7 @@ impl RestoreArgs {
 ///
 /// The bucket cannot be read or is in use, or the directory is not empty or cannot be written.
 pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
-    let settings = args.settings()?;
+    let settings = args.access.settings()?;
     args.check_empty()?;
     let store = millstream_bucket::open_store(&settings.tiering.location);
     let store = store.map_err(CliError::Message)?;
@@ -159,6 +108,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     create_directory(&args.data).map_err(failed)?;
     let path = fs::canonicalize(&args.data).map_err(failed)?;
     plan.fence_lost_cluster(&*store).map_err(CliError::Message)?;
+    plan.extend_manifests(&*store).map_err(CliError::Message)?;
     restore(&plan, &settings, &path.to_string_lossy()).map_err(|error| {
         CliError::Message(format!(
             "{error}\nThe restore is incomplete: empty {}, and run this command again",
@@ -168,7 +118,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     report::show(&plan, args)
 }
 
-fn restore(plan: &RestorePlan, settings: &RestoreSettings, path: &str) -> Result<(), CliError> {
+fn restore(plan: &RestorePlan, settings: &AccessSettings, path: &str) -> Result<(), CliError> {
     let (files, root) = (Files::like(path)?, FileName::new(path));
     let lock = files.lock(&root)?;
     let node =

@@ -39,11 +39,31 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
         if partitions.iter().any(|it| it.missing_segments > 0) {
             all.push(format!("topic {name} lacks objects, so reads of their segments will fail"));
         }
+        if partitions.iter().flat_map(|it| &it.manifest).any(|it| !it.set_aside.is_empty()) {
+            all.push(format!(
+                "topic {name} has segments that are not served: see `millstream bucket set-aside`"
+            ));
+        }
     }
     if plan.missing_offsets > 0 {
         let partitions = units::count(plan.missing_offsets as u64, "partition");
         all.push(format!("the bucket lacks the groups in {partitions} of __consumer_offsets"));
     }
+    if !plan.other_topics.is_empty() {
+        let ids: Vec<_> = plan.other_topics.iter().map(ToString::to_string).collect();
+        all.push(format!(
+            "the bucket has folders of topics that this backup lacks, and another --backup may \
+             have them: {}",
+            ids.join(", ")
+        ));
+    }
+    all.extend(plan.groups_that_may_skip().iter().map(|group| {
+        format!(
+            "group {group} may skip records: if it writes its results to a topic, its offsets may \
+             be ahead of the restored results. Rewind it with `millstream groups reset-offsets` \
+             before it starts"
+        )
+    }));
     all
 }
 

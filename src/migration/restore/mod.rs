@@ -49,6 +49,8 @@ pub struct RestoredPartition {
     pub manifest: Option<Manifest>,
     /// The manifest's segments that lack an object.
     pub missing_segments: usize,
+    /// The segments that continue the stored manifest. `manifest` includes them.
+    pub adopted_segments: usize,
 }
 
 impl RestoredPartition {
@@ -104,6 +106,8 @@ pub struct RestorePlan {
     pub lowered: usize,
     /// The partitions of `__consumer_offsets` of which the bucket has no backup.
     pub missing_offsets: usize,
+    /// The ids of topics that have a folder and are not deleted, but are not in the backup.
+    pub other_topics: Vec<Uuid>,
     pub heartbeat: Option<Heartbeat>,
     /// The topics have no partitions yet.
     image: Image,
@@ -125,6 +129,41 @@ fn decode_backup(bytes: &[u8]) -> Result<(Image, Vec<TopicShape>), String> {
         fits.then(|| (image, ids.into_iter().zip(shapes).collect()))
     };
     decode().ok_or_else(|| "is damaged".to_owned())
+}
+
+/// The image of the newest intact backup after `chosen`, if there is one.
+fn newer_image(
+    objects: Objects<'_>,
+    keys: ClusterKeys,
+    backups: &[BackupName],
+    chosen: BackupName,
+) -> Result<Option<Image>, String> {
+    for name in backups.iter().rev().take_while(|it| **it != chosen) {
+        let key = format!("{}{name}", keys.backups());
+        if let Some(Ok((image, _))) = objects.read(&key, "", |it| Ok(decode_backup(it)))? {
+            return Ok(Some(image));
+        }
+    }
+    Ok(None)
+}
+
+/// The chosen backup may be older than the last restore or recovery, whose producers are in the
+/// segments and whose brokers must not pass.
+fn next_fence(
+    objects: Objects<'_>,
+    keys: ClusterKeys,
+    chosen: &Image,
+    newest: Option<&Image>,
+) -> Result<RestoreFence, String> {
+    let earlier = objects.read(&keys.fence(), "delete it", RestoreFence::decode)?;
+    let least =
+        RestoreFence(chosen.next_producer_id.max(newest.unwrap_or(chosen).next_producer_id));
+    Ok(earlier.map_or(least, |it| least.max(RestoreFence::beyond(it.0))))
+}
+
+fn other_topics(image: &Image, folders: &[String], deleted: &[String]) -> Vec<Uuid> {
+    let ids = folders.iter().filter_map(|name| name.strip_suffix('/')?.parse::<Uuid>().ok());
+    ids.filter(|id| image.topic(*id).is_none() && !deleted.contains(&id.to_string())).collect()
 }
 
 impl RestorePlan {
@@ -163,11 +202,8 @@ impl RestorePlan {
             let has_folder = folders.contains(&format!("{id}/"));
             let partition = |index| {
                 let id = TopicPartition { topic: id, partition: PartitionIndex::new(index) };
-                if has_folder {
-                    objects.partition(&keys.partition(id))
-                } else {
-                    Ok(Default::default())
-                }
+                let found = has_folder.then(|| objects.partition(&keys.partition(id), now));
+                found.transpose().map(Option::unwrap_or_default)
             };
             let partitions = (0..count as i32).map(partition).collect::<Result<_, _>>()?;
             let (name, replaced_settings) = (topic.name.to_string(), None);
@@ -178,10 +214,9 @@ impl RestorePlan {
         }
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         let heartbeat = objects.read(&keys.heartbeat(), "delete it", Heartbeat::decode)?;
-        // The chosen backup may be older than the last restore, whose producers are in the segments.
-        let earlier = objects.read(&keys.fence(), "delete it", RestoreFence::decode)?;
-        let least = RestoreFence(image.next_producer_id);
-        let fence = earlier.map_or(least, |it| least.max(RestoreFence::beyond(it.0)));
+        let newest = newer_image(objects, keys, &backups, backup)?;
+        let fence = next_fence(objects, keys, &image, newest.as_ref())?;
+        let other_topics = other_topics(&image, &folders, &deleted);
         let (cluster_id, offsets) = (image.cluster_id, BTreeMap::new());
         let mut plan = Self {
             cluster_id,
@@ -191,15 +226,21 @@ impl RestorePlan {
             offsets,
             lowered: 0,
             missing_offsets,
+            other_topics,
             heartbeat,
             image,
             fence,
         };
-        plan.read_offsets(objects, keys)?;
+        plan.read_offsets(objects, keys, newest.as_ref())?;
         Ok(plan)
     }
 
-    fn read_offsets(&mut self, objects: Objects<'_>, keys: ClusterKeys) -> Result<(), String> {
+    fn read_offsets(
+        &mut self,
+        objects: Objects<'_>,
+        keys: ClusterKeys,
+        newest: Option<&Image>,
+    ) -> Result<(), String> {
         const REMEDY: &str = "put it back, or delete it to give up the offsets of its groups";
         let Some(topic) = self.image.topic_named(OFFSETS_TOPIC) else { return Ok(()) };
         let folder = keys.offsets(topic.id);
@@ -211,6 +252,11 @@ impl RestorePlan {
                 let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
                     continue;
                 };
+                // The offsets are always the newest, and may belong to a later topic of this name.
+                let current = newest.and_then(|image| image.topic_named(&topic));
+                if current.is_some_and(|it| it.id != self.topics[at].id) {
+                    continue;
+                }
                 for (partition, offset) in offsets {
                     let restored = self.topics[at].partitions.get(partition.get() as usize);
                     let Some(end) = restored.map(RestoredPartition::end) else { continue };
@@ -223,14 +269,29 @@ impl RestorePlan {
         Ok(())
     }
 
+    /// The groups that may have written results to a tiered topic, and lost them with its last
+    /// segments. The bucket does not tell where a group writes, so these are all groups that have
+    /// consumed restored records while another topic is tiered.
+    pub fn groups_that_may_skip(&self) -> Vec<&str> {
+        let tiered = self.image.topics().filter(|it| asks_for_tiering(&it.settings));
+        let tiered: Vec<_> = tiered.map(|it| &*it.name).collect();
+        let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {
+            *offset > Offset::ZERO && tiered.iter().any(|other| other != topic)
+        };
+        let groups = self.offsets.iter().filter(|(_, offsets)| offsets.iter().any(may_skip));
+        groups.map(|(group, _)| group.as_str()).collect()
+    }
+
     pub fn acl_count(&self) -> usize {
         self.image.carried.iter().count()
     }
 
     /// Whether a broker has written to the bucket between `earlier` and this plan.
     pub fn has_changed_since(&self, earlier: &Self) -> bool {
-        let manifests = [self, earlier].map(|plan| plan.topics.iter().map(|it| &it.partitions));
-        let [now, before] = manifests;
+        let [now, before] = [self, earlier].map(|plan| {
+            let manifests = plan.topics.iter().flat_map(RestoredTopic::manifests);
+            manifests.map(|it| (it.number, it.writer, it.end))
+        });
         self.heartbeat != earlier.heartbeat || self.backups != earlier.backups || now.ne(before)
     }
 
@@ -243,6 +304,24 @@ impl RestorePlan {
         let key = ClusterKeys(self.cluster_id.digest()).fence();
         let written = store.put(&key, self.fence.encode(), Precondition::None);
         written.map(drop).map_err(|error| format!("cannot write {key}: {error}"))
+    }
+
+    /// Adds the adopted segments to their manifests in the bucket.
+    ///
+    /// # Errors
+    ///
+    /// The store fails, or a manifest has changed.
+    pub fn extend_manifests(&self, store: &dyn ObjectStore) -> Result<(), String> {
+        let keys = ClusterKeys(self.cluster_id.digest());
+        for topic in &self.topics {
+            for (partition, it) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+                if let Some(manifest) = it.manifest.as_ref().filter(|_| it.adopted_segments > 0) {
+                    let id = TopicPartition { topic: topic.id, partition };
+                    Objects(store).extend(&keys.partition(id), manifest)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Writes the broker's directory, which must be empty. It gets a [`RESTORE_MARK`].

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::RestoredPartition;
-use crate::tier::{BackupName, ClusterKeys, Manifest, ObjectStore, PartitionKeys, SegmentName};
-use crate::types::ClusterId;
+use crate::tier::{
+    BackupName, ClusterKeys, FolderSurvey, Manifest, ObjectStore, PartitionKeys, SegmentName,
+};
+use crate::types::{ClusterId, Timestamp};
 
 /// A store whose errors are sentences for the operator.
 #[derive(Clone, Copy)]
@@ -27,8 +29,13 @@ impl Objects<'_> {
         decoded.transpose().map_err(|what| format!("the object {key} {what}: {remedy}"))
     }
 
-    /// Reads a partition's manifest, and checks it against the folder.
-    pub(super) fn partition(self, keys: &PartitionKeys) -> Result<RestoredPartition, String> {
+    /// Reads a partition's manifest, checks it against the folder, and adds the segments that
+    /// continue it.
+    pub(super) fn partition(
+        self,
+        keys: &PartitionKeys,
+        now: Timestamp,
+    ) -> Result<RestoredPartition, String> {
         const REMEDY: &str = "put it back, or move its folder away to give up the records";
         let (key, folder) = (keys.manifest(), keys.folder());
         let manifest = self.read(&key, REMEDY, Manifest::decode)?;
@@ -37,11 +44,28 @@ impl Objects<'_> {
             return Err(format!("the object {key} is missing: {REMEDY}"));
         }
         let found: BTreeSet<_> = names.iter().map(|name| format!("{folder}{name}")).collect();
-        let manifest = manifest.filter(|it| !it.is_closed);
+        let (mut manifest, mut adopted_segments) = (manifest.filter(|it| !it.is_closed), 0);
+        if let Some(manifest) = &mut manifest {
+            let survey = FolderSurvey::run(self.0, keys, &names, manifest, now);
+            let survey = survey.map_err(|error| format!("cannot read {folder}: {error}"))?;
+            adopted_segments = manifest.adopt(&survey.complete, None);
+            let epochs = manifest.segments.last().map(|it| it.name.leader_epoch);
+            manifest.leader_epoch = manifest.leader_epoch.max(epochs.unwrap_or_default());
+        }
         let segments = manifest.iter().flat_map(|it| &it.segments).map(|it| keys.segment(it.name));
         let missing_segments =
             segments.filter(|it| !it.iter().all(|key| found.contains(key))).count();
-        Ok(RestoredPartition { manifest, missing_segments })
+        Ok(RestoredPartition { manifest, missing_segments, adopted_segments })
+    }
+
+    /// Writes a manifest with its adopted segments, unless a broker has changed it since the plan.
+    pub(super) fn extend(self, keys: &PartitionKeys, manifest: &Manifest) -> Result<(), String> {
+        let key = keys.manifest();
+        let object = self.0.get(&key).map_err(|error| format!("cannot read {key}: {error}"))?;
+        let is_planned =
+            |bytes: &[u8]| Manifest::decode(bytes).is_ok_and(|it| it.number == manifest.number);
+        let version = object.filter(|(bytes, _)| is_planned(bytes)).map(|(_, version)| version);
+        manifest.replace(self.0, keys, version)
     }
 
     /// Finds the cluster with this id, or the only one.

@@ -8,7 +8,7 @@ use crate::bucket::SimBucket;
 use crate::metadata::Image;
 use crate::partition::Partition;
 use crate::record::Batches;
-use crate::tier::ClusterKeys;
+use crate::tier::{ClusterKeys, SegmentName};
 use crate::types::{Offset, TopicPartition};
 
 fn keys(image: &Image) -> ClusterKeys {
@@ -45,7 +45,11 @@ fn named_keys(bucket: &SimBucket, image: &Image, id: TopicPartition) -> Vec<Stri
 
 pub(crate) fn check_named(bucket: &SimBucket, image: &Image) -> Result<(), String> {
     let mut named = partitions_in(image).flat_map(|(id, _)| named_keys(bucket, image, id));
-    let missing = named.find(|key| !bucket.objects.borrow().contains_key(key));
+    let was_unnamed = |key: &str| {
+        let name = key.rsplit('/').next().and_then(SegmentName::of_object);
+        name.is_some_and(|name| bucket.found_unnamed.borrow().contains(&name))
+    };
+    let missing = named.find(|key| !bucket.objects.borrow().contains_key(key) && !was_unnamed(key));
     missing.map_or(Ok(()), |key| Err(format!("a manifest names {key}, which does not exist")))
 }
 

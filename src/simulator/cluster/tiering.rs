@@ -43,7 +43,9 @@ impl ClusterWorld<'_> {
     pub(super) fn ask_bucket(&mut self, place: ShardPlace, token: u64, op: Box<BucketOp>) {
         let files = self.copy_files(place.node, &op);
         let is_faulty = !self.winding_down;
-        if is_faulty && self.prng.below(300) == 0 {
+        // Every shard polls the fence. If those reads began outages, the bucket would rarely be up.
+        let is_poll = matches!(&*op, BucketOp::Get { key } if key.ends_with("/restored"));
+        if is_faulty && !is_poll && self.prng.below(300) == 0 {
             self.bucket.away_until = self.now + self.prng.below(3000 * MILLISECOND);
         }
         let dice = if is_faulty { self.prng.below(100) } else { u64::MAX };

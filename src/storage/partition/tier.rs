@@ -4,7 +4,7 @@
 //! offset. Replication sees only that log. The leader moves its start past uploaded records alone,
 //! and followers follow it, so they delete nothing that is not in the bucket.
 
-use super::Partition;
+use super::{Partition, PartitionSettings};
 use crate::types::{Instant, LeaderEpoch, Offset};
 
 /// A leader's summary of the manifest.
@@ -30,6 +30,9 @@ pub struct ReplicaTier {
     /// Set on a follower whose log ends before the leader's local log begins, to the start of that
     /// log. The follower cannot go on without the bucket's answer.
     pub gap_end: Option<Offset>,
+    /// The log start offset when tiering was turned on, if that happened in this run; otherwise 0.
+    /// The bucket is not expected to have earlier records.
+    pub untiered_start: Offset,
 }
 
 impl ReplicaTier {
@@ -44,6 +47,13 @@ impl ReplicaTier {
 }
 
 impl Partition {
+    pub fn configure(&mut self, settings: PartitionSettings) {
+        if !self.settings.tiering.is_on() {
+            self.tier.untiered_start = self.log.start_offset();
+        }
+        self.settings = settings;
+    }
+
     /// The first offset that clients can read, in either tier.
     #[inline]
     pub fn log_start(&self) -> Offset {

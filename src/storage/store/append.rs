@@ -62,6 +62,7 @@ pub enum AppendError {
     StorageFull,
     /// The broker is stopping.
     Stopping,
+    Barred(super::AppendBarrier),
 }
 
 pub type AppendAnswer = Result<Appended, AppendError>;
@@ -211,7 +212,7 @@ impl Store {
             self.partitions[slot as usize].producers.refused(batch.header, now);
             return Outcome::Answered(Err(AppendError::NotHere));
         }
-        if self.roles.is_member
+        if self.roles.checks_appends
             && let Err(error) = self.admit(class, slot, batch.header, reply, now)
         {
             return Outcome::Answered(Err(error));

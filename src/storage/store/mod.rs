@@ -3,6 +3,7 @@
 //! when an append may be acknowledged.
 
 mod append;
+mod barriers;
 mod bypass;
 mod checkpoint;
 mod commits;
@@ -74,6 +75,7 @@ use crate::types::{Instant, Map, Now, Offset, ShardId, TopicPartition, Uuid};
 use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
+pub use self::barriers::AppendBarrier;
 pub use self::compaction::{CompactionLimits, Skip};
 pub use self::directories::DirectorySpace;
 pub use self::figures::StoreFigures;

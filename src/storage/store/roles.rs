@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::append::AppendClass;
+use super::barriers::Barriers;
 use super::{AppendError, Reply, Store};
 use crate::partition::{LeaderTerms, ReplicaRole};
 use crate::planted::{Bug, planted};
@@ -18,6 +19,10 @@ const AWAITS_FIRST_BATCHES_FOR: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     pub(super) is_member: bool,
+    pub(super) barriers: Barriers,
+    pub(super) has_barriers: bool,
+    /// `is_member || has_barriers`, so that a standalone broker tests one flag for each append.
+    pub(super) checks_appends: bool,
     /// End of the broker's controller session. After it the controller may have elected other
     /// leaders.
     session_until: Instant,
@@ -29,7 +34,7 @@ impl Store {
     /// Puts the store in cluster mode: partitions added from now on are followers until
     /// [`Store::lead`].
     pub fn join_cluster(&mut self) {
-        self.roles.is_member = true;
+        (self.roles.is_member, self.roles.checks_appends) = (true, true);
     }
 
     pub fn set_session(&mut self, until: Instant) {
@@ -133,6 +138,19 @@ impl Store {
         now: Now,
     ) -> Result<(), AppendError> {
         let partition = &mut self.partitions[slot as usize];
+        if self.roles.has_barriers {
+            let is_led = partition.is_leader() || !self.roles.is_member;
+            if let Some(barrier) = self.roles.barriers.of(partition)
+                && is_led
+                && matches!(class, AppendClass::Ordinary)
+            {
+                partition.producers.refused(header, now);
+                return Err(AppendError::Barred(barrier));
+            }
+            if !self.roles.is_member {
+                return Ok(());
+            }
+        }
         partition.set_bookmark();
         if let AppendClass::Follower { .. } = class {
             return if partition.is_leader() { Err(AppendError::NotHere) } else { Ok(()) };

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::types::{LeaderEpoch, Offset, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// The name of a partition's manifest, the only object of its folder that is ever replaced.
 pub const MANIFEST: &str = "manifest";
@@ -56,6 +56,15 @@ impl ClusterKeys {
 pub struct PartitionKeys(String);
 
 impl PartitionKeys {
+    /// Parses `CLUSTER/TOPIC/PARTITION`, with or without a final slash.
+    pub fn parse(folder: &str) -> Option<Self> {
+        let (cluster, rest) = folder.trim_end_matches('/').split_once('/')?;
+        let (topic, index) = rest.split_once('/')?;
+        let partition = PartitionIndex::new(index.parse().ok().filter(|it| *it >= 0)?);
+        let id = TopicPartition { topic: topic.parse().ok()?, partition };
+        Some(ClusterKeys(cluster.parse().ok()?).partition(id))
+    }
+
     pub fn folder(&self) -> String {
         self.0.clone()
     }

@@ -1,5 +1,6 @@
 //! A partition's manifest: the list of its uploaded segments, and the only truth about them.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use flatbuffers::FlatBufferBuilder;
@@ -42,7 +43,7 @@ pub struct Manifest {
     /// Ascending. Offsets between two segments have no records.
     pub segments: Vec<RemoteSegment>,
     pub epochs: LeaderEpochs,
-    /// Segments that a leader's log contradicted. They are neither read nor deleted.
+    /// Segments with records that the log lacks or contradicts. They are not read.
     pub set_aside: Vec<RemoteSegment>,
     /// Set while tiering is turned off for the topic.
     pub is_closed: bool,
@@ -103,6 +104,16 @@ impl Manifest {
         start
     }
 
+    /// Drops the set-aside segments that are below the log start and older than `age_max`. A size
+    /// limit or a trim alone says nothing about records that are not in the log.
+    pub(super) fn expire_set_aside(&mut self, age_max: Option<Duration>, now: Timestamp) {
+        let Some(age) = age_max.and_then(|age| i64::try_from(age.as_millis()).ok()) else { return };
+        let horizon = Timestamp::new(now.get().saturating_sub(age));
+        self.set_aside.retain(|it| {
+            it.end_offset > self.start || it.largest_timestamp.max(it.uploaded_at) >= horizon
+        });
+    }
+
     /// The first offset at which a local log lacks or contradicts the uploaded records, if any.
     pub(super) fn divergence(
         &self,
@@ -123,12 +134,14 @@ impl Manifest {
         Some(changes.filter(differs).fold(end.min(self.end), Offset::min))
     }
 
-    /// Gives up the records from `offset` on. Returns the number of segments that are set aside.
+    /// Gives up the records from `offset` on. Their segments are set aside. Returns the number of
+    /// segments that are no longer served at all.
     pub(super) fn cut(&mut self, offset: Offset) -> usize {
         let is_lost = |it: &mut RemoteSegment| it.name.base_offset.max(self.start) >= offset;
         let lost: Vec<_> = self.segments.extract_if(.., is_lost).collect();
-        if let Some(last) = self.segments.last_mut() {
-            last.end_offset = last.end_offset.min(offset);
+        if let Some(last) = self.segments.last_mut().filter(|it| it.end_offset > offset) {
+            self.set_aside.push(*last);
+            last.end_offset = offset;
         }
         (self.start, self.end) = (self.start.min(offset), offset);
         self.epochs.truncate_end(offset);

@@ -3,13 +3,15 @@
 use flatbuffers::FlatBufferBuilder;
 
 use super::envelope::{self, DAMAGED};
-use super::manifest::NUMBERS_BELOW;
-use super::{BucketDone, BucketResult, RemoteSegment};
+use super::manifest::{NUMBERS_BELOW, SEGMENT_BYTES_BELOW};
+use super::{BucketDone, BucketResult, RemoteSegment, SegmentName};
 use crate::formats::tier as format;
 use crate::log::AbortedTransaction;
-use crate::types::Offset;
+use crate::types::{Offset, Timestamp};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMETA");
+/// An entry of the time index is a timestamp and a relative offset.
+const TIME_ENTRY_BYTES: usize = 12;
 /// The size of the pieces in which a segment is checked, downloaded and cached. A read downloads
 /// less than one of them in vain at each of its ends.
 pub const CHUNK_BYTES: u32 = 2 << 20;
@@ -88,8 +90,38 @@ impl SegmentMeta {
         if fits { Ok(meta) } else { Err(DAMAGED.to_owned()) }
     }
 
-    /// Decodes the result of reading the object `key`. The error is a problem for the log.
-    pub(super) fn of_result(
+    /// Rebuilds the manifest's entry for a segment from its metadata. The first entry of the time
+    /// index stands in for the first timestamp, which only estimates use.
+    pub(super) fn describe(
+        bytes: &[u8],
+        name: SegmentName,
+        now: Timestamp,
+    ) -> Option<RemoteSegment> {
+        let body = envelope::open(MAGIC, bytes).ok()?;
+        let table = flatbuffers::root::<format::SegmentMeta<'_>>(body).ok()?;
+        let (entries, _) = table.time_index()?.bytes().as_chunks::<TIME_ENTRY_BYTES>();
+        let [first_timestamp, largest_timestamp] = [entries.first(), entries.last()].map(|entry| {
+            let millis = entry.and_then(|it| it.first_chunk().copied()).map(i64::from_be_bytes);
+            millis.map_or(Timestamp::NONE, Timestamp::new)
+        });
+        let segment = RemoteSegment {
+            name,
+            end_offset: Offset::new(table.end_offset()),
+            bytes: table.bytes(),
+            first_timestamp,
+            largest_timestamp,
+            uploaded_at: now,
+        };
+        let fits = name.base_offset < segment.end_offset && segment.bytes < SEGMENT_BYTES_BELOW;
+        (fits && Self::decode(bytes, &segment).is_ok()).then_some(segment)
+    }
+
+    /// Decodes the result of reading the object `key`.
+    ///
+    /// # Errors
+    ///
+    /// The store has failed, or the object is missing or damaged.
+    pub fn of_result(
         result: BucketResult,
         key: &str,
         segment: &RemoteSegment,

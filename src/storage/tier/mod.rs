@@ -10,22 +10,26 @@ mod manifest;
 mod meta;
 mod purge;
 mod reader;
+mod repair;
+mod survey;
 mod upload;
 mod uploaded_end;
 
 pub use self::backup::{
-    BackedUpOffsets, BackupName, BackupRound, BackupWriter, ClusterBackup, Heartbeat, RestoreFence,
+    BackedUpOffsets, BackupName, BackupRound, BackupWriter, ClusterBackup, FenceWatch, Heartbeat,
+    RestoreFence,
 };
 pub use self::bucket::{
     BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
     ObjectWriter, Precondition, RangeRead, perform,
 };
 pub use self::keys::{ClusterKeys, MANIFEST, PartitionKeys, SegmentName};
-pub use self::leader::{TierFacts, TierLeader, TierStep};
+pub use self::leader::{TierConflict, TierFacts, TierLeader, TierPermits, TierStep};
 pub use self::manifest::{Manifest, RemoteSegment};
 pub use self::meta::{CHUNK_BYTES, SegmentMeta};
 pub use self::purge::TopicPurge;
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
+pub use self::survey::FolderSurvey;
 pub use self::upload::{SegmentSource, SegmentUpload, UploadedSegment, upload};
 pub use self::uploaded_end::{EndLookup, EndStep, UploadedEnd};
 

@@ -74,7 +74,8 @@ impl TopicPurge {
         })
     }
 
-    /// Handles the result of the request.
+    /// Handles the result of the request. A topic that `exists` in this cluster is never emptied: its
+    /// note may come from a copy of the cluster.
     ///
     /// # Errors
     ///
@@ -84,6 +85,7 @@ impl TopicPurge {
         result: BucketResult,
         now: Instant,
         next_producer_id: ProducerId,
+        exists: impl Fn(Uuid) -> bool,
     ) -> Result<(), String> {
         let task = self.running.take().expect("a request was made");
         let result = match task {
@@ -114,7 +116,7 @@ impl TopicPurge {
             PurgeTask::PassFence(topic) => self.tasks.push(PurgeTask::Note(topic)),
             PurgeTask::FindNotes => {
                 let folder = |topic| PurgeTask::Empty(topic, self.keys.topic(topic));
-                self.tasks.extend(topics.map(folder));
+                self.tasks.extend(topics.filter(|it| !exists(*it)).map(folder));
             }
             PurgeTask::Empty(topic, folder) => self.listed(topic, &folder, &names),
             PurgeTask::Note(_) | PurgeTask::Delete(_) => {}

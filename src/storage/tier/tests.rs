@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::leader::leftovers::Leftovers;
 use super::*;
 use crate::log::{LeaderEpochs, RetentionLimits};
 use crate::types::{Instant, LeaderEpoch, Now, Offset, ProducerId, Timestamp, Uuid};
@@ -127,7 +128,9 @@ fn back_up(writer: &mut BackupWriter, objects: &mut BTreeMap<String, Vec<u8>>, b
             }
             other => panic!("{other:?}"),
         };
-        op = writer.completed(Ok(done), now.timestamp, ProducerId::new(0)).unwrap();
+        op = writer
+            .completed(Ok(done), now.timestamp, ProducerId::new(0), |_| Some(Vec::new()))
+            .unwrap();
     }
     writes
 }
@@ -156,8 +159,83 @@ fn a_folder_that_cannot_be_emptied_holds_up_no_other() {
             true => Ok(BucketDone::Names(topics.map(|it| it.to_string()).into())),
             false => Err(BucketError::Failed("forbidden".to_owned())),
         };
-        assert_eq!(result.is_ok(), purge.completed(result, now, ProducerId::new(0)).is_ok());
+        assert_eq!(
+            result.is_ok(),
+            purge.completed(result, now, ProducerId::new(0), |_| false).is_ok()
+        );
         listed.push(folder);
     }
     assert_eq!(listed, [keys.deleted(), keys.topic(topics[1]), keys.topic(topics[0])]);
+}
+
+#[test]
+fn the_note_of_a_topic_that_exists_deletes_nothing() {
+    let (keys, now) = (ClusterKeys(Uuid::ZERO), Instant::new(0));
+    let mut purge = TopicPurge::new(keys, BTreeSet::new(), now);
+    for _ in 0..2 {
+        let op = purge.next(now, Duration::ZERO, true);
+        assert!(matches!(op, Some(BucketOp::List { folder }) if folder == keys.deleted()));
+        let notes = BucketDone::Names(vec![Uuid::from_halves(7, 7).to_string()]);
+        purge.completed(Ok(notes), now, ProducerId::new(0), |_| true).unwrap();
+    }
+}
+
+fn unnamed((base, end, epoch): (i64, i64, i32)) -> RemoteSegment {
+    let (base_offset, leader_epoch) = (Offset::new(base), LeaderEpoch::new(epoch));
+    let name = SegmentName { base_offset, leader_epoch, random: 9 };
+    RemoteSegment { name, end_offset: Offset::new(end), ..manifest(&[0]).segments[0] }
+}
+
+fn ends(segments: &[RemoteSegment]) -> Vec<i64> {
+    segments.iter().map(|it| it.end_offset.get()).collect()
+}
+
+#[test]
+fn only_segments_that_a_later_manifest_can_have_named_are_adopted() {
+    let adopted = |found: &[(i64, i64, i32)], limit: Option<i64>| {
+        let mut it = Manifest { leader_epoch: LeaderEpoch::new(2), ..manifest(&[0]) };
+        it.adopt(&Vec::from_iter(found.iter().copied().map(unnamed)), limit.map(Offset::new));
+        ends(&Manifest::decode(&it.encode()).unwrap().segments[1..])
+    };
+    assert_eq!(adopted(&[(20, 30, 2), (10, 20, 2), (40, 50, 2)], None), [20, 30]);
+    assert_eq!(adopted(&[(10, 20, 2), (20, 30, 2), (30, 40, 2)], Some(25)), [20, 25]);
+    assert_eq!(adopted(&[(10, 20, 2), (10, 15, 3), (15, 30, 2)], None), [15]);
+    assert!(adopted(&[(10, 20, 1)], None).is_empty());
+}
+
+#[test]
+fn an_unnamed_segment_is_garbage_only_if_others_have_its_offsets() {
+    // It serves 10 to 20 and 30 to 50, and the local log ends at 60.
+    let mut holed = manifest(&[0; 5]);
+    holed.segments.remove(2);
+    holed.raise_start(Offset::new(10));
+    let mut survey = FolderSurvey::default();
+    let found = [(0, 10), (5, 15), (15, 25), (35, 45), (45, 55), (50, 61)];
+    survey.complete.extend(found.map(|(base, end)| unnamed((base, end, 2))));
+    survey.incomplete.extend([11, 21, 51, i64::MAX].map(|base| unnamed((base, 0, 2)).name));
+    let mut sorted = Leftovers::sort(&survey, &holed, Offset::new(60), Instant::new(9));
+    assert_eq!(
+        Vec::from_iter(sorted.garbage.iter().map(|it| it.base_offset.get())),
+        [0, 5, 11, 35]
+    );
+    assert_eq!(ends(&sorted.unique), [25, 61]);
+    assert_eq!([8, 9].map(|it| sorted.has_due_garbage(Instant::new(it))), [false, true]);
+    assert_eq!([54, 55].map(|it| sorted.take_decidable(Offset::new(it))), [false, true]);
+}
+
+#[test]
+fn set_aside_segments_return_only_to_holes_and_expire_only_by_age() {
+    let mut it = Manifest::continued_at(Some(&manifest(&[0; 4])), Offset::new(15)).unwrap();
+    let aside = it.set_aside.clone();
+    assert_eq!(ends(&aside), [20, 30, 40]);
+    assert!(!aside.iter().any(|segment| it.bring_back(segment)));
+    it.end = Offset::new(35);
+    assert_eq!([0, 1, 2, 2].map(|at| it.bring_back(&aside[at])), [false, true, true, false]);
+    assert_eq!(ends(&Manifest::decode(&it.encode()).unwrap().segments), [10, 15, 30, 35]);
+    it.raise_start(Offset::new(30));
+    for (millis, left) in [(None, &[20, 40][..]), (Some(500), &[20, 40]), (Some(499), &[40])] {
+        it.expire_set_aside(millis.map(Duration::from_millis), Timestamp::new(1000));
+        assert_eq!(ends(&it.set_aside), left);
+    }
+    assert_eq!(Manifest::continued_at(Some(&it), Offset::new(-1)), None);
 }

@@ -26,7 +26,7 @@ pub(super) struct Tiered {
     pub(super) node: Node,
     pub(super) bucket: Folder,
     /// All values so far, one in each line.
-    written: String,
+    pub(super) written: String,
 }
 
 pub(super) fn options(bucket: &Path) -> Vec<String> {
@@ -118,6 +118,16 @@ impl Tiered {
         self.node.restart();
     }
 
+    /// Copies the data directory during a restart.
+    pub(super) fn copy_disk(&mut self) -> Folder {
+        self.node.stop();
+        let folder = Folder::temporary();
+        let copied = Command::new("cp").arg("-a").arg(self.node.data()).arg(folder.path()).status();
+        assert!(copied.unwrap().success());
+        self.node.restart();
+        folder
+    }
+
     pub(super) fn set(&self, settings: &[&str]) {
         self.node.run(&[&["configs", "set", "--topic", "t"], settings].concat());
     }
@@ -151,7 +161,7 @@ impl Tiered {
         eventually(|| self.node.last_words(), |it| it.contains(words));
     }
 
-    fn wait_for_failed_fetch(&self, offset: i64, cause: &str) {
+    pub(super) fn wait_for_failed_fetch(&self, offset: i64, cause: &str) {
         let code =
             eventually(|| self.fetch_error(offset).unwrap(), |code| *code != ErrorCode::None);
         assert_eq!(code, ErrorCode::KafkaStorageError);
@@ -355,13 +365,9 @@ fn a_copy_of_the_broker_on_the_same_prefix_fences_the_original() {
     let mut it = Tiered::start(MEBIBYTE);
     it.write(MEBIBYTE);
     it.upload_all();
-    it.node.stop();
-    let folder = Folder::temporary();
-    let copied = Command::new("cp").arg("-a").arg(it.node.data()).arg(folder.path()).status();
-    assert!(copied.unwrap().success());
-    it.node.restart();
-    it.write(MEBIBYTE);
-    it.upload_all();
+    let folder = it.copy_disk();
+    // A deletion is answered only after the claim.
+    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
     let (uploaded, manifest) = (it.objects(".log"), it.objects("manifest").remove(0));
     let claimed = fs::read(&manifest).unwrap();
     let _copy = start_in(folder, &it.bucket.path().join("root"));

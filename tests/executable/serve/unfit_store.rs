@@ -20,7 +20,7 @@ use super::tiering::{MEBIBYTE, Tiered};
 /// A server that stores nothing, and accepts every write.
 #[derive(Default)]
 struct CarelessStore {
-    requests: AtomicUsize,
+    writes: AtomicUsize,
     segments: AtomicUsize,
     is_throttling: AtomicBool,
 }
@@ -33,7 +33,7 @@ impl CarelessStore {
         let length = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
         io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
         let request = head.first().map_or("", String::as_str);
-        self.requests.fetch_add(1, SeqCst);
+        self.writes.fetch_add((!request.is_empty() && !request.starts_with("GET")).into(), SeqCst);
         self.segments.fetch_add(request.contains(".log").into(), SeqCst);
         let (status, body) = match request.split(' ').next() {
             _ if self.is_throttling.load(SeqCst) => (503, "<Error><Code>SlowDown</Code></Error>"),
@@ -48,7 +48,7 @@ impl CarelessStore {
 }
 
 #[test]
-fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
+fn a_start_writes_nothing_and_an_unfit_store_gets_no_segment() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("remote.log.storage.endpoint=http://{}", listener.local_addr().unwrap());
     let store = Arc::new(CarelessStore { is_throttling: true.into(), ..Default::default() });
@@ -64,6 +64,7 @@ fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
             "remote.log.storage.proxy=none",
             "remote.log.upload.interval.max.ms=1",
             "log.retention.check.interval.ms=50",
+            "remote.fetch.max.wait.ms=20",
             interval,
         ];
         settings.into_iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>()
@@ -74,10 +75,10 @@ fn a_start_asks_nothing_and_an_unfit_store_gets_no_segment() {
     node.produce(&["t"], b"one\n");
     node.stop();
 
-    let before = store.requests.load(SeqCst);
+    let before = store.writes.load(SeqCst);
     node.restart();
     node.produce(&["t"], b"two\n");
-    assert_eq!(store.requests.load(SeqCst), before);
+    assert_eq!(store.writes.load(SeqCst), before);
 
     node.restart_with(&options("remote.log.manager.task.interval.ms=50"));
     eventually(|| node.last_words(), |it| it.contains("SlowDown"));

@@ -9,6 +9,7 @@ use crate::metadata::{
 use crate::partitions::Topics;
 use crate::tier::{BackedUpOffsets, BackupRound, BucketResult, ClusterBackup, RestoreFence};
 use crate::trace::Event;
+use crate::types::Uuid;
 
 impl TieringHost<'_> {
     pub(super) fn run_backup(&mut self) {
@@ -27,7 +28,9 @@ impl TieringHost<'_> {
 
     pub(super) fn backup_answered(&mut self, result: BucketResult) {
         let writer = self.tiering.backup.as_mut().expect("it has asked");
-        match writer.completed(result, self.now.timestamp, self.parts.image.next_producer_id) {
+        let image = &self.parts.image;
+        let unknown = |bytes: &[u8]| unknown_topics(bytes, image);
+        match writer.completed(result, self.now.timestamp, image.next_producer_id, unknown) {
             Ok(Some(op)) => self.ask_bucket(Recipient::Backup, op),
             Ok(None) => self.tiering.backup_clock.round_completed(self.now.instant),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
@@ -36,13 +39,17 @@ impl TieringHost<'_> {
 
     fn backup_round(&mut self) -> BackupRound {
         let (image, store) = (&self.parts.image, &self.parts.store);
-        if !self.parts.is_running() || !store.has_session(self.now.instant) {
+        if !self.parts.is_running()
+            || !store.has_session(self.now.instant)
+            || self.tiering.trust.doubts_prefix()
+        {
             return BackupRound::default();
         }
         let has_heartbeat = self.acts_for_cluster();
         self.tiering.has_backups |= image.topics().any(|topic| asks_for_tiering(&topic.settings));
-        // An empty cluster that was formatted with a lost one's id must not bury its backups.
-        if !self.tiering.has_backups {
+        // Neither an empty cluster with a lost one's id nor an old disk may bury newer backups.
+        let trust = &self.tiering.trust;
+        if !self.tiering.has_backups || trust.is_starting() || trust.is_behind() {
             return BackupRound { has_heartbeat, ..BackupRound::default() };
         }
         let metadata = has_heartbeat.then(|| {
@@ -54,6 +61,19 @@ impl TieringHost<'_> {
         let offsets = self.coordinators.loaded().map(|(id, groups)| (id, offsets_of(groups)));
         BackupRound { has_heartbeat, metadata, offsets: offsets.collect() }
     }
+}
+
+/// The tiered topics of a backup that `image` neither has nor has deleted; `None` if the backup is
+/// damaged.
+fn unknown_topics(backup: &[u8], image: &Image) -> Option<Vec<Uuid>> {
+    let entry = JournalEntry::decode(&ClusterBackup::decode(backup).ok()?.entry)?;
+    let earlier = Image::new(image.cluster_id).apply(&entry).ok()?;
+    // Only a restore or a recovery reaches the backup's id, and then an operator chose the metadata.
+    if image.next_producer_id >= earlier.next_producer_id {
+        return Some(Vec::new());
+    }
+    let tiered = earlier.topics().filter(|it| asks_for_tiering(&it.settings)).map(|it| it.id);
+    Some(tiered.filter(|id| image.topic(*id).is_none() && !image.removed.contains(id)).collect())
 }
 
 fn offsets_of(groups: &Groups) -> Vec<u8> {

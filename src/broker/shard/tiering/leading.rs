@@ -5,9 +5,9 @@ use core::time::Duration;
 use super::{Recipient, TieringHost};
 use crate::config::TierMode;
 use crate::log::RetentionLimits;
-use crate::partition::TierExtent;
+use crate::partition::{Durability, TierExtent};
 use crate::partitions::{Answer, Ask};
-use crate::tier::{BucketDone, BucketResult, TierFacts, TierLeader, TierStep};
+use crate::tier::{BucketDone, BucketResult, TierFacts, TierLeader, TierPermits, TierStep};
 use crate::types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 /// Maximum uploads that one shard has in flight.
@@ -24,6 +24,10 @@ pub(super) struct HostedLeader {
     /// Set while the replica serves no clients, because its log may lack uploaded records. It
     /// serves from this time on even if the bucket has not answered.
     pub(super) held_until: Option<Instant>,
+    /// Set while producers wait for the first comparison of a log that may come from a backup.
+    pub(super) checking_until: Option<Instant>,
+    /// Set if an unclean election made this replica the leader.
+    is_unclean: bool,
     /// Its entry in the schedule.
     due: Option<Instant>,
     /// The questions that wait for the manifest.
@@ -78,24 +82,40 @@ impl TieringHost<'_> {
         };
         let (is_held, mode) =
             (may_lack_records && partition.awaits_comparison(), partition.settings.tiering);
-        let due = if is_held { self.now.instant } else { self.tiering.quiet_until };
+        // Only this run knows why the bucket lacks the earlier records, so the manifest is urgent.
+        let (end, is_new) = (partition.end().offset, partition.tier.untiered_start > Offset::ZERO);
+        let due = if is_held || is_new { self.now.instant } else { self.tiering.quiet_until };
         match is_held {
             true => self.parts.store.resign(slot, self.now),
             // Tiering may be turned on later in this epoch, and nothing would end a hold then.
             false => self.parts.store.partition_mut(slot).tier.compared_in = Some(epoch),
         }
-        let machine =
-            TierLeader::new(self.keys().partition(id), epoch, self.parts.prng.fork(), due);
+        let mut machine =
+            TierLeader::new(self.keys().partition(id), epoch, end, self.parts.prng.fork(), due);
+        let checking_until = self.check_limit(id, end);
+        if checking_until.is_some() {
+            machine.look_now();
+        }
         let held_until = is_held.then(|| self.now.instant.after(self.settings.lookup_wait_max));
         let (serial, parked) = (self.tiering.next_number(), Vec::new());
-        let hosted =
-            HostedLeader { machine, serial, generation, mode, held_until, due: None, parked };
+        let hosted = HostedLeader {
+            machine,
+            serial,
+            generation,
+            mode,
+            held_until,
+            checking_until,
+            is_unclean: may_lack_records && self.parts.cluster.is_member,
+            due: None,
+            parked,
+        };
         self.tiering.leaders.insert(id, hosted);
     }
 
     pub(super) fn drop_leader(&mut self, id: TopicPartition) {
         self.schedule_leader(id, None);
         let Some(hosted) = self.tiering.leaders.remove(&id) else { return };
+        self.note_findings(id);
         if let Some(slot) = self.parts.store.slot(id) {
             self.parts.store.partition_mut(slot).tier.extent = TierExtent::default();
         }
@@ -126,7 +146,12 @@ impl TieringHost<'_> {
     ) -> T {
         let (tiering, store) = (&mut *self.tiering, &self.parts.store);
         let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
-        let total = self.parts.topics.by_id(id.topic).expect("it is led").settings.cleanup;
+        let topic = &self.parts.topics.by_id(id.topic).expect("it is led").settings;
+        let (total, trust) = (topic.cleanup, &tiering.trust);
+        // With these settings the operator has accepted that an election loses records.
+        let accepts_loss = self.parts.cluster.is_member
+            && (topic.unclean_election
+                || store.partition(slot).settings.durability != Durability::Disk);
         let facts = TierFacts {
             now: self.now,
             partition: store.partition(slot),
@@ -136,8 +161,14 @@ impl TieringHost<'_> {
                 bytes_max: total.retention_bytes.filter(|_| total.delete),
             },
             is_held: hosted.held_until.is_some(),
-            may_write: store.has_session(self.now.instant),
+            may_write: store.has_session(self.now.instant) && !trust.is_replaced(),
             may_upload: tiering.uploads < UPLOADS_MAX,
+            is_starting: trust.is_starting(),
+            permits: TierPermits {
+                cut: accepts_loss || hosted.is_unclean,
+                hole: accepts_loss,
+                new_folder: !trust.doubts_prefix(),
+            },
         };
         input(&mut hosted.machine, &facts)
     }
@@ -150,11 +181,17 @@ impl TieringHost<'_> {
         }
         self.release_if_compared(id, slot);
         let step = self.with_leader((id, slot), TierLeader::next);
+        self.note_findings(id);
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
         let (machine, parked) = (&mut hosted.machine, core::mem::take(&mut hosted.parked));
         let (problems, start) =
             (machine.take_problems(), machine.claimed_manifest().map(|it| it.start));
-        let due = machine.deadline().into_iter().chain(hosted.held_until).min();
+        let due = machine
+            .deadline()
+            .into_iter()
+            .chain(hosted.held_until)
+            .chain(hosted.checking_until)
+            .min();
         self.parts.store.partition_mut(slot).tier.extent = machine.extent();
         // If the write-ahead log has no room, the next run tries again.
         start.into_iter().for_each(|start| _ = self.parts.store.follow_log_start(slot, start));

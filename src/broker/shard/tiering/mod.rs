@@ -8,6 +8,7 @@ mod questions;
 mod read_queue;
 mod reading;
 mod restarts;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use self::leading::HostedLeader;
 use self::questions::TierQuestion;
 use self::read_queue::ReadQueue;
 use self::restarts::{PendingRestart, Unanswered};
+use self::trust::BucketTrust;
 use super::coordinators::Coordinators;
 use super::images::partitions_of;
 use super::replica_host::{Following, Roles};
@@ -51,6 +53,7 @@ enum Recipient {
     Marker,
     Purge,
     Backup,
+    Fence,
 }
 
 #[derive(Debug, Default)]
@@ -60,7 +63,7 @@ pub(super) struct Tiering {
     uploads: usize,
     /// The partitions that wait for their turn to upload.
     upload_queue: VecDeque<TopicPartition>,
-    /// Leaders leave the bucket alone until then, unless a client needs it.
+    /// Leaders change nothing in the bucket until then, unless a client needs it.
     quiet_until: Instant,
     questions: BTreeMap<u64, TierQuestion>,
     questions_due: BTreeSet<(Instant, u64)>,
@@ -68,6 +71,7 @@ pub(super) struct Tiering {
     reader: RemoteReader,
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
+    trust: BucketTrust,
     purge: Option<TopicPurge>,
     backup: Option<BackupWriter>,
     /// The backup of the image at this position.
@@ -93,6 +97,7 @@ impl Tiering {
             self.leaders_due.first().map(|it| it.0),
             self.questions_due.first().map(|it| it.0),
             self.restarts_due.first().map(|it| it.0),
+            self.trust.deadline(),
             self.purge.as_ref().and_then(TopicPurge::deadline),
             self.backup.as_ref().and_then(BackupWriter::deadline),
         ];
@@ -151,6 +156,7 @@ impl TieringHost<'_> {
         if self.parts.shard == ShardId::FIRST {
             self.purge();
         }
+        self.begin_checks();
         self.topics_changed(&self.parts.image.topics().map(|it| it.id).collect::<Vec<_>>());
     }
 
@@ -199,6 +205,7 @@ impl TieringHost<'_> {
     pub(super) fn tick(&mut self) {
         const LEADERS_PER_TURN: usize = 256;
         let now = self.now.instant;
+        self.run_checks();
         for _ in 0..LEADERS_PER_TURN {
             let Some(id) = pop_due(&mut self.tiering.leaders_due, now) else { break };
             self.run_leader(id);
@@ -223,7 +230,7 @@ impl TieringHost<'_> {
     }
 
     fn run_purge(&mut self) {
-        let empties = self.acts_for_cluster();
+        let empties = self.acts_for_cluster() && !self.tiering.trust.is_replaced();
         let Some(purge) = &mut self.tiering.purge else { return };
         if let Some(op) = purge.next(self.now.instant, self.settings.interval, empties) {
             self.ask_bucket(Recipient::Purge, op);
@@ -243,9 +250,11 @@ impl TieringHost<'_> {
                 self.run_reader();
             }
             Recipient::Backup => self.backup_answered(result),
+            Recipient::Fence => self.fence_answered(result),
             Recipient::Purge => {
-                let (now, next) = (self.now.instant, self.parts.image.next_producer_id);
-                if let Err(problem) = self.purge().completed(result, now, next) {
+                let (now, image) = (self.now.instant, Arc::clone(&self.parts.image));
+                let (next, exists) = (image.next_producer_id, |id| image.topic(id).is_some());
+                if let Err(problem) = self.purge().completed(result, now, next, exists) {
                     self.effects.log(Event::BucketProblem(problem));
                 }
             }

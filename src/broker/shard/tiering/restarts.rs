@@ -1,6 +1,8 @@
 //! Lets a log begin after the uploaded records: an empty follower's, or that of a leader that lacks
 //! some of them.
 
+use core::time::Duration;
+
 use super::{Recipient, TieringHost};
 use crate::tier::{BucketResult, EndLookup, EndStep, UploadedEnd};
 use crate::trace::Event;
@@ -155,7 +157,12 @@ impl TieringHost<'_> {
         self.effects.log(Event::Cluster(format!(
             "{directory}: the log begins at {offset}, after the records in tiered storage"
         )));
-        let producers = end.producers.unwrap_or_default();
+        let mut producers = end.producers.unwrap_or_default();
+        // A disk from a backup hands out the uploaded producers' ids again. A new producer's first
+        // batch would then pass for a retry, and be acknowledged without being stored.
+        if !self.parts.cluster.is_member && self.parts.store.partition(slot).generation > 0 {
+            producers.expire(self.now, Duration::ZERO);
+        }
         self.parts.store.begin_after_uploaded(slot, offset, producers, self.now);
     }
 }

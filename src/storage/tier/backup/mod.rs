@@ -1,6 +1,7 @@
 //! The objects from which `millstream restore` rebuilds a cluster's metadata and committed offsets.
 
 mod signs;
+mod watch;
 mod writer;
 
 use core::fmt;
@@ -12,6 +13,7 @@ use crate::formats::tier as format;
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
 pub use self::signs::{Heartbeat, RestoreFence};
+pub use self::watch::FenceWatch;
 pub use self::writer::{BackupRound, BackupWriter};
 
 const CLUSTER_MAGIC: u64 = u64::from_le_bytes(*b"MILLCLUS");

@@ -9,7 +9,8 @@ use crate::types::{ProducerId, Timestamp};
 
 const HEARTBEAT_MAGIC: u64 = u64::from_le_bytes(*b"MILLBEAT");
 const FENCE_MAGIC: u64 = u64::from_le_bytes(*b"MILLFENC");
-/// No cluster hands out this many producer ids between two backups.
+/// No cluster hands out this many producer ids between two backups. A member's local image
+/// follows the next id in steps of the same size (`membership/projection.rs`).
 const PRODUCER_ID_STEP: i64 = 1 << 30;
 
 fn seal_numbers<const N: usize>(magic: u64, numbers: [u64; N]) -> Vec<u8> {
@@ -46,7 +47,7 @@ impl Heartbeat {
 }
 
 /// The first producer id of the cluster that was restored last. A broker whose next id is lower
-/// belongs to a lost cluster: it must neither write backups nor have a topic's objects deleted.
+/// belongs to a lost cluster: it takes no writes, and changes nothing in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RestoreFence(pub ProducerId);
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{BackupName, Heartbeat, RestoreFence};
 use crate::record::crc32c;
 use crate::tier::{BucketDone, BucketOp, BucketResult, ClusterKeys, Precondition};
-use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition};
+use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition, Uuid};
 
 /// The number of backups of the metadata that stay.
 const KEPT: usize = 32;
@@ -26,13 +26,23 @@ pub struct BackupRound {
 }
 
 #[derive(Debug)]
+struct NewBackup {
+    bytes: Vec<u8>,
+    earlier: Vec<BackupName>,
+}
+
+#[derive(Debug)]
 enum BackupTask {
     PassFence,
     Put(String, Vec<u8>),
     /// Lists the backups, in order to add this one.
     Find(Vec<u8>),
-    /// Reads the newest of the listed backups, which may equal this one.
-    Compare(Vec<u8>, Vec<BackupName>),
+    /// Reads the listed backup at this index: the newest, or the one before a damaged one.
+    Compare(NewBackup, usize),
+    /// Lists the notes of deleted topics, which may explain why this cluster lacks these topics.
+    FindNotes(NewBackup, Vec<Uuid>),
+    /// Lists the topics' folders. This comes second, because a note outlasts its folder.
+    FindFolders(NewBackup, Vec<Uuid>),
     Delete(Vec<String>),
 }
 
@@ -45,13 +55,23 @@ pub struct BackupWriter {
     running: Option<BackupTask>,
     /// The size and checksum of each object of the last round; the metadata's key is `None`.
     sent: BTreeMap<Option<TopicPartition>, (usize, u32)>,
+    /// A topic whose records a new backup would hide.
+    hidden_topic: Option<Uuid>,
     rounds: u32,
     due: Instant,
 }
 
 impl BackupWriter {
     pub fn new(keys: ClusterKeys, due: Instant) -> Self {
-        Self { keys, tasks: Vec::new(), running: None, sent: BTreeMap::new(), rounds: 0, due }
+        Self {
+            keys,
+            tasks: Vec::new(),
+            running: None,
+            sent: BTreeMap::new(),
+            hidden_topic: None,
+            rounds: 0,
+            due,
+        }
     }
 
     /// When to call [`BackupWriter::begin`].
@@ -73,6 +93,7 @@ impl BackupWriter {
         self.tasks.extend(changed.map(|(id, bytes)| {
             BackupTask::Put(format!("{}{}", self.keys.offsets(id.topic), id.partition), bytes)
         }));
+        self.hidden_topic.take_if(|_| round.metadata.is_none());
         let metadata = round.metadata.filter(|bytes| has_changed(None, bytes));
         self.tasks.extend(metadata.map(BackupTask::Find));
         if round.has_heartbeat {
@@ -94,14 +115,20 @@ impl BackupWriter {
             },
             BackupTask::PassFence => BucketOp::Get { key: self.keys.fence() },
             BackupTask::Find(_) => BucketOp::List { folder },
-            BackupTask::Compare(_, names) => {
-                BucketOp::Get { key: format!("{folder}{}", names.last().expect("one was found")) }
+            BackupTask::Compare(new, at) => {
+                BucketOp::Get { key: format!("{folder}{}", new.earlier[*at]) }
             }
+            BackupTask::FindNotes(..) => BucketOp::List { folder: self.keys.deleted() },
+            BackupTask::FindFolders(..) => BucketOp::List { folder: self.keys.folder() },
             BackupTask::Delete(keys) => BucketOp::Delete { keys: core::mem::take(keys) },
         })
     }
 
     /// Handles the result of a request, and returns the next one of the round.
+    ///
+    /// `unknown_topics` returns the tiered topics of an earlier backup that this cluster lacks, or
+    /// `None` if that backup is damaged. While the bucket has records of such a topic, a new backup
+    /// would hide them from a restore.
     ///
     /// # Errors
     ///
@@ -111,25 +138,39 @@ impl BackupWriter {
         result: BucketResult,
         now: Timestamp,
         next_producer_id: ProducerId,
+        unknown_topics: impl FnOnce(&[u8]) -> Option<Vec<Uuid>>,
     ) -> Result<Option<BucketOp>, String> {
         let result = match self.running {
             Some(BackupTask::PassFence) => RestoreFence::pass(result, self.keys, next_producer_id),
             _ => result,
         };
         match (self.running.take().expect("a request was made"), result) {
-            (_, Err(error)) => {
-                (self.tasks, self.sent) = Default::default();
-                return Err(format!("cannot back up the metadata and offsets: {error}"));
-            }
+            (_, Err(error)) => return Err(self.end_round(&error.to_string())),
             (BackupTask::Find(bytes), Ok(BucketDone::Names(names))) => {
-                match BackupName::all_of(&names) {
-                    names if names.is_empty() => self.add(bytes, &names, now),
-                    names => self.tasks.push(BackupTask::Compare(bytes, names)),
+                let earlier = BackupName::all_of(&names);
+                self.compare_before(earlier.len(), NewBackup { bytes, earlier }, now);
+            }
+            (BackupTask::Compare(new, at), Ok(BucketDone::Object(object))) => {
+                let bytes = object.map(|(bytes, _)| bytes).unwrap_or_default();
+                match unknown_topics(&bytes) {
+                    _ if bytes == new.bytes && at + 1 == new.earlier.len() => {
+                        self.hidden_topic = None
+                    }
+                    None => self.compare_before(at, new, now),
+                    Some(topics) if topics.is_empty() => self.add(new, now),
+                    Some(topics) => self.tasks.push(BackupTask::FindNotes(new, topics)),
                 }
             }
-            (BackupTask::Compare(bytes, names), Ok(BucketDone::Object(newest))) => {
-                if newest.is_none_or(|(newest, _)| newest != bytes) {
-                    self.add(bytes, &names, now);
+            (BackupTask::FindNotes(new, mut topics), Ok(BucketDone::Names(notes))) => {
+                topics.retain(|topic| !notes.contains(&topic.to_string()));
+                self.tasks.push(BackupTask::FindFolders(new, topics));
+            }
+            (BackupTask::FindFolders(new, topics), Ok(BucketDone::Names(folders))) => {
+                self.hidden_topic =
+                    topics.into_iter().find(|it| folders.contains(&format!("{it}/")));
+                match self.obstacle() {
+                    Some(obstacle) => return Err(self.end_round(&obstacle)),
+                    None => self.add(new, now),
                 }
             }
             (_, Ok(_)) => {}
@@ -137,7 +178,30 @@ impl BackupWriter {
         Ok(self.next())
     }
 
-    fn add(&mut self, bytes: Vec<u8>, earlier: &[BackupName], written_at: Timestamp) {
+    /// The reason why backups wait for an operator, if they do.
+    pub fn obstacle(&self) -> Option<String> {
+        let folder = self.keys.topic(self.hidden_topic?);
+        Some(format!(
+            "the newest backup in the bucket has a tiered topic that this cluster lacks, and a new \
+             backup would hide its records. Stop this cluster and run `millstream restore`, or move \
+             the folder {folder} away to give them up"
+        ))
+    }
+
+    fn end_round(&mut self, cause: &str) -> String {
+        (self.tasks, self.sent) = Default::default();
+        format!("cannot back up the metadata and offsets: {cause}")
+    }
+
+    fn compare_before(&mut self, index: usize, new: NewBackup, now: Timestamp) {
+        match index.checked_sub(1) {
+            Some(at) => self.tasks.push(BackupTask::Compare(new, at)),
+            None => self.add(new, now),
+        }
+    }
+
+    fn add(&mut self, NewBackup { bytes, earlier }: NewBackup, written_at: Timestamp) {
+        self.hidden_topic = None;
         let key = |name: &BackupName| format!("{}{name}", self.keys.backups());
         let old: Vec<_> = earlier.iter().rev().skip(KEPT - 1).map(key).collect();
         let number = earlier.last().map_or(1, |newest| newest.number.saturating_add(1));

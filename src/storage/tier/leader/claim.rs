@@ -1,21 +1,35 @@
 //! Reads the manifest, compares it with the leader's log, and claims it.
 
-use super::{HURRIED_BACKOFF_MAX, Standing, TierFacts, TierLeader, TierStep};
-use crate::tier::{BucketError, Manifest, ObjectVersion, SegmentName};
+use super::{
+    BACKOFF_MIN, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict, TierFacts, TierLeader,
+    TierStep,
+};
+use crate::tier::repair::NO_WRITER;
+use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
 use crate::types::Offset;
 
 impl TierLeader {
     pub(super) fn manifest_read(
         &mut self,
         object: Option<(Vec<u8>, ObjectVersion)>,
+        facts: &TierFacts<'_>,
     ) -> Result<(), BucketError> {
+        self.survey = None;
         let Some((bytes, version)) = object else {
+            self.give_up_claim();
             self.standing = Standing::Absent;
             return Ok(());
         };
         let key = self.keys.manifest();
         let manifest = Manifest::decode(&bytes)
             .map_err(|what| BucketError::Failed(format!("the object {key} {what}")))?;
+        let is_put_back = self.manifest.as_ref().is_some_and(|it| manifest.number < it.number);
+        if is_put_back || manifest.writer == NO_WRITER {
+            self.give_up_claim();
+        }
+        if self.manifest.as_ref() != Some(&manifest) {
+            self.leftovers.forget();
+        }
         let is_own = (manifest.leader_epoch, manifest.writer) == (self.leader_epoch, self.writer);
         // An earlier run may have claimed it in this epoch, but not after this machine.
         let is_taken = manifest.leader_epoch > self.leader_epoch
@@ -26,16 +40,39 @@ impl TierLeader {
             (false, false) => Standing::Unclaimed,
         };
         if self.is_fenced() {
-            self.problems.push(format!(
-                "another leader has claimed the manifest, so this broker stops uploading. If that \
-                 lasts, a copy of this cluster uses the same remote.log.storage.url, or this \
-                 cluster was restored from a backup (leader epoch {} here, {} there)",
-                self.leader_epoch, manifest.leader_epoch
-            ));
+            let (from, end) = (self.divergence(&manifest, facts), manifest.end);
+            let behind =
+                from.filter(|_| !self.has_agreed).map(|from| TierConflict::Behind { from, end });
+            self.refuse(behind.unwrap_or(TierConflict::Taken { end }), facts);
         }
+        self.conflict.take_if(|_| is_own);
         self.has_claimed |= is_own;
+        self.has_agreed |= is_own;
         (self.manifest, self.version) = (Some(manifest), Some(version));
+        self.read_at = facts.now.instant;
         Ok(())
+    }
+
+    /// Makes the manifest count as another writer's, so that it is compared with the log again.
+    pub(super) fn give_up_claim(&mut self) {
+        if core::mem::take(&mut self.has_claimed) {
+            self.writer = self.prng.next_u64();
+        }
+        (self.standing, self.uploaded, self.survey) = (Standing::Unread, None, None);
+        self.leftovers.forget();
+        self.doomed.clear();
+    }
+
+    /// Leaves the folder alone, and reads the manifest again after an interval.
+    fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
+        self.problems.push(conflict.describe(&self.keys));
+        (self.conflict, self.has_looked) = (Some(conflict), true);
+        // The order to delete may come from an old disk. Turning tiering on takes it back.
+        self.must_close &= !facts.partition.settings.tiering.is_on();
+        self.due = facts.now.instant.after(facts.settings.interval);
+        if !self.is_fenced() {
+            self.standing = Standing::Unread;
+        }
     }
 
     /// Handles the listing of a folder without a manifest. The manifest is written before any
@@ -49,43 +86,110 @@ impl TierLeader {
             self.standing = Standing::Unread;
             return Err(BucketError::Failed(format!(
                 "the object {} is missing, although its folder has segments: put it back, or \
-                 delete the folder to give up their records",
-                self.keys.manifest()
+                 have it rebuilt with `millstream bucket continue {} --at 0`",
+                self.keys.manifest(),
+                self.keys.folder()
             )));
         }
         let is_on = facts.partition.settings.tiering.is_on();
         let (mut manifest, start) = (Manifest::default(), facts.partition.log.start_offset());
-        if is_on && start > Offset::ZERO {
-            self.problems.push(
-                "the bucket has no manifest, so the log begins with its local segments. If the \
-                 topic was tiered before, check remote.log.storage.url on this broker"
-                    .to_owned(),
-            );
+        if is_on && start > facts.partition.tier.untiered_start {
+            (self.manifest, self.version) = (None, None);
+            self.refuse(TierConflict::NoFolder { start }, facts);
+            return Ok(());
         }
+        (self.conflict, self.has_looked) = (None, true);
         manifest.restart(start, !is_on);
         (self.manifest, self.version, self.must_close) = (Some(manifest), None, false);
         self.standing = if is_on { Standing::Unclaimed } else { Standing::Unused };
         Ok(())
     }
 
+    /// The first uploaded offset that the log lacks or contradicts. Records that this leader appended
+    /// before its first claim cannot be the uploaded ones, even if their epoch is the same.
+    fn divergence(&self, manifest: &Manifest, facts: &TierFacts<'_>) -> Option<Offset> {
+        let (start, end) = (facts.partition.log.start_offset(), facts.partition.end().offset);
+        let end = if self.has_agreed { end } else { end.min(self.inherited_end.max(start)) };
+        manifest.divergence((start, end), &facts.partition.epochs).filter(|_| !manifest.is_closed)
+    }
+
     pub(super) fn claim(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
         let (partition, mut next) = (facts.partition, self.manifest.clone().expect("it is read"));
-        let (start, end) = (partition.log.start_offset(), partition.end().offset);
-        if self.must_close || next.is_closed {
-            next.restart(start, self.must_close || !partition.settings.tiering.is_on());
-        } else if let Some(offset) = next.divergence((start, end), &partition.epochs) {
+        let (start, mut notes) = (partition.log.start_offset(), Vec::new());
+        let closes = self.must_close || !partition.settings.tiering.is_on();
+        self.has_looked = true;
+        if next.writer == NO_WRITER && !next.is_closed {
+            // An operator's hole must not cover local records, which would be deleted as uploaded.
+            let uploaded_end = next.segments.last().map_or(next.start, |it| it.end_offset);
+            next.end = next.end.min(uploaded_end.max(start));
+        }
+        if let Some(from) = self.divergence(&next, facts) {
             // Records of a later epoch were acknowledged after the last claim, and must stay.
-            if facts.is_held && partition.epochs.latest() <= Some(next.leader_epoch) {
+            if facts.is_held && !closes && partition.epochs.latest() <= Some(next.leader_epoch) {
                 self.due = self.due.min(facts.now.instant.after(HURRIED_BACKOFF_MAX));
-                return Some(TierStep::BeginAfterUploaded);
+                return self.may_claim(facts).then_some(TierStep::BeginAfterUploaded);
             }
-            let (uploaded_end, count) = (next.end, next.cut(offset));
-            self.problems.push(format!(
-                "the leader's log lacks or contradicts the uploaded records from offset {offset} \
-                 to {uploaded_end}, which are no longer served; {count} segment(s) stay in {}",
-                self.keys.folder()
+            let end = next.end;
+            if !next.segments_after(from).is_empty() && (closes || !facts.permits.cut) {
+                self.refuse(TierConflict::Behind { from, end }, facts);
+                return None;
+            }
+            next.cut(from);
+            notes.push(format!(
+                "the leader's log lacks or contradicts the uploaded records from offset {from} to \
+                 {end}, which are no longer served: `millstream bucket set-aside` lists them"
             ));
         }
+        if closes || (next.is_closed && start <= next.end.max(partition.tier.untiered_start)) {
+            next.restart(start, closes);
+        } else if next.end < start {
+            let Some(survey) = &self.survey else { return self.list(PendingStep::ListUnnamed) };
+            if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
+                self.refuse(conflict, facts);
+                return None;
+            }
+        }
+        self.conflict = None;
+        self.may_claim(facts).then_some(())?;
+        self.problems.append(&mut notes);
         self.write(next)
     }
+
+    /// Whether the bucket may be changed now. If not, sets the time of the next attempt.
+    fn may_claim(&mut self, facts: &TierFacts<'_>) -> bool {
+        let now = facts.now.instant;
+        if now < self.quiet_until || facts.is_starting {
+            self.due = self.quiet_until.max(now.after(BACKOFF_MIN));
+            return false;
+        }
+        facts.may_write && (self.version.is_some() || facts.permits.new_folder)
+    }
+}
+
+/// Extends a manifest that ends before the local log, as an earlier version does.
+fn reach_local_log(
+    next: &mut Manifest,
+    unnamed: &[RemoteSegment],
+    facts: &TierFacts<'_>,
+    notes: &mut Vec<String>,
+) -> Result<(), TierConflict> {
+    let start = facts.partition.log.start_offset();
+    if next.is_closed {
+        let later = unnamed.iter().filter(|it| it.end_offset > next.end);
+        let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
+        next.restart(first, false);
+    }
+    let count = next.adopt(unnamed, Some(start));
+    if count > 0 {
+        notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
+    }
+    let from = core::mem::replace(&mut next.end, start);
+    if from < start {
+        facts.permits.hole.then_some(()).ok_or(TierConflict::Hole { from, end: start })?;
+        notes.push(format!(
+            "the offsets from {from} to {start} are neither uploaded nor in the leader's log, so \
+             consumers skip them"
+        ));
+    }
+    Ok(())
 }

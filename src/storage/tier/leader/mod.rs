@@ -5,15 +5,19 @@
 //! any failed write it is read again, because the write may have taken effect.
 
 mod claim;
+mod conflict;
+pub(super) mod leftovers;
 mod markers;
 mod upkeep;
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
+pub use self::conflict::TierConflict;
+use self::leftovers::Leftovers;
 use super::{
-    BucketDone, BucketError, BucketOp, BucketResult, Manifest, ObjectVersion, PartitionKeys,
-    Precondition, RemoteSegment, SegmentName, SegmentUpload, UploadedSegment,
+    BucketDone, BucketError, BucketOp, BucketResult, FolderSurvey, Manifest, ObjectVersion,
+    PartitionKeys, Precondition, RemoteSegment, SegmentName, SegmentUpload, UploadedSegment,
 };
 use crate::config::TieringSettings;
 use crate::log::{AbortedTransaction, RetentionLimits};
@@ -37,10 +41,24 @@ pub struct TierFacts<'a> {
     pub retention: RetentionLimits,
     /// Set while the leader takes no appends, so that its log can still be replaced.
     pub is_held: bool,
-    /// Unset while the broker has no session, and may have been deposed.
+    /// Unset while the broker has no session, and may have been deposed, and in a replaced cluster.
     pub may_write: bool,
     /// Unset while the shard has its maximum of uploads.
     pub may_upload: bool,
+    /// Set while the shard makes its first checks of the bucket.
+    pub is_starting: bool,
+    pub permits: TierPermits,
+}
+
+/// The changes that a leader may make without an operator.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TierPermits {
+    /// Set aside uploaded records that its log lacks or contradicts.
+    pub cut: bool,
+    /// Skip records that are neither in the bucket nor in its log.
+    pub hole: bool,
+    /// Write a partition's first manifest.
+    pub new_folder: bool,
 }
 
 #[derive(Debug)]
@@ -82,7 +100,8 @@ enum PendingStep {
     FindAborted(Box<SegmentUpload>),
     Upload,
     FindOutcomes(RemoteSegment),
-    FindOrphans,
+    ListUnnamed,
+    ReadUnnamed,
     Delete,
 }
 
@@ -95,6 +114,19 @@ pub struct TierLeader {
     prng: Prng,
     standing: Standing,
     has_claimed: bool,
+    /// Set from the first claim on, even if that claim is given up.
+    has_agreed: bool,
+    /// Set once the log was compared with the manifest, or an attempt has failed.
+    has_looked: bool,
+    /// Set once an upload has begun.
+    has_uploaded: bool,
+    /// The log end offset before this leader's first append.
+    inherited_end: Offset,
+    conflict: Option<TierConflict>,
+    /// No claim is made before this time, unless the machine is hurried.
+    quiet_until: Instant,
+    /// When the manifest was last read or written.
+    read_at: Instant,
     /// The manifest as it was last read or written.
     manifest: Option<Manifest>,
     /// `None` if the manifest is not in the bucket yet.
@@ -105,9 +137,8 @@ pub struct TierLeader {
     failures: (u32, Instant),
     /// An upload that is not in the manifest yet.
     uploaded: Option<Box<UploadedSegment>>,
-    /// Segments that the manifest did not name when they were listed. They may be deleted only after
-    /// a successful write: until then, a write that seemed to fail may still add them.
-    orphans: BTreeSet<SegmentName>,
+    survey: Option<FolderSurvey>,
+    leftovers: Leftovers,
     /// Segments that no manifest can name any more.
     doomed: BTreeSet<SegmentName>,
     /// When to look for orphans next.
@@ -128,6 +159,7 @@ impl TierLeader {
     pub fn new(
         keys: PartitionKeys,
         leader_epoch: LeaderEpoch,
+        log_end: Offset,
         mut prng: Prng,
         due: Instant,
     ) -> Self {
@@ -138,13 +170,21 @@ impl TierLeader {
             prng,
             standing: Standing::Unread,
             has_claimed: false,
+            has_agreed: false,
+            has_looked: false,
+            has_uploaded: false,
+            inherited_end: log_end,
+            conflict: None,
+            quiet_until: due,
+            read_at: due,
             manifest: None,
             version: None,
             pending: None,
             due,
             failures: (0, Instant::new(0)),
             uploaded: None,
-            orphans: BTreeSet::new(),
+            survey: None,
+            leftovers: Leftovers::default(),
             doomed: BTreeSet::new(),
             sweep_at: Instant::new(0),
             wanted_start: Offset::ZERO,
@@ -172,16 +212,29 @@ impl TierLeader {
 
     /// Whether the leader's log has been compared with the manifest, or never will be.
     pub fn has_compared(&self) -> bool {
-        self.has_claimed || matches!(self.standing, Standing::Fenced | Standing::Unused)
+        self.has_claimed || self.conflict.is_some() || self.standing == Standing::Unused
+    }
+
+    /// Whether the first attempt to compare the log with the manifest has ended.
+    pub fn has_looked(&self) -> bool {
+        self.has_looked
+    }
+
+    pub fn has_found_manifest(&self) -> bool {
+        self.version.is_some()
+    }
+
+    pub fn conflict(&self) -> Option<TierConflict> {
+        self.conflict
     }
 
     pub fn is_fenced(&self) -> bool {
         self.standing == Standing::Fenced
     }
 
-    /// Whether a request has failed at or after `instant`.
+    /// Whether a request has failed at or after `instant`, or a conflict lasts.
     pub fn has_failed_since(&self, instant: Instant) -> bool {
-        self.failures.0 > 0 && self.failures.1 >= instant
+        (self.failures.0 > 0 && self.failures.1 >= instant) || self.conflict.is_some()
     }
 
     pub fn extent(&self) -> TierExtent {
@@ -202,7 +255,12 @@ impl TierLeader {
     pub fn hurry(&mut self) {
         let (failures, last) = self.failures;
         let earliest = if failures > 0 { last.after(HURRIED_BACKOFF_MAX) } else { Instant::new(0) };
-        self.due = self.due.min(earliest);
+        (self.due, self.quiet_until) = (self.due.min(earliest), Instant::new(0));
+    }
+
+    /// Lets a new machine compare the log with the manifest at once. Its claim is not hurried.
+    pub fn look_now(&mut self) {
+        self.due = Instant::new(0);
     }
 
     /// Asks for the manifest's log start offset to rise.
@@ -227,16 +285,21 @@ impl TierLeader {
         self.deadline().filter(|due| *due <= now)?;
         let half = facts.settings.interval / 2;
         self.due = now.after(half + Duration::from_nanos(self.prng.below(half.as_nanos() as u64)));
+        if let Some(op) = self.survey.as_ref().and_then(|it| it.request(&self.keys)) {
+            return self.ask(PendingStep::ReadUnnamed, op);
+        }
         match self.standing {
             Standing::Unused if !facts.partition.settings.tiering.is_on() => None,
-            Standing::Unread | Standing::Unused => {
-                self.ask(PendingStep::Read, BucketOp::Get { key: self.keys.manifest() })
-            }
+            Standing::Unread | Standing::Unused | Standing::Fenced => self.read(),
             Standing::Absent => self.list(PendingStep::CheckFolder),
-            Standing::Unclaimed if facts.may_write => self.claim(facts),
+            Standing::Unclaimed => self.claim(facts),
             Standing::Claimed if facts.may_write => self.keep_up(facts),
-            Standing::Unclaimed | Standing::Claimed | Standing::Fenced => None,
+            Standing::Claimed => None,
         }
+    }
+
+    fn read(&mut self) -> Option<TierStep> {
+        self.ask(PendingStep::Read, BucketOp::Get { key: self.keys.manifest() })
     }
 
     fn ask(&mut self, step: PendingStep, op: BucketOp) -> Option<TierStep> {
@@ -249,6 +312,7 @@ impl TierLeader {
     }
 
     fn write(&mut self, mut next: Manifest) -> Option<TierStep> {
+        self.survey = None;
         (next.number, next.leader_epoch, next.writer) =
             (next.number + 1, self.leader_epoch, self.writer);
         let precondition =
@@ -265,7 +329,7 @@ impl TierLeader {
         };
         upload.aborted = aborted?;
         upload.aborted.retain(|_| !planted(Bug::UploadWithoutAborted));
-        self.pending = Some(PendingStep::Upload);
+        (self.pending, self.has_uploaded) = (Some(PendingStep::Upload), true);
         Some(BucketOp::Upload(upload))
     }
 
@@ -273,14 +337,21 @@ impl TierLeader {
     pub fn completed(&mut self, result: BucketResult, facts: &TierFacts<'_>) {
         let (step, now) = (self.pending.take().expect("a request was made"), facts.now.instant);
         // A store that only serves reads must not end the backoff.
-        let is_progress = !matches!(step, PendingStep::Read | PendingStep::CheckFolder);
+        let is_progress = !matches!(
+            step,
+            PendingStep::Read
+                | PendingStep::CheckFolder
+                | PendingStep::ListUnnamed
+                | PendingStep::ReadUnnamed
+        );
         let is_write = matches!(step, PendingStep::Write(_));
         let doing = match step {
             PendingStep::Read | PendingStep::CheckFolder => "read the manifest",
             PendingStep::Write(_) => "write the manifest",
             PendingStep::FindAborted(_) | PendingStep::Upload => "upload a segment",
             PendingStep::FindOutcomes(_) => "end the uploaded transactions",
-            PendingStep::FindOrphans | PendingStep::Delete => "delete objects",
+            PendingStep::ListUnnamed | PendingStep::ReadUnnamed => "look for unnamed segments",
+            PendingStep::Delete => "delete objects",
         };
         self.due = now;
         let result = match result {
@@ -293,6 +364,9 @@ impl TierLeader {
             self.failures.0 *= u32::from(!is_progress);
             return;
         };
+        self.has_looked = true;
+        // A claim needs its survey, but a sweep must not hold up uploads.
+        self.survey.take_if(|_| self.standing == Standing::Claimed);
         if is_write {
             self.standing = Standing::Unread;
         }
@@ -314,25 +388,45 @@ impl TierLeader {
         facts: &TierFacts<'_>,
     ) -> Result<(), BucketError> {
         match (step, done) {
-            (PendingStep::Read, BucketDone::Object(object)) => return self.manifest_read(object),
+            (PendingStep::Read, BucketDone::Object(object)) => {
+                return self.manifest_read(object, facts);
+            }
             (PendingStep::CheckFolder, BucketDone::Names(names)) => {
                 return self.folder_checked(&names, facts);
             }
             (PendingStep::FindOutcomes(last), done) => {
                 return self.outcomes_found(&last, done, facts);
             }
-            (PendingStep::Write(next), BucketDone::Written(version)) => self.written(next, version),
+            (PendingStep::Write(next), BucketDone::Written(version)) => {
+                self.written(next, version, facts.now.instant)
+            }
             (PendingStep::Upload, BucketDone::Uploaded(it)) => self.uploaded = Some(it),
-            (PendingStep::FindOrphans, BucketDone::Names(names)) => self.swept(&names, facts),
+            (PendingStep::ListUnnamed, BucketDone::Names(names)) => {
+                self.survey = self.manifest.as_ref().map(|it| FolderSurvey::new(&names, it));
+            }
+            (PendingStep::ReadUnnamed, done) => {
+                self.survey.as_mut().expect("it has asked").answered(done, facts.now.trusted);
+            }
             (PendingStep::Delete, BucketDone::Done) => {}
             (step, done) => unreachable!("{step:?} was answered by {done:?}"),
         }
         Ok(())
     }
 
-    fn written(&mut self, next: Manifest, version: ObjectVersion) {
+    fn written(&mut self, next: Manifest, version: ObjectVersion, now: Instant) {
         let mut before = self.manifest.as_ref().map(Manifest::names).unwrap_or_default();
-        before.append(&mut self.orphans);
+        if self.leftovers.has_due_garbage(now) {
+            before.append(&mut self.leftovers.garbage);
+        }
+        let count = core::mem::take(&mut self.leftovers.unique).len();
+        if count > 0 {
+            self.problems.push(format!(
+                "{count} segment(s) in {} have records that the manifest and the leader's log \
+                 lack: `millstream bucket set-aside` lists them",
+                self.keys.folder()
+            ));
+        }
+        (self.has_agreed, self.read_at) = (true, now);
         self.doomed.extend(before.difference(&next.names()));
         self.must_close &= !next.is_closed;
         (self.manifest, self.version) = (Some(next), Some(version));

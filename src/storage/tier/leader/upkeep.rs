@@ -1,11 +1,12 @@
 //! The work of a leader that has claimed the manifest.
 
+use super::leftovers::Leftovers;
 use super::{PendingStep, TierFacts, TierLeader, TierStep};
 use crate::config::TierMode;
 use crate::log::{FileKind, file_name};
 use crate::planted::{Bug, planted};
 use crate::tier::purge::DELETIONS_MAX;
-use crate::tier::{BucketOp, Manifest, SegmentName, SegmentUpload};
+use crate::tier::{BucketOp, Manifest, SegmentUpload};
 use crate::types::Offset;
 
 /// Task intervals between two searches for orphans when nothing has failed: an hour by default.
@@ -13,6 +14,12 @@ const INTERVALS_PER_SWEEP: u32 = 120;
 
 impl TierLeader {
     pub(super) fn keep_up(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        let (now, log) = (facts.now.instant, &facts.partition.log);
+        if self.manifest().is_some_and(|it| it.end < log.start_offset()) {
+            self.give_up_claim();
+            return self.read();
+        }
+        self.sort_leftovers(facts);
         if let Some(next) = self.changed_manifest(facts) {
             return self.write(next);
         }
@@ -25,14 +32,21 @@ impl TierLeader {
         if let Some(step) = self.find_lost_markers(facts) {
             return Some(step);
         }
-        if self.sweep_at <= facts.now.instant && !planted(Bug::LeaveOrphans) {
-            return self.list(PendingStep::FindOrphans);
+        let manifest = self.manifest.as_ref().expect("it is claimed");
+        // An operator may bring segments back, or put an earlier manifest back.
+        let intervals = if manifest.set_aside.is_empty() { INTERVALS_PER_SWEEP } else { 1 };
+        if self.read_at.after(intervals * facts.settings.interval) <= now {
+            return self.read();
+        }
+        let is_due = self.leftovers.take_decidable(manifest.end) || self.sweep_at <= now;
+        if is_due && !planted(Bug::LeaveOrphans) {
+            return self.list(PendingStep::ListUnnamed);
         }
         let is_uploading = facts.partition.settings.tiering == TierMode::Uploading;
         is_uploading.then(|| self.upload(facts)).flatten()
     }
 
-    /// The manifest to write, if it has to change or to confirm orphans.
+    /// The manifest to write, if it has to change or to confirm garbage.
     fn changed_manifest(&mut self, facts: &TierFacts<'_>) -> Option<Manifest> {
         let (log, current) = (&facts.partition.log, self.manifest.as_ref().expect("it is claimed"));
         let (mut next, is_on) = (current.clone(), facts.partition.settings.tiering.is_on());
@@ -44,23 +58,19 @@ impl TierLeader {
             self.uploaded.take_if(|it| !(it.from..it.end).contains(&current.end));
             self.uploaded.iter().for_each(|it| next.append(it, facts.now.trusted));
             next.raise_start(self.wanted_start.max(expired(&next, facts)));
-            if next.end < log.start_offset() {
-                self.problems.push(format!(
-                    "the offsets from {} to {} are neither uploaded nor in the leader's log, so \
-                     consumers skip them",
-                    next.end,
-                    log.start_offset()
-                ));
-                next.end = log.start_offset();
-            }
+            next.expire_set_aside(facts.retention.age_max, facts.now.trusted);
+            next.set_aside.extend_from_slice(&self.leftovers.unique);
         }
-        (next != *current || !self.orphans.is_empty()).then_some(next)
+        (next != *current || self.leftovers.has_due_garbage(facts.now.instant)).then_some(next)
     }
 
-    pub(super) fn swept(&mut self, names: &[String], facts: &TierFacts<'_>) {
-        let named = self.manifest.as_ref().expect("it is claimed").names();
-        let found = names.iter().filter_map(|name| SegmentName::of_object(name));
-        self.orphans = found.filter(|name| !named.contains(name)).collect();
+    fn sort_leftovers(&mut self, facts: &TierFacts<'_>) {
+        let Some(survey) = self.survey.take() else { return };
+        let manifest = self.manifest.as_ref().expect("it is claimed");
+        // Until this leader uploads, no segment can have records that it has appended.
+        let end = if self.has_uploaded { facts.partition.end().offset } else { self.inherited_end };
+        let due = facts.now.instant.after(facts.settings.interval);
+        self.leftovers = Leftovers::sort(&survey, manifest, end, due);
         self.sweep_at = facts.now.instant.after(INTERVALS_PER_SWEEP * facts.settings.interval);
     }
 

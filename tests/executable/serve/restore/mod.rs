@@ -1,10 +1,16 @@
 //! `millstream restore` from a directory as the bucket. `tests/chaos/cases/tiering.py` restores a
 //! cluster from S3.
 
+mod conflicts;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use millstream::protocol::ErrorCode;
+use millstream::record::{BatchBuilder, BatchOptions, NewRecord};
+use millstream::types::Timestamp;
+use millstream_testing::client::Client;
 use millstream_testing::command::{failure, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
@@ -49,6 +55,16 @@ fn uploaded(bytes: usize) -> Tiered {
     it.write(bytes);
     it.upload_all();
     it
+}
+
+#[track_caller]
+fn assert_refuses_writes(node: &Node) {
+    let (mut builder, mut batch) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+    let record = NewRecord { timestamp: Timestamp::new(1), key: None, value: None, headers: &[] };
+    builder.append(&record).unwrap();
+    builder.finish(&mut batch).unwrap();
+    let mut client = Client::connect(node.bootstrap().parse().unwrap());
+    assert_eq!(client.produce("t", Some(&batch)).code, ErrorCode::KafkaStorageError as i16);
 }
 
 #[test]
@@ -137,6 +153,7 @@ fn a_broker_that_returns_after_a_restore_harms_nothing() {
     it.node.stop();
     let mut lost = core::mem::replace(&mut it.node, restore.execute(&[]).1);
     lost.restart();
+    assert_refuses_writes(&lost);
     lost.run(&["topics", "create", "stray"]);
     lost.run(&["topics", "delete", "t", "--yes"]);
     for work in ["deleted topics", "metadata and offsets"] {
@@ -187,4 +204,16 @@ fn missing_objects_and_an_interruption_are_named() {
     let said = refused(&restore.folder, &["--data", directory.to_str().unwrap()]);
     assert!(said.contains("is incomplete: empty it"), "{said}");
     assert!(failure(restore.command(&["--execute"])).contains("is not empty"));
+}
+
+#[test]
+fn a_group_whose_results_may_be_lost_is_named() {
+    let it = uploaded(1024);
+    it.node.run(&["topics", "create", "output", "--set", "remote.storage.enable=true"]);
+    it.node.run(&["consume", "t", "--group", "copier", "--from", "beginning", "-n", "1"]);
+    let restore = Restore::of(&it);
+    eventually(
+        || restore.report(&[])["warnings"].to_string(),
+        |it| it.contains("group copier may skip"),
+    );
 }

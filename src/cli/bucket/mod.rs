@@ -1,0 +1,53 @@
+//! `millstream bucket`.
+
+mod continuation;
+mod set_aside;
+
+use clap::{Args, Subcommand};
+
+use super::CliError;
+use crate::tier::{Manifest, ObjectStore, ObjectVersion, PartitionKeys};
+
+/// Find and repair disagreements between brokers and the bucket of tiered storage
+///
+/// These commands work on the bucket itself, while the brokers run or not. They delete no object.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream bucket set-aside --config server.properties")]
+pub struct BucketArgs {
+    #[command(subcommand)]
+    command: BucketCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BucketCommand {
+    SetAside(set_aside::SetAsideArgs),
+    Continue(continuation::ContinueArgs),
+}
+
+/// # Errors
+///
+/// The bucket cannot be read or written, or an object is damaged.
+pub fn run(args: &BucketArgs) -> Result<(), CliError> {
+    match &args.command {
+        BucketCommand::SetAside(args) => set_aside::run(args),
+        BucketCommand::Continue(args) => continuation::run(args),
+    }
+}
+
+fn folder(text: &str) -> Result<PartitionKeys, &'static str> {
+    PartitionKeys::parse(text)
+        .ok_or("expected CLUSTER_ID/TOPIC_ID/PARTITION, as in the broker's log")
+}
+
+fn read_manifest(
+    store: &dyn ObjectStore,
+    keys: &PartitionKeys,
+) -> Result<Option<(Manifest, ObjectVersion)>, String> {
+    let key = keys.manifest();
+    let object = store.get(&key).map_err(|error| format!("cannot read {key}: {error}"))?;
+    let Some((bytes, version)) = object else { return Ok(None) };
+    let manifest = Manifest::decode(&bytes).map_err(|what| format!("the object {key} {what}"))?;
+    Ok(Some((manifest, version)))
+}

@@ -1,0 +1,52 @@
+//! The disagreements between a leader and the bucket that only an operator may resolve.
+
+use crate::tier::PartitionKeys;
+use crate::types::Offset;
+
+/// While it lasts, the leader changes nothing in the partition's folder and deletes no local segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TierConflict {
+    /// The log lacks or contradicts these uploaded records. Appends would reuse their offsets.
+    Behind { from: Offset, end: Offset },
+    /// These records have left the disk, and the bucket lacks them.
+    Hole { from: Offset, end: Offset },
+    /// The records before `start` have left the disk, and the folder is empty.
+    NoFolder { start: Offset },
+    /// Another leader has claimed the manifest, which ends at `end`.
+    Taken { end: Offset },
+}
+
+impl TierConflict {
+    /// The problem and its remedies, for the operator.
+    pub fn describe(self, keys: &PartitionKeys) -> String {
+        let command =
+            |at: Offset| format!("`millstream bucket continue {} --at {at}`", keys.folder());
+        match self {
+            Self::Behind { from, end } => format!(
+                "the leader's log lacks or contradicts the offsets from {from} to {end} in the \
+                 bucket, so the partition takes no writes. The disk is from a backup, or a copy of \
+                 this cluster uses the same remote.log.storage.url. To keep the bucket's records, \
+                 see \"When a broker and its bucket disagree\" in the manual. To give them up, run {}",
+                command(from)
+            ),
+            Self::Hole { from, end } => format!(
+                "the offsets from {from} to {end} are neither in the bucket nor in the leader's \
+                 log, so uploads stop. If a broker had another remote.log.storage.url, copy the \
+                 folder's .log and .meta objects from there. To let consumers skip them, run {}",
+                command(end)
+            ),
+            Self::NoFolder { start } => format!(
+                "the bucket has no manifest, although the local log begins at {start}, so uploads \
+                 stop: check remote.log.storage.url on this broker. To go on without earlier \
+                 records, run {}",
+                command(start)
+            ),
+            Self::Taken { end } => format!(
+                "another leader has claimed the manifest, so this broker stops uploading. If that \
+                 lasts, a copy of this cluster uses the same remote.log.storage.url, or this \
+                 cluster was restored from a backup. Once the other cluster is gone, run {}",
+                command(end)
+            ),
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! A broker and a bucket that disagree, because one of them is from a backup or is the wrong one.
+//! Each test follows the remedy that the broker or the manual gives.
+
+use std::fs;
+use std::path::PathBuf;
+
+use millstream_testing::command::millstream;
+use millstream_testing::folder::{Folder, content};
+use millstream_testing::waiting::eventually;
+use serde_json::Value;
+
+use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
+
+fn root(it: &Tiered) -> PathBuf {
+    it.bucket.path().join("root")
+}
+
+fn upload_one(it: &mut Tiered) {
+    it.write(1024);
+    it.upload_all();
+}
+
+fn on_bucket(it: &Tiered, arguments: &[&str]) -> Vec<u8> {
+    let output = millstream(&["bucket"]).args(arguments).args(options(&root(it))).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+fn set_aside(it: &Tiered, more: &[&str]) -> Value {
+    serde_json::from_slice(&on_bucket(it, &[&["set-aside", "--json"], more].concat())).unwrap()
+}
+
+fn run_logged_command(it: &Tiered) {
+    const COMMAND: &str = "`millstream bucket continue ";
+    let log = eventually(|| it.node.last_words(), |log| log.contains(COMMAND));
+    let words = log.rsplit(COMMAND).next().unwrap().split('`').next().unwrap().split(' ');
+    on_bucket(it, &Vec::from_iter(["continue", "--execute"].into_iter().chain(words)));
+}
+
+fn restart_on(it: &mut Tiered, prefix: &str) {
+    let bucket = it.bucket.path().join(prefix);
+    fs::create_dir_all(&bucket).unwrap();
+    it.node.stop();
+    it.node.restart_with(&options(&bucket).iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+/// A stopped broker with three uploaded records, and a manifest that has only the first.
+fn with_earlier_manifest() -> Tiered {
+    let mut it = uploaded(1024);
+    let manifest = it.objects("manifest").remove(0);
+    let earlier = fs::read(&manifest).unwrap();
+    (0..2).for_each(|_| upload_one(&mut it));
+    eventually(|| Restore::of(&it).report(&[]), |plan| plan["partitions"][0]["topic"] == "t");
+    it.node.stop();
+    fs::write(manifest, earlier).unwrap();
+    it
+}
+
+#[test]
+fn an_earlier_or_missing_manifest_gets_its_segments_back() {
+    let mut it = with_earlier_manifest();
+    let manifest = it.objects("manifest").remove(0);
+    let earlier = fs::read(&manifest).unwrap();
+    it.node.restart();
+    it.assert_reads_from(0, &[]);
+    fs::write(&manifest, earlier).unwrap();
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+    it.node.stop();
+    fs::remove_file(manifest).unwrap();
+    it.node.restart();
+    run_logged_command(&it);
+    it.assert_reads_from(0, &["--from", "@1000"]);
+}
+
+#[test]
+fn a_restore_adopts_the_segments_after_an_earlier_manifest() {
+    let mut it = with_earlier_manifest();
+    it.node = Restore::of(&it).execute(&[]).1;
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn only_an_operator_accepts_a_hole_and_its_segments_come_back() {
+    let mut it = with_earlier_manifest();
+    let meta = it.objects(".meta").remove(1);
+    let intact = fs::read(&meta).unwrap();
+    fs::remove_file(&meta).unwrap();
+    it.node.restart();
+    it.wait_for_failed_fetch(1, "the offsets from 1 to 3 are neither in the bucket nor");
+    run_logged_command(&it);
+    it.wait_for_log("1 segment(s) in");
+    upload_one(&mut it);
+    assert_eq!(set_aside(&it, &[])[0]["state"], "in a hole");
+    it.node.stop();
+    fs::write(meta, intact).unwrap();
+    assert_eq!(set_aside(&it, &["--bring-back"])[1]["state"], "brought back");
+    it.node.restart();
+    it.assert_reads_from(0, &[]);
+}
+
+/// Uploads one more record, and starts a broker from `disk`, which must leave the manifest alone.
+fn go_back_to(it: &mut Tiered, disk: Folder) {
+    upload_one(it);
+    it.node.stop();
+    let manifest = it.objects("manifest").remove(0);
+    let newer = fs::read(&manifest).unwrap();
+    it.node = start_in(disk, &root(it));
+    assert_refuses_writes(&it.node);
+    it.wait_for_log("the offsets from 1 to 2 in the bucket, so the partition takes no writes");
+    assert_refuses_writes(&it.node);
+    assert_eq!(fs::read(manifest).unwrap(), newer);
+}
+
+#[test]
+fn an_old_disk_deletes_nothing_by_its_settings_and_can_continue_after_the_bucket() {
+    let mut it = uploaded(1024);
+    it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
+    eventually(|| it.objects(".log"), Vec::is_empty);
+    let disk = it.copy_disk();
+    it.set(&["remote.storage.enable=true"]);
+    go_back_to(&mut it, disk);
+    it.set(&["remote.storage.enable=true"]);
+    it.node.stop();
+    fs::write(it.node.data().join("t-0/set-aside"), "").unwrap();
+    it.node.restart();
+    upload_one(&mut it);
+    it.assert_reads_from(1, &[]);
+}
+
+#[test]
+fn an_old_disk_wins_on_an_operators_word_and_the_newer_records_can_be_downloaded() {
+    let mut it = uploaded(1024);
+    let disk = it.copy_disk();
+    go_back_to(&mut it, disk);
+    let newer = fs::read(it.objects(".log").pop().unwrap()).unwrap();
+    run_logged_command(&it);
+    it.written.truncate(1024);
+    it.write(2048);
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
+    let copies = Folder::temporary();
+    let listed = set_aside(&it, &["--bring-back", "--download", copies.path().to_str().unwrap()]);
+    assert_eq!(listed[0]["state"], "offsets reused");
+    assert!(content(copies.path()).iter().any(|(_, bytes)| *bytes == newer));
+}
+
+#[test]
+fn a_mistyped_prefix_gets_no_segment() {
+    let mut it = uploaded(1024);
+    restart_on(&mut it, "toor");
+    it.write(1024);
+    it.wait_for_failed_fetch(0, "uploads stop: check remote.log.storage.url");
+    assert_eq!(it.objects("manifest").len(), 1);
+    restart_on(&mut it, "root");
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_topic_that_has_deleted_records_can_become_tiered() {
+    let it = uploaded(1024);
+    it.node.run(&["topics", "create", "u", "--partitions", "1"]);
+    it.node.produce(&["u"], b"deleted\nkept\n");
+    it.node.run(&["topics", "trim", "u", "--before", "1", "--execute"]);
+    it.node.run(&["configs", "set", "--topic", "u", "remote.storage.enable=true"]);
+    eventually(|| it.objects("manifest").len(), |count| *count == 2);
+}
+
+#[test]
+fn a_cluster_that_lacks_a_tiered_topic_does_not_bury_its_backups() {
+    let mut it = uploaded(1024);
+    let (disk, restore, known) = (it.copy_disk(), Restore::of(&it), it.objects("manifest"));
+    it.node.run(&[
+        "topics",
+        "create",
+        "a",
+        "--partitions",
+        "1",
+        "--set",
+        "remote.storage.enable=true",
+    ]);
+    let first_topic = || restore.report(&[])["partitions"][0]["topic"].clone();
+    eventually(first_topic, |topic| *topic == "a");
+    let mut manifests = eventually(|| it.objects("manifest"), |all| all.len() == 2);
+    it.node.stop();
+    it.node = start_in(disk, &root(&it));
+    it.wait_for_log("a new backup would hide its records");
+    assert_eq!(first_topic(), "a");
+    manifests.retain(|it| !known.contains(it));
+    fs::rename(manifests[0].ancestors().nth(2).unwrap(), it.bucket.path().join("away")).unwrap();
+    eventually(first_topic, |topic| *topic == "t");
+}
