@@ -180,6 +180,14 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn topic_deleted(&mut self, topic: Uuid) {
+        if self.tiering.trust.is_behind_in(topic) {
+            let folder = self.keys().topic(topic);
+            return self.effects.log(Event::BucketProblem(format!(
+                "a deleted topic's folder {folder} has records that this broker never had, so it \
+                 is not emptied now. If this broker is a copy, give it its own \
+                 remote.log.storage.url before its next start"
+            )));
+        }
         let now = self.now.instant;
         self.purge().topic_deleted(topic, now);
     }

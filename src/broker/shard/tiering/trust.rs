@@ -11,7 +11,7 @@ use crate::config::{TierMode, asks_for_tiering};
 use crate::store::AppendBarrier;
 use crate::tier::{BackupWriter, BucketResult, FenceWatch, TierConflict};
 use crate::trace::Event;
-use crate::types::{Instant, Offset, TopicPartition};
+use crate::types::{Instant, Offset, TopicPartition, Uuid};
 
 /// Producers wait for a first answer at most this many times `remote.fetch.max.wait.ms`.
 const FETCH_WAITS: u32 = 10;
@@ -52,6 +52,11 @@ impl BucketTrust {
     /// Whether a log is older than the bucket. The metadata and the offsets may then be older too.
     pub(super) fn is_behind(&self) -> bool {
         self.conflicts.values().any(|it| matches!(it, TierConflict::Behind { .. }))
+    }
+
+    pub(super) fn is_behind_in(&self, topic: Uuid) -> bool {
+        let mut all = self.conflicts.iter();
+        all.any(|(id, it)| id.topic == topic && matches!(it, TierConflict::Behind { .. }))
     }
 }
 

@@ -34,7 +34,8 @@ impl Leftovers {
         for (name, end, segment) in complete.chain(incomplete) {
             let is_in_log =
                 end <= log_end && manifest.covers(name.base_offset, end.min(manifest.end));
-            if manifest.covers(name.base_offset, end) || (manifest.is_closed && is_in_log) {
+            let is_covered = end <= manifest.end && manifest.covers(name.base_offset, end);
+            if is_covered || (manifest.is_closed && is_in_log) {
                 sorted.garbage.insert(name);
             } else if is_in_log {
                 sorted.undecided_end = sorted.undecided_end.max(Some(end));

@@ -146,6 +146,16 @@ fn an_old_disk_wins_on_an_operators_word_and_the_newer_records_can_be_downloaded
 }
 
 #[test]
+fn deleting_a_topic_on_an_old_disk_leaves_its_objects() {
+    let mut it = uploaded(1024);
+    let disk = it.copy_disk();
+    go_back_to(&mut it, disk);
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    it.wait_for_log("is not emptied now");
+    assert_eq!(it.objects(".log").len(), 2);
+}
+
+#[test]
 fn a_mistyped_prefix_gets_no_segment() {
     let mut it = uploaded(1024);
     restart_on(&mut it, "toor");
