@@ -62,7 +62,7 @@ pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Ha
     let alterations = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| SettingChange {
             name: config.name.to_owned(),
-            operation: operation(config.config_operation),
+            operation: Operation::from_code(config.config_operation),
             value: config.value.map(str::to_owned),
         });
         Alteration {
@@ -76,16 +76,6 @@ pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Ha
 }
 
 /// Decodes Kafka's `AlterConfigOp.OpType`.
-fn operation(number: i8) -> Option<Operation> {
-    match number {
-        0 => Some(Operation::Set),
-        1 => Some(Operation::Delete),
-        2 => Some(Operation::Append),
-        3 => Some(Operation::Subtract),
-        _ => None,
-    }
-}
-
 fn begin(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,

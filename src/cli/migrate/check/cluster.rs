@@ -65,7 +65,14 @@ fn judge_settings(
         }
         let layers = described::layers(cluster, (*id, address))?;
         match fleet.target {
-            Product::Millstream => found.judge_node(&layers),
+            Product::Millstream => {
+                found.judge_node(&layers);
+                for (name, value) in
+                    layers.fixed.iter().chain(&layers.for_all).chain(&layers.for_this)
+                {
+                    super::certificates::warn(&mut found.warnings, name, value);
+                }
+            }
             Product::Kafka => found.obstacles.extend(layers.obstacles_for_kafka()),
         }
     }

@@ -48,17 +48,12 @@ struct CheckReport {
 }
 
 pub(super) fn run(args: &MigrationCheckArgs) -> Result<(), CliError> {
-    let CheckReport { target, subject, obstacles, mut warnings } = match args.node.is_given() {
+    let CheckReport { target, subject, obstacles, warnings } = match args.node.is_given() {
         true => node::check(&args.node, args.to)?,
         false => {
             cluster::check(&mut args.bootstrap.cluster()?, args.to.unwrap_or(Product::Millstream))?
         }
     };
-    if args.node.is_given() && target == Product::Millstream {
-        for setting in args.node.settings()?.file.iter().flat_map(|file| file.counting()) {
-            certificates::warn(&mut warnings, &setting.name, &setting.value);
-        }
-    }
     if args.json {
         print_json(&Json::object([
             ("to", target.json()),

@@ -19,7 +19,13 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
     let is_ours = node.as_ref().is_ok_and(|node| node.occupant == Occupant::Millstream);
     let target = target.unwrap_or(if is_ours { Product::Kafka } else { Product::Millstream });
     let judge = |directories, cluster| match target {
-        Product::Millstream => objections(args, &settings, directories, cluster),
+        Product::Millstream => {
+            let mut found = objections(args, &settings, directories, cluster);
+            for (name, value) in &settings.fixed() {
+                super::certificates::warn(&mut found.warnings, name, value);
+            }
+            found
+        }
         Product::Kafka => Objections::default(),
     };
     if let Some(running) = node.as_ref().err().filter(|it| it.kind == ObstacleKind::InUse) {
