@@ -28,7 +28,7 @@ pub fn objects(data: &[u8]) -> bool {
     if SegmentMeta::decode(&object, &SEGMENT).is_ok() {
         let end = ReadEnd { offset: SEGMENT.end_offset, place: None };
         let limits = ReadLimits { offset: Offset::new(500), end, bytes_max: 99, first_whole: true };
-        let target = TimestampTarget::AtOrAfter(Timestamp::new(500));
+        let target = TimestampTarget::since(Timestamp::new(500));
         read(&object, LogQuery::Read(Read::with_aborted(limits)));
         read(&object, LogQuery::Search(TimestampSearch::new(target)));
         return true;

@@ -75,7 +75,6 @@ pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Ha
     begin(ctx, frame, true, alterations.collect(), request.validate_only)
 }
 
-/// Decodes Kafka's `AlterConfigOp.OpType`.
 fn begin(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
