@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Store;
+use crate::config::TierMode;
 use crate::partition::Partition;
 use crate::types::TopicPartition;
 
@@ -27,7 +28,10 @@ impl Barriers {
     #[cold]
     pub(super) fn of(&self, partition: &Partition) -> Option<AppendBarrier> {
         let barrier = self.of_all.or_else(|| self.by_partition.get(&partition.id).copied());
-        barrier.filter(|_| !partition.settings.is_internal)
+        // A slow bucket must not stop the topics that do not use it.
+        let is_exempt =
+            barrier == Some(AppendBarrier::Checking) && partition.settings.tiering == TierMode::Off;
+        barrier.filter(|_| !partition.settings.is_internal && !is_exempt)
     }
 }
 

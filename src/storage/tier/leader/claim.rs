@@ -43,11 +43,14 @@ impl TierLeader {
             let (from, end) = (self.divergence(&manifest, facts), manifest.end);
             let behind =
                 from.filter(|_| !self.has_agreed).map(|from| TierConflict::Behind { from, end });
+            // A copy writes other records in the same epoch, so its uploads must not pass for ours.
+            let end = self.agreed_end.unwrap_or(end).min(end);
             self.refuse(behind.unwrap_or(TierConflict::Taken { end }), facts);
         }
         self.conflict.take_if(|_| is_own);
         self.has_claimed |= is_own;
         self.has_agreed |= is_own;
+        self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
         self.read_at = facts.now.instant;
         Ok(())
@@ -185,7 +188,9 @@ fn reach_local_log(
     }
     let from = core::mem::replace(&mut next.end, start);
     if from < start {
-        facts.permits.hole.then_some(()).ok_or(TierConflict::Hole { from, end: start })?;
+        // Before tiering was turned on, each replica applied retention by itself.
+        let may_skip = facts.permits.hole || start <= facts.partition.tier.untiered_start;
+        may_skip.then_some(()).ok_or(TierConflict::Hole { from, end: start })?;
         notes.push(format!(
             "the offsets from {from} to {start} are neither uploaded nor in the leader's log, so \
              consumers skip them"

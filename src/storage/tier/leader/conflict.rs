@@ -12,7 +12,7 @@ pub enum TierConflict {
     Hole { from: Offset, end: Offset },
     /// The records before `start` have left the disk, and the folder is empty.
     NoFolder { start: Offset },
-    /// Another leader has claimed the manifest, which ends at `end`.
+    /// Another leader has claimed the manifest. Its records from `end` on may differ from the log.
     Taken { end: Offset },
 }
 

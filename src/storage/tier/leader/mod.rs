@@ -122,6 +122,8 @@ pub struct TierLeader {
     has_uploaded: bool,
     /// The log end offset before this leader's first append.
     inherited_end: Offset,
+    /// The end of the last manifest that was this machine's own.
+    agreed_end: Option<Offset>,
     conflict: Option<TierConflict>,
     /// No claim is made before this time, unless the machine is hurried.
     quiet_until: Instant,
@@ -174,6 +176,7 @@ impl TierLeader {
             has_looked: false,
             has_uploaded: false,
             inherited_end: log_end,
+            agreed_end: None,
             conflict: None,
             quiet_until: due,
             read_at: due,
@@ -426,7 +429,7 @@ impl TierLeader {
                 self.keys.folder()
             ));
         }
-        (self.has_agreed, self.read_at) = (true, now);
+        (self.has_agreed, self.agreed_end, self.read_at) = (true, Some(next.end), now);
         self.doomed.extend(before.difference(&next.names()));
         self.must_close &= !next.is_closed;
         (self.manifest, self.version) = (Some(next), Some(version));

@@ -156,6 +156,26 @@ fn deleting_a_topic_on_an_old_disk_leaves_its_objects() {
 }
 
 #[test]
+fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
+    let mut it = uploaded(2048);
+    let disk = it.copy_disk();
+    // A deletion is answered only after the claim.
+    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
+    let copy = start_in(disk, &root(&it));
+    let original = core::mem::replace(&mut it.node, copy);
+    it.node.produce(&["t"], b"of the copy\n");
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    eventually(|| it.offset("local_start_offset"), |start| *start == Some(3));
+    it.node.stop();
+    it.node = original;
+    it.write(1024);
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    run_logged_command(&it);
+    it.upload_all();
+    it.assert_reads_from(1, &[]);
+}
+
+#[test]
 fn a_mistyped_prefix_gets_no_segment() {
     let mut it = uploaded(1024);
     restart_on(&mut it, "toor");
