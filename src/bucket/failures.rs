@@ -31,6 +31,8 @@ pub(crate) fn folder_of(key: &str) -> &str {
 }
 
 impl RequestKind {
+    pub(crate) const PROBE: Self = Self("probe", String::new());
+
     pub(crate) fn of(op: &BucketOp) -> Self {
         match op {
             BucketOp::Get { key } => Self("get", key.clone()),
@@ -44,7 +46,7 @@ impl RequestKind {
         }
     }
 
-    pub(crate) fn write(key: &str) -> Self {
+    fn write(key: &str) -> Self {
         Self("put", folder_of(key).to_owned())
     }
 }

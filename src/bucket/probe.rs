@@ -35,7 +35,7 @@ impl TagForm {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum ProbeError {
     Unfit(&'static str),
     /// A request has failed, so the store could not be judged.

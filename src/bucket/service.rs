@@ -5,7 +5,8 @@ use core::ops::Range;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use crate::admission::Admission;
 use crate::cache::{CacheFiles, ChunkCache};
@@ -55,6 +56,8 @@ struct SharedState {
     upload_pacer: Pacer,
     send_rate: SendRate,
     failures: Mutex<Failures>,
+    /// The pause after a failed probe.
+    interval: Duration,
     /// `None` for a directory, whose conditional writes are this crate's own.
     admission: Option<Admission>,
 }
@@ -90,6 +93,7 @@ impl Bucket {
                     upload_pacer: Pacer::new(),
                     send_rate,
                     failures: Mutex::new(Failures::new(settings.interval)),
+                    interval: settings.interval,
                     admission: is_cloud.then(Admission::default),
                 }),
             })
@@ -130,20 +134,33 @@ impl Bucket {
         let Some(admission) = &self.shared.admission else { return Some(Ok(())) };
         let shared = Arc::clone(&self.shared);
         let probe = move || {
-            let Err(error) = shared.store.probe(&folder) else { return Ok(()) };
-            let verdict = match error {
+            let Err(error) = shared.probe(&folder) else { return Ok(()) };
+            let (weak, interval) = (Arc::downgrade(&shared), shared.interval);
+            // Without a tiered topic, no other request confirms or ends this failure.
+            let repeat = move || {
+                thread::sleep(interval);
+                while weak.upgrade().is_some_and(|it| it.probe(&folder).is_err()) {
+                    thread::sleep(interval);
+                }
+            };
+            let _ = thread::Builder::new().name("bucket-probe".to_owned()).spawn(repeat);
+            match error {
                 ProbeError::Unfit(problem) => Err(problem.to_owned()),
                 ProbeError::Failed(_) => Ok(()),
-            };
-            let kind = RequestKind::write(&folder);
-            shared.failures().note(kind, Some(&error.into()), Instant::now());
-            verdict
+            }
         };
         admission.verdict(&self.changes, probe, Box::new(wake))
     }
 }
 
 impl SharedState {
+    fn probe(&self, folder: &str) -> Result<(), ProbeError> {
+        let result = self.store.probe(folder).map(drop);
+        let error = result.clone().err().map(BucketError::from);
+        self.failures().note(RequestKind::PROBE, error.as_ref(), Instant::now());
+        result
+    }
+
     fn failures(&self) -> MutexGuard<'_, Failures> {
         self.failures.lock().expect("no thread panics with it")
     }

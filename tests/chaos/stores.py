@@ -64,7 +64,7 @@ class ObjectStore:
         return {
             "remote.log.storage.system.enable": "true", "remote.log.storage.url": f"s3://{BUCKET}/a/prefix",
             "remote.log.storage.endpoint": self.endpoint, "remote.log.storage.access.key.id": KEY,
-            "remote.log.storage.secret.access.key": SECRET,
+            "remote.log.storage.secret.access.key": SECRET, "remote.log.storage.proxy": "none",
         }
 
 

@@ -69,18 +69,11 @@ pub struct RemoteReader {
     loading: BTreeMap<String, Vec<(u64, Box<RemoteRead>)>>,
     requests: BTreeMap<u64, ReaderRequest>,
     last_number: u64,
-    reads: usize,
     pub outputs: VecDeque<ReaderOutput>,
 }
 
 impl RemoteReader {
-    /// The number of reads that have not ended.
-    pub fn reads(&self) -> usize {
-        self.reads
-    }
-
     pub fn start(&mut self, id: u64, read: Box<RemoteRead>) {
-        self.reads += 1;
         self.run(id, read);
     }
 
@@ -91,7 +84,6 @@ impl RemoteReader {
     }
 
     fn end(&mut self, id: u64, result: Result<ReadDone, String>) {
-        self.reads -= 1;
         self.outputs.push_back(ReaderOutput::Done(id, result));
     }
 
