@@ -75,6 +75,9 @@ impl AuditEvent {
 pub struct AuditRoom {
     /// For each kind, the bytes in use and each principal's part of them.
     kinds: [(usize, BTreeMap<Principal, usize>); AuditEvent::KINDS],
+    /// The bytes of each principal's changes through each API. They count once more, so that a
+    /// flood through one API leaves room for the principal's other changes.
+    by_api: BTreeMap<(Principal, &'static str), usize>,
 }
 
 impl AuditRoom {
@@ -84,10 +87,16 @@ impl AuditRoom {
         let bytes = size_of::<(Requester, AuditEvent, u64)>() + texts;
         let (used, by_principal) = &mut self.kinds[event.kind()];
         let own = by_principal.get(&who.principal).unwrap_or(&0) + bytes;
-        let fits = *used + bytes + own <= ROOM_BYTES;
+        let source = match event {
+            AuditEvent::Change { api, .. } => Some((who.principal.clone(), *api)),
+            _ => None,
+        };
+        let of_api = source.as_ref().map_or(0, |it| self.by_api.get(it).unwrap_or(&0) + bytes);
+        let fits = *used + bytes + own + of_api <= ROOM_BYTES;
         if fits {
             *used += bytes;
             by_principal.insert(who.principal.clone(), own);
+            self.by_api.extend(source.map(|it| (it, of_api)));
         }
         fits
     }
@@ -165,11 +174,14 @@ mod tests {
         };
         let mut buffer = AuditBuffer::default();
         (0..20_000).for_each(|index| buffer.record(Instant::new(0), &app, change(index)));
+        let other = AuditEvent::Change { api: "DeleteTopics", description: "x".repeat(1000) };
+        buffer.record(Instant::new(0), &app, other.clone());
         buffer.record(Instant::new(0), &admin, change(0));
         let batch = buffer.take();
+        assert!(batch.events.contains(&(app, other, 1)));
         assert_eq!(batch.events.last(), Some(&(admin, change(0), 1)));
         assert!((2 * EVENTS_MAX..ROOM_BYTES / 2000).contains(&batch.events.len()));
-        assert_eq!(batch.events.len() as u64 + batch.dropped, 20_001);
+        assert_eq!(batch.events.len() as u64 + batch.dropped, 20_002);
     }
 
     #[test]

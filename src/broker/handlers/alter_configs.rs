@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
+use super::audit_trail::{ChangeAuthor, setting_name, setting_value, short_name};
 use super::dead_letter_access;
 use super::refusals::Reason;
 use super::screening::{Screening, settings_denial, submit};
 use crate::acl::AclOperation;
 use crate::config::Operation;
 use crate::controller::{Alteration, Answer, Command, SettingChange};
-use crate::metadata::resource_type;
+use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::messages::incremental_alter_configs::{
     self, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -21,6 +21,10 @@ use crate::protocol::messages::incremental_alter_configs::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::alter_settings_error_code;
+
+/// Limit on the audited removals of settings that a resource does not have. A few are recorded,
+/// since another client may be adding such a setting.
+const NEEDLESS_REMOVALS_MAX: usize = 16;
 
 /// An AlterConfigs or IncrementalAlterConfigs request that waits for the controller's result.
 #[derive(Debug)]
@@ -30,7 +34,10 @@ struct AlterConfigs {
     /// Resource types and names, in request order.
     resources: Vec<(i8, String)>,
     screening: Screening,
-    audit: AuditTrail,
+    author: ChangeAuthor,
+    /// The submitted alterations, if they are audited. Only accepted ones are described, so that
+    /// refused ones cannot hide them.
+    audited: Vec<Alteration>,
 }
 
 /// Handles AlterConfigs.
@@ -90,9 +97,13 @@ fn begin(
             .or_else(|| dead_letter_access::denial(ctx, frame.requester, it))?;
         Some(malformation(it).unwrap_or(denial))
     });
-    let audit = AuditTrail::of_parts(ctx, frame, validate_only, alterations.iter().map(describe));
+    let audited = match ctx.has_audit_file() && !validate_only {
+        true => alterations.iter().map(|it| without_padding(ctx.image, it)).collect(),
+        false => Vec::new(),
+    };
+    let (version, author) = (frame.version, ChangeAuthor::of(ctx, frame));
     let unasked = screening.refuses_all().then(|| Answer::Altered(Vec::new()));
-    let request = AlterConfigs { version: frame.version, incremental, resources, screening, audit };
+    let request = AlterConfigs { version, incremental, resources, screening, author, audited };
     submit(ctx, frame, (Command::AlterSettings { alterations, validate_only }, unasked), request)
 }
 
@@ -111,6 +122,23 @@ fn malformation(alteration: &Alteration) -> Option<Reason<'static>> {
         return None;
     };
     Some((ErrorCode::InvalidRequest, problem))
+}
+
+/// Copies an alteration, except the removals beyond [`NEEDLESS_REMOVALS_MAX`].
+fn without_padding(image: &Image, alteration: &Alteration) -> Alteration {
+    let resource = alteration.resource.as_str();
+    let is_stored = |name: &str| match alteration.resource_type {
+        resource_type::TOPIC => {
+            image.topic_named(resource).is_some_and(|it| it.settings.contains_key(name))
+        }
+        other => image.settings(other, resource).is_some_and(|it| it.contains_key(name)),
+    };
+    let (needless, others): (Vec<&SettingChange>, Vec<&SettingChange>) = alteration
+        .changes
+        .iter()
+        .partition(|it| it.operation == Some(Operation::Delete) && !is_stored(&it.name));
+    let changes = others.into_iter().chain(needless.into_iter().take(NEEDLESS_REMOVALS_MAX));
+    Alteration { resource: resource.to_owned(), changes: changes.cloned().collect(), ..*alteration }
 }
 
 /// Describes an alteration for the audit log. Each setting has its own description, so that a long
@@ -147,7 +175,11 @@ impl Pending for AlterConfigs {
         let Answer::Altered(results) = answer else {
             unreachable!("an alteration was answered by {answer:?}")
         };
-        self.audit.record(ctx, &results);
+        for (alteration, _) in self.audited.iter().zip(&results).filter(|it| it.1.is_ok()) {
+            for description in describe(alteration) {
+                self.author.record(ctx, ErrorCode::None.code(), || description);
+            }
+        }
         let results = self.screening.merge(results, alter_settings_error_code);
         let rows: Vec<_> = results
             .into_iter()

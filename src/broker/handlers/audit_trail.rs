@@ -120,6 +120,11 @@ pub(super) fn setting_name(name: &str) -> &str {
 /// The value of a setting, for a description. A setting that is not a password can still hold a
 /// secret: the login or query of a URL, or a key in the place of a path.
 pub(super) fn setting_value<'a>(name: &str, value: &'a str) -> &'a str {
+    // Leading spaces or zeros must not push a number out of its description.
+    let value = match value.trim() {
+        long if long.len() > NAME_BYTES_MAX => long.trim_start_matches(['+', '0']),
+        short => short,
+    };
     let is_private_url = value.contains("://") && value.contains(['@', '?']);
     if is_private_url || value.contains("-----BEGIN") { HIDDEN } else { shown_setting(name, value) }
 }
@@ -145,6 +150,9 @@ mod tests {
             (url, "https://a/b?key=secret"),
         ] {
             assert_eq!(shown(name, value), (name, HIDDEN));
+        }
+        for padding in [" ", "0"] {
+            assert_eq!(setting_value("retention.ms", &format!("{}1", padding.repeat(2000))), "1");
         }
         assert_eq!(shown("MIIEvQIBADANBg", ""), (HIDDEN, HIDDEN));
     }

@@ -3,7 +3,7 @@
 //! A topic needs DELETE on the cluster or on itself. A client without DESCRIBE learns neither
 //! whether a name exists nor which name an id has.
 
-use super::audit_trail::AuditTrail;
+use super::audit_trail::ChangeAuthor;
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
@@ -38,7 +38,7 @@ struct DeleteTopics {
     /// The name and the id that each topic has in the response, if it is not deleted.
     topics: Vec<(Option<String>, Uuid)>,
     screening: Screening,
-    audit: AuditTrail,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -67,18 +67,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             *name = Some(topic.name.to_string());
         }
     }
-    let changes = permitted.iter().map(|topic| match named(topic) {
-        (Some(name), _) => format!("deleted topic {name}"),
-        (None, id) => match image.topic(id) {
-            Some(topic) => format!("deleted topic {}", topic.name),
-            None => format!("deleted the topic with the id {id}"),
-        },
-    });
-    let audit = AuditTrail::new(ctx, frame, false, changes);
+    let author = ChangeAuthor::of(ctx, frame);
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
     let command = Command::DeleteTopics { topics: permitted, allowance };
     let unasked = screening.refuses_all().then(|| Answer::Deleted(Vec::new()));
-    let request = DeleteTopics { version: frame.version, topics, screening, audit };
+    let request = DeleteTopics { version: frame.version, topics, screening, author };
     submit(ctx, frame, (command, unasked), request)
 }
 
@@ -119,7 +112,10 @@ impl Pending for DeleteTopics {
         let deleted = results.iter().flatten().map(|deleted| deleted.partitions);
         let waits = exhausted || self.version < THROTTLED_FROM;
         *ctx.mutations = Mutations { partitions: deleted.sum(), waits };
-        self.audit.record(ctx, &results);
+        for deleted in results.iter().flatten() {
+            let description = || format!("deleted topic {}", deleted.name);
+            self.author.record(ctx, ErrorCode::None.code(), description);
+        }
         let results = self.screening.merge(results, |error| delete_topic_error_code(*error));
         let responses: Vec<DeletableTopicResult<'_>> = results
             .iter()

@@ -5,6 +5,9 @@ use millstream::protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use millstream::protocol::messages::delete_topics::DeleteTopicsRequest;
+use millstream::protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use millstream::protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
@@ -70,11 +73,19 @@ fn a_change_is_recorded_although_its_client_has_left() {
 #[test]
 fn a_change_is_recorded_although_its_request_is_padded() {
     let mut node = with_a_record(Node::start(config(AUDITED)));
+    let names = Vec::from_iter((0..20_000).map(|it| format!("a.{it}")));
+    let padding =
+        names.iter().map(|name| AlterableConfig { name, config_operation: 1, value: None });
+    let retention =
+        AlterableConfig { name: "retention.ms", config_operation: 0, value: Some("-1") };
+    let configs = Vec::from_iter(padding.chain([retention]));
+    let configs = Array::new(&configs);
+    let resources = [AlterConfigsResource { resource_type: 2, resource_name: TOPIC, configs }];
+    let resources = Array::new(&resources);
+    node.client(&frame(1, &IncrementalAlterConfigsRequest { resources, validate_only: false }));
+    assert_eq!(changes(&mut node)[0], "altered the settings of the topic one: retention.ms=-1");
     node.client(&delete_topic(20_000));
-    assert_eq!(
-        changes(&mut node),
-        ["changed 1 further items of a request that is too large to list"]
-    );
+    assert_eq!(changes(&mut node), ["deleted topic one"]);
 }
 
 #[test]
