@@ -18,7 +18,7 @@ use crate::io::{
 };
 use crate::migration::{BlockingFiles, Disk};
 use crate::runtime::{create_directory, lock_exclusively};
-use crate::store::LOCK_FILE;
+use crate::store::{LOCK_FILE, META_PROPERTIES};
 
 /// Most of their time is spent waiting for reads and syncs, so there are more than cores.
 const THREADS_MIN: usize = 16;
@@ -44,6 +44,9 @@ impl Files {
     /// Access for writing, on behalf of the owner of `directory`.
     pub(super) fn like(directory: &str) -> Result<Self, CliError> {
         let metadata = fs::metadata(directory).map_err(|error| CliError::io(directory, &error))?;
+        // A directory of root may be a mount point, to which the node's user writes by its group.
+        let of_node = fs::metadata(Path::new(directory).join(META_PROPERTIES)).ok();
+        let metadata = of_node.filter(|_| metadata.uid() == 0).unwrap_or(metadata);
         Ok(Self::OwnedBy(metadata.uid(), metadata.gid()))
     }
 

@@ -60,7 +60,10 @@ pub fn kafka_is_not_locked_out(scratch: &Scratch) -> Result<String, String> {
         shell(folder, cure)?;
     }
     assert_refused(folder, "user 4711 owns a");
+    // The directories themselves may be mount points of root.
+    shell(folder, "chown 0 a b meta && rm a/.lock")?;
     export()?;
+    shell(folder, "chown 4711 a b meta")?;
     assert_eq!(of_root()?, "");
     disk.unmount()?;
     Ok("4 starts and an export refused".to_owned())

@@ -53,8 +53,9 @@ pub(super) fn plan(
     let plan =
         ExportPlan::read(&Files::ReadOnly, directories, settings.controller_endpoint(), now())?;
     let layers = NodeLayers::new(directories.node, settings.fixed(), Some(&plan.cluster));
-    let obstacles =
-        [layers.obstacles_for_kafka(), ownership::left_by_root(&plan.directories)].concat();
+    let mut obstacles = ownership::left_by_root(&plan.directories);
+    obstacles.extend(layers.obstacles_for_kafka());
+    obstacles.extend(layers.need_of_file().filter(|_| settings.file.is_none()));
     if obstacles.is_empty() { Ok(plan) } else { Err(obstacles) }
 }
 

@@ -47,7 +47,10 @@ pub(in crate::cli) fn start_as_root(directories: &[&str]) -> Option<Obstacle> {
     Some(Obstacle::new(
         ObstacleKind::Directory,
         format!("user {user} owns {path}, and could not use the files of a node that runs as root"),
-        format!("run Millstream as that user, for example with sudo -u '#{user}'"),
+        format!(
+            "run Millstream as that user, for example with sudo -u '#{user}'; or, if the node is \
+             meant to run as root, give its directories to root with chown -R"
+        ),
     ))
 }
 

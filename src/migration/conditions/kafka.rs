@@ -87,6 +87,17 @@ impl NodeLayers {
         obstacles
     }
 
+    /// The obstacle if a stored setting cannot be judged without the file that Kafka will use.
+    pub fn need_of_file(&self) -> Option<Obstacle> {
+        let mut names = self.for_all.keys().chain(self.for_this.keys()).map(String::as_str);
+        let name = names.find(|&name| POOLS.contains(&of_listener(name).unwrap_or(name)))?;
+        Some(Obstacle::new(
+            ObstacleKind::Setting,
+            format!("{name} is stored, and Kafka accepts only half to twice the value of its file"),
+            "add --config FILE, with the file that Kafka will use",
+        ))
+    }
+
     /// Without a `layer`, the setting is in the file.
     fn obstacle(&self, layer: Option<StoredLayer<'_>>, name: &str, reason: &str) -> Obstacle {
         let node = self.node;
@@ -144,6 +155,13 @@ fn rejection(name: &str, before: Stacked<'_>, after: Stacked<'_>) -> Option<Stri
         if POOLS.contains(&plain) && !(min..=max).contains(&new) {
             return Some(format!("{new} is outside of {min} to {max}: half to twice of {old}"));
         }
+    }
+    // The release of Kafka that will start is unknown.
+    if name == "num.recovery.threads.per.data.dir"
+        && before.0.iter().all(|layer| !layer.contains_key(name))
+        && after.number(name)? > 2
+    {
+        return Some("before Kafka 4.0 it may be at most 2, unless the file sets it".to_owned());
     }
     let is_among = |known: &[&str], other: &str| {
         after.list(name).iter().all(|item| known.contains(item) || *item == other)

@@ -34,6 +34,7 @@ fn a_setting_that_kafka_rejects_has_one_cure_that_keeps_the_retention() {
         ("| | num.io.threads=3", "delete --broker 1 num.io.threads`"),
         ("| num.io.threads=16 | num.io.threads=32", "--broker 1 num.io.threads`"),
         ("| num.io.threads=16 | num.io.threads=4", "--broker 1 num.io.threads`"),
+        ("| num.recovery.threads.per.data.dir=4", "per.data.dir`"),
         ("| log.cleaner.threads=0", "log.cleaner.threads`"),
         ("| log.cleaner.dedupe.buffer.size=1000", "log.cleaner.dedupe.buffer.size`"),
         ("| | listener.name.a.num.network.threads=7", "a.num.network.threads`"),
@@ -48,6 +49,12 @@ fn a_setting_that_kafka_rejects_has_one_cure_that_keeps_the_retention() {
         let found = layers(text).obstacles_for_kafka();
         assert!(matches!(&found[..], [only] if only.cure.contains(cure)), "{text}: {found:?}");
     }
+}
+
+#[test]
+fn a_stored_number_of_threads_needs_the_file() {
+    assert!(layers("| num.io.threads=8").need_of_file().is_some());
+    assert!(layers("| log.retention.ms=-1").need_of_file().is_none());
 }
 
 #[test]
