@@ -9,7 +9,7 @@ use super::definition::{Definition, Effect, Kind, Update};
 use super::definitions;
 use super::group;
 use super::layers::Layers;
-use super::secrecy::{embedded_secret, is_name};
+use super::secrecy::{described_value, is_name};
 use super::topic;
 use super::value::Value;
 
@@ -233,7 +233,10 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
             documentation: None,
         },
     };
-    described.sensitive |= described.value.take_if(|it| embedded_secret(it).is_some()).is_some();
+    if let Some(value) = described.value.take() {
+        described.value = described_value(value);
+        described.sensitive |= described.value.is_none();
+    }
     described
 }
 
@@ -247,7 +250,7 @@ fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
         for name in &names {
             let Some(value) = text(name) else { continue };
             let shown = definitions::broker_setting(name).is_some_and(|row| !row.is_sensitive());
-            let value = Some(value).filter(|it| shown && embedded_secret(it).is_none());
+            let value = Some(value).filter(|_| shown).and_then(described_value);
             synonyms.push(Synonym { name: (*name).to_owned(), value, source });
         }
     };

@@ -59,6 +59,22 @@ pub fn embedded_secret(value: &str) -> Option<&str> {
     pem().or_else(login).or_else(query).or_else(|| SECRET_WORDS.iter().find_map(assigned))
 }
 
+/// The value that DescribeConfigs may show. A URL keeps its host and path.
+pub(super) fn described_value(value: String) -> Option<String> {
+    if embedded_secret(&value).is_none() {
+        return Some(value);
+    }
+    let (address, query) = match value.split_once('?') {
+        // The question mark may be part of a password.
+        Some((_, query)) if query.contains('@') => return None,
+        Some((address, _)) => (address, "?withheld"),
+        None => (value.as_str(), ""),
+    };
+    let (scheme, rest) = address.split_once("://").filter(|it| matches!(it.0, "http" | "https"))?;
+    let (login, place) = rest.rsplit_once('@').map_or(("", rest), |it| ("withheld@", it.1));
+    embedded_secret(rest).is_none().then(|| format!("{scheme}://{login}{place}{query}"))
+}
+
 /// Whether `value` contains the line of the setting `name`, as it does after a backslash too many.
 pub(super) fn contains_line(value: &str, name: &str) -> bool {
     // The path in a config provider's variable ends with a colon too.

@@ -68,6 +68,7 @@ fn no_message_or_description_shows_a_misplaced_secret() {
         "sasl.oauthbearer.jwks.endpoint.url=https://a:S3cret@localhost/keys",
         "sasl.oauthbearer.jwks.endpoint.url=\"https://a:S3cret@localhost/keys\"",
         "listener.name.login.sasl.oauthbearer.jwks.endpoint.url=https://localhost/keys?a=S3cret",
+        "sasl.oauthbearer.jwks.endpoint.url=https://a:S3cret?@localhost/keys?a=@S3cret",
     ] {
         let said = match start(&format!("{LISTENERS}{lines}")) {
             Ok(it) => format!("{:?} {:?}", it.notices, describe_broker(&it.settings, |_| true)),
