@@ -3,10 +3,10 @@
 use crate::client::{ClientError, Cluster, TopicInfo};
 use crate::metadata::resource_type;
 use crate::migration::{NodeLayers, SettingValues};
-use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
+use crate::protocol::{Array, ErrorCode};
 use crate::types::NodeId;
 
 /// Keeps a response at a few MiB.
@@ -63,6 +63,10 @@ pub(super) fn topic_settings(
             DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
         let answer = cluster.ask_any(&request)?;
         for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
+            if result.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+                let what = format!("could not read the settings of topic {}", result.resource_name);
+                return Err(answer.refused(what, result.error_code, None));
+            }
             let own = result.configs.iter().filter(|it| it.config_source == OF_TOPIC);
             let mut values = SettingValues::new();
             values.extend(own.filter_map(|it| Some((it.name.to_owned(), it.value?.to_owned()))));
