@@ -133,6 +133,7 @@ extraVolumeMounts: []
 
 metrics:
   # A Secret with a bearer token for /metrics under the key "token". With it or with SASL, /metrics needs a login.
+  # Otherwise /metrics shows the topics that ACLs hide, and each node warns of that.
   tokenSecretName: ""
   # These two need the Prometheus operator.
   serviceMonitor:

@@ -11,7 +11,7 @@ use millstream::protocol::ErrorCode;
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord};
 use millstream::types::Timestamp;
 use millstream_testing::client::Client;
-use millstream_testing::command::{failure, millstream};
+use millstream_testing::command::{failure, finish, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
@@ -154,6 +154,13 @@ fn a_broker_that_returns_after_a_restore_harms_nothing() {
     let mut lost = core::mem::replace(&mut it.node, restore.execute(&[]).1);
     lost.restart();
     assert_refuses_writes(&lost);
+    for command in ["health", "doctor"] {
+        let output = eventually(
+            || finish(lost.command(&["cluster", command]), b""),
+            |it| String::from_utf8_lossy(&it.stdout).contains("replaced"),
+        );
+        assert_eq!(output.status.code(), Some(3));
+    }
     lost.run(&["topics", "create", "stray"]);
     lost.run(&["topics", "delete", "t", "--yes"]);
     for work in ["deleted topics", "metadata and offsets"] {
