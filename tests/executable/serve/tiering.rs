@@ -354,9 +354,10 @@ fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
     it.lose_disk();
     it.wait_for_offset("end_offset", uploaded_end + 2);
     it.node.produce(&["t", "--transactional-id", "a"], b"later\n");
-    let read = it.node.run(&["consume", "t", "--isolation", "read_committed"]);
-    let (earlier, later) = read.split_at(read.len() - 6);
-    assert_eq!(later, b"later\n");
+    // The commit is acknowledged before its marker is written.
+    let committed = || it.node.run(&["consume", "t", "--isolation", "read_committed"]);
+    let read = eventually(committed, |read| read.ends_with(b"later\n"));
+    let earlier = &read[..read.len() - 6];
     assert!(earlier.len() > 500 * 1024 && kept.as_bytes().starts_with(earlier), "{}", read.len());
 }
 
