@@ -350,13 +350,14 @@ fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
     let kept = format!("{:01023}\n", 7).repeat(1200);
     it.node.produce(&["t", "--transactional-id", "b", "--batch-bytes", "100000"], kept.as_bytes());
     it.node.produce(&["t", "--transactional-id", "a"], b"never uploaded\n");
+    // A commit is acknowledged before its marker is written.
+    let committed = |it: &Tiered| it.node.run(&["consume", "t", "--isolation", "read_committed"]);
+    eventually(|| committed(&it), |read| read.ends_with(b"never uploaded\n"));
     let uploaded_end = it.wait_for_offset("last_uploaded_offset", 1) + 1;
     it.lose_disk();
     it.wait_for_offset("end_offset", uploaded_end + 2);
     it.node.produce(&["t", "--transactional-id", "a"], b"later\n");
-    // The commit is acknowledged before its marker is written.
-    let committed = || it.node.run(&["consume", "t", "--isolation", "read_committed"]);
-    let read = eventually(committed, |read| read.ends_with(b"later\n"));
+    let read = eventually(|| committed(&it), |read| read.ends_with(b"later\n"));
     let earlier = &read[..read.len() - 6];
     assert!(earlier.len() > 500 * 1024 && kept.as_bytes().starts_with(earlier), "{}", read.len());
 }
