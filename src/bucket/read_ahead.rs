@@ -10,7 +10,7 @@ use crate::failures::folder_of;
 use crate::tier::{ChunkedObject, RangeRead};
 
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
-/// So many bytes of sequential reads earn one byte of the window.
+/// The ratio of the bytes read sequentially to the size of the read-ahead window.
 const READ_PER_WINDOW_BYTE: u64 = 5;
 const CURSORS_MAX: usize = 1024;
 const IDLE_MAX: Duration = Duration::from_secs(30);

@@ -53,7 +53,7 @@ pub(super) fn denial(
     if !ctx.may(who, AclOperation::Write, AclResource::Topic, topic) {
         return Some(NO_WRITE);
     }
-    // A broker may create the topic, whatever this node's setting for that is.
+    // Another broker may create the topic even if automatic creation is off on this node.
     let is_missing = image.topic_named(topic).is_none();
     (is_missing && !ctx.may_create_implicitly(who, topic)).then_some(NO_CREATE)
 }

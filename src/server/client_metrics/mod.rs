@@ -83,7 +83,7 @@ impl ClientMetrics {
         let Some((metrics, bytes)) = read(pushed) else { return };
         let mut clients = self.clients(now);
         let principal = pushed.principal.clone();
-        // Instance ids are on the metrics page, so they do not prove who pushes.
+        // Instance ids are on the metrics page, so they do not identify the sender.
         if clients.get(&pushed.instance).is_some_and(|it| it.principal != principal) {
             return;
         }

@@ -17,7 +17,7 @@ impl Pump {
             return false;
         }
         let (image, bell) = (self.core.shard.image(), self.core.door.bell());
-        // Tiered topics serve their local records whatever the bucket does.
+        // Tiered topics serve their local records even if the bucket fails.
         if image.topics().any(|topic| asks_for_tiering(&topic.settings)) {
             return true;
         }

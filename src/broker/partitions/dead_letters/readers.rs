@@ -1,4 +1,4 @@
-//! Checks that copies in a dead letter topic reach no reader who may not read their source.
+//! Checks that every reader of a dead letter topic may also read the source of its copies.
 //!
 //! The broker copies a record with its own rights, and the group's topics are not known when its
 //! settings are altered. So the readers of both topics are compared before each batch of letters.
