@@ -43,7 +43,7 @@ pub const FEATURES: [Feature; 5] = [
 const CLUSTER_FEATURES: [Feature; 3] = [
     Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: TIERING_LEVEL },
+    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: FORMAT_11_LEVEL },
 ];
 
 /// The features with which a node of a cluster registers.
@@ -85,6 +85,9 @@ pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";
 pub const UPKEEP_LEVEL: i16 = 2;
 /// A node that supports this level of [`MILLSTREAM_REPLICATION`] knows tiered topics.
 pub const TIERING_LEVEL: i16 = 3;
+/// A node that supports this level of [`MILLSTREAM_REPLICATION`] reads the objects and metadata of
+/// format 11.
+pub const FORMAT_11_LEVEL: i16 = 4;
 /// A pseudo-feature that is never enabled. A broker lists it in its registration if it has tiered
 /// storage.
 pub const MILLSTREAM_TIERING: &str = "millstream.tiering";

@@ -10,7 +10,7 @@ use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 use super::topic_table::TopicTable;
-use super::{MILLSTREAM_REPLICATION, resource_type};
+use super::{FORMAT_11_LEVEL, MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -213,6 +213,12 @@ impl Image {
     /// Whether any registered controller is a Millstream node.
     pub fn has_millstream_controller(&self) -> bool {
         self.controllers.values().any(|node| node.features.contains_key(MILLSTREAM_REPLICATION))
+    }
+
+    /// Whether every broker that may read the bucket knows the objects of format 11.
+    pub fn bucket_has_format_11(&self) -> bool {
+        let level = |it: &Broker| it.features.get(MILLSTREAM_REPLICATION).map(|range| range.1);
+        !self.is_member || self.brokers.values().all(|it| level(it) >= Some(FORMAT_11_LEVEL))
     }
 
     /// Whether this node's replica of a partition is in an offline log directory.

@@ -19,10 +19,10 @@ mod topic_table;
 
 pub use self::admission::add_listeners_advice;
 pub use self::feature::{
-    DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION,
-    METADATA_VERSION, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING, SHARE_GROUPS_LEVEL,
-    SHARE_VERSION, STREAMS_VERSION, TIERING_LEVEL, TRANSACTION_VERSION, UPKEEP_LEVEL,
-    consequence_of_level, known_features, supported_features,
+    DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL, Feature,
+    GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING,
+    SHARE_GROUPS_LEVEL, SHARE_VERSION, STREAMS_VERSION, TIERING_LEVEL, TRANSACTION_VERSION,
+    UPKEEP_LEVEL, consequence_of_level, known_features, supported_features,
 };
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};

@@ -7,8 +7,14 @@ const HEADER_BYTES: usize = size_of::<Header>();
 const CRC_BYTES: usize = 4;
 pub(super) const DAMAGED: &str = "is damaged";
 
+/// Seals an object that the brokers of format 10 read correctly. An object names the earliest
+/// version that can read it, so that a cluster can be upgraded node by node.
 pub(super) fn seal(magic: u64, body: &[u8]) -> Vec<u8> {
-    let mut bytes = [&Header::new(0, formats::VERSION, magic).0, body].concat();
+    seal_as(10, magic, body)
+}
+
+pub(super) fn seal_as(version: u32, magic: u64, body: &[u8]) -> Vec<u8> {
+    let mut bytes = [&Header::new(0, version, magic).0, body].concat();
     let crc = crc32c(&bytes[CRC_BYTES..]);
     bytes[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
     bytes
