@@ -35,6 +35,7 @@ pub fn objects(data: &[u8]) -> bool {
     }
     let manifest = Manifest::decode(&object).map(|it| (it.bytes(), it.names(), it.encode()));
     manifest.is_ok()
+        || millstream::tier::BucketOwner::decode(&object).is_ok()
         || Heartbeat::decode(&object).is_ok()
         || RestoreFence::decode(&object).map(|it| RestoreFence::beyond(it.0)).is_ok()
         || ClusterBackup::decode(&object).is_ok()

@@ -88,8 +88,13 @@ fn broker_requests(world: &World) -> Vec<Vec<u8>> {
         alter::LedPartition { topic_id, partition_index: 0, size_bytes: 1, appended_bytes: 1 };
     let usage = alter::ShardUsage { free_bytes: 1, total_bytes: 2, led: one(&led) };
     let (topics, millstream_usage) = (one(&topic), one(&usage));
-    let alteration =
-        alter::AlterPartitionRequest { broker_id, broker_epoch, topics, millstream_usage };
+    let alteration = alter::AlterPartitionRequest {
+        broker_id,
+        broker_epoch,
+        topics,
+        millstream_usage,
+        ..Default::default()
+    };
     let moved = assign::TopicData {
         topic_id,
         partitions: one(&assign::PartitionData { partition_index: 0 }),

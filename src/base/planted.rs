@@ -34,6 +34,12 @@ bugs! {
     DeleteBeforeUpload,
     /// Does not look for objects that no manifest names.
     LeaveOrphans,
+    /// Changes the bucket whichever cluster owns it.
+    IgnoreBucketOwner,
+    /// Renews the owner's stamp without waiting to see whether another cluster does so.
+    TakeLivePrefix,
+    /// Continues an earlier version of a manifest without the segments that were uploaded since.
+    TrustOldManifest,
     /// Uploads a segment without its aborted transactions.
     UploadWithoutAborted,
     /// Takes a manifest's write for done although it has failed.

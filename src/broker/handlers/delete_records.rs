@@ -87,7 +87,9 @@ fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPart
         return Err(ErrorCode::InvalidTopicException);
     }
     let cleanup = &entry.settings.cleanup;
-    if cleanup.compact && !cleanup.delete {
+    // The uploaded records of a read-only copy belong to its source.
+    let is_borrowed = entry.tiering.is_on() && ctx.image.bucket_source().is_some();
+    if (cleanup.compact && !cleanup.delete) || is_borrowed {
         return Err(ErrorCode::PolicyViolation);
     }
     Ok(id)

@@ -41,7 +41,7 @@ pub enum Lane {
     Controller(u8),
     /// AlterPartition requests.
     InSync,
-    /// Reports of the sizes of partitions, for balancing.
+    /// Reports to the controller whose responses are not read: sizes of partitions, and bucket swaps.
     Usage,
     Fetcher(NodeId),
     /// Fetches of intact copies of damaged batches.

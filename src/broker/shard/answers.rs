@@ -5,7 +5,7 @@ use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
 use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves};
-use crate::controller;
+use crate::controller::{self, Command};
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
 use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK, QUORUM_DISK};
@@ -114,6 +114,12 @@ impl Shard {
             metrics,
         });
         self.tiering.reschedule();
+        while let Some(swap) = self.tiering.next_swap() {
+            match self.parts.cluster.is_member {
+                true => self.replica_host().swap_bucket_setting(now, &swap),
+                false => self.route_command(now, None, Command::SwapBucketSetting(Box::new(swap))),
+            }
+        }
         while let Some((reply, answer)) = self.tiering.answers.pop_front() {
             self.deliver(now, reply, answer);
         }

@@ -1,5 +1,6 @@
 //! `millstream bucket`.
 
+mod claim;
 mod continuation;
 mod set_aside;
 
@@ -24,6 +25,7 @@ pub struct BucketArgs {
 enum BucketCommand {
     SetAside(set_aside::SetAsideArgs),
     Continue(continuation::ContinueArgs),
+    Claim(claim::ClaimArgs),
 }
 
 /// # Errors
@@ -33,6 +35,7 @@ pub fn run(args: &BucketArgs) -> Result<(), CliError> {
     match &args.command {
         BucketCommand::SetAside(args) => set_aside::run(args),
         BucketCommand::Continue(args) => continuation::run(args),
+        BucketCommand::Claim(args) => claim::run(args),
     }
 }
 

@@ -3,7 +3,6 @@
 mod first_start;
 mod report;
 
-use core::time::Duration;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -16,8 +15,9 @@ use super::bucket_access::{AccessSettings, BucketAccess};
 use super::files::Files;
 use super::migrate::import_options;
 use crate::io::FileName;
-use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan};
+use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan, RestoredRole};
 use crate::runtime::create_directory;
+use crate::tier::silence_of_stopped;
 use crate::types::{ClusterId, Timestamp};
 
 /// Build a broker from the bucket of a lost cluster
@@ -30,6 +30,7 @@ use crate::types::{ClusterId, Timestamp};
 Examples:
   millstream restore --config server.properties --data /var/lib/millstream
   millstream restore --config server.properties --data /var/lib/millstream --execute
+  millstream restore --config server.properties --data ./staging --read-only --execute
   millstream restore --set remote.log.storage.url=file:///mnt/bucket --data ./restored --execute")]
 pub struct RestoreArgs {
     #[command(flatten)]
@@ -43,6 +44,9 @@ pub struct RestoreArgs {
     /// The number of a backup of the metadata [default: the newest]
     #[arg(long, value_name = "N")]
     backup: Option<u32>,
+    /// Build a copy for staging, which reads the bucket and never changes it; the source may keep running
+    #[arg(long)]
+    read_only: bool,
     /// Restore, instead of showing the plan
     #[arg(long)]
     execute: bool,
@@ -92,38 +96,64 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     if !args.execute {
         return report::show(&plan, args);
     }
-    let wait = 2 * plan.heartbeat.map_or(settings.tiering.interval, |it| it.interval)
-        + Duration::from_secs(1);
-    eprintln!("watching the bucket for {} s, to see that the cluster is gone", wait.as_secs());
-    thread::sleep(wait);
-    let (earlier, plan) = (plan, read().map_err(CliError::Message)?);
-    if plan.has_changed_since(&earlier) {
-        return Err(CliError::Message(format!(
-            "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers",
-            plan.cluster_id
-        )));
-    }
+    let plan = match args.read_only {
+        true => plan,
+        false => watch_lost_cluster(&plan, &settings, read)?,
+    };
     args.check_empty()?;
     let failed = |error: io::Error| CliError::io(args.data.display(), &error);
     create_directory(&args.data).map_err(failed)?;
     let path = fs::canonicalize(&args.data).map_err(failed)?;
-    plan.fence_lost_cluster(&*store).map_err(CliError::Message)?;
-    plan.extend_manifests(&*store).map_err(CliError::Message)?;
-    restore(&plan, &settings, &path.to_string_lossy()).map_err(|error| {
+    let role = RestoredRole::new(args.read_only, import_options(false, false).seed);
+    if let RestoredRole::Owner(stamps) = role {
+        plan.take_prefix(&*store, stamps).map_err(CliError::Message)?;
+        plan.fence_lost_cluster(&*store).map_err(CliError::Message)?;
+        plan.extend_manifests(&*store).map_err(CliError::Message)?;
+    }
+    restore(&plan, role, &settings, &path.to_string_lossy()).map_err(|error| {
         CliError::Message(format!(
             "{error}\nThe restore is incomplete: empty {}, and run this command again",
             path.display()
         ))
     })?;
+    if let RestoredRole::Owner(stamps) = role {
+        plan.release_prefix(&*store, stamps).map_err(CliError::Message)?;
+    }
     report::show(&plan, args)
 }
 
-fn restore(plan: &RestorePlan, settings: &AccessSettings, path: &str) -> Result<(), CliError> {
+/// Returns a new plan, if no broker has written to the bucket since the earlier one.
+fn watch_lost_cluster(
+    earlier: &RestorePlan,
+    settings: &AccessSettings,
+    read: impl Fn() -> Result<RestorePlan, String>,
+) -> Result<RestorePlan, CliError> {
+    let wait =
+        silence_of_stopped(earlier.heartbeat.map_or(settings.tiering.interval, |it| it.interval));
+    eprintln!("watching the bucket for {} s, to see that the cluster is gone", wait.as_secs());
+    thread::sleep(wait);
+    let plan = read().map_err(CliError::Message)?;
+    if plan.has_changed_since(earlier) {
+        return Err(CliError::Message(format!(
+            "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers, \
+             or make a copy with --read-only",
+            plan.cluster_id
+        )));
+    }
+    Ok(plan)
+}
+
+fn restore(
+    plan: &RestorePlan,
+    role: RestoredRole,
+    settings: &AccessSettings,
+    path: &str,
+) -> Result<(), CliError> {
     let (files, root) = (Files::like(path)?, FileName::new(path));
     let lock = files.lock(&root)?;
     let node =
         NodeDirectories { node: settings.node, metadata: root.clone(), root, others: Vec::new() };
-    let written = plan.write(Disk(&files), &node, import_options(false, false).seed);
+    let written = plan.write(Disk(&files), &node, role, import_options(false, false).seed);
     written.map_err(|obstacle| CliError::Message(obstacle.to_string()))?;
     drop(lock);
     first_start::run(plan, &settings.text, path)?;

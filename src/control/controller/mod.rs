@@ -7,6 +7,7 @@
 mod active;
 mod alter_quotas;
 mod alter_settings;
+mod bucket_swap;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
@@ -36,6 +37,7 @@ pub use self::active::{
 };
 pub use self::alter_quotas::{QUOTA_ENTITY_TYPES, QuotaAlteration};
 pub use self::alter_settings::{AlterSettingsError, Alteration, SettingChange, without_effect};
+pub use self::bucket_swap::BucketSwap;
 pub use self::create_partitions::{CreatePartitionsError, NewPartitions};
 pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
@@ -140,6 +142,7 @@ pub enum Command {
     },
     /// Allocates a block of producer ids.
     AllocateProducerIds,
+    SwapBucketSetting(Box<BucketSwap>),
     StartBroker {
         /// The broker's registration. Its epoch is zero; the controller assigns the next one.
         broker: crate::metadata::Broker,
@@ -176,6 +179,8 @@ pub enum Answer {
     MoveEnded,
     /// Response to [`Command::AllocateProducerIds`]: the first id of the block.
     ProducerIds(ProducerId),
+    /// Response to [`Command::SwapBucketSetting`]. The metadata shows the outcome.
+    Swapped,
     /// Response to [`Command::StartBroker`].
     Started,
     /// Response to [`Command::SetOffline`].
@@ -267,6 +272,10 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             let next = ProducerId::new(first.get() + PRODUCER_IDS_PER_BLOCK);
             let records = vec![MetadataRecord::ProducerIds { next }];
             Decision { records, answer: Answer::ProducerIds(first) }
+        }
+        Command::SwapBucketSetting(swap) => {
+            let records = Vec::from_iter(swap.decide(image, policy.broker));
+            Decision { records, answer: Answer::Swapped }
         }
         Command::StartBroker { broker, unclean } => start::decide(image, broker, *unclean),
         Command::SetOffline { log_directory } => {

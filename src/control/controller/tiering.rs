@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use super::Policy;
 use crate::config::{TIERED_TOPIC, TIERING_SYSTEM, TopicSettings, asks_for_tiering};
-use crate::metadata::{Broker, Image, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING};
+use crate::metadata::{
+    BUCKET_OWNER, Broker, FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING,
+};
 
 /// Checks all settings that a topic is about to get in place of `before`.
 pub(super) fn check_topic(
@@ -18,6 +20,11 @@ pub(super) fn check_topic(
         [false, false] => return Ok(()),
         [true, _] => return resolved.check_tiering(true),
         [false, true] => resolved.check_tiering(false)?,
+    }
+    if image.bucket_source().is_some() {
+        return Err(format!(
+            "{TIERED_TOPIC} cannot be set, because this cluster is a read-only copy and uploads nothing"
+        ));
     }
     if !image.is_member {
         return policy.settings.tiering.as_ref().map(drop).ok_or_else(|| {
@@ -37,6 +44,15 @@ pub(super) fn check_topic(
 /// Checks that a broker can serve the cluster's tiered topics. Topics that only Kafka's plugins
 /// tier do not count: no broker of such a cluster has the feature.
 pub(super) fn check_broker(image: &Image, broker: &Broker) -> Result<(), String> {
+    let level = broker.features.get(MILLSTREAM_REPLICATION).map(|range| range.1);
+    let is_guarded =
+        image.bucket_setting(BUCKET_OWNER).is_some() || image.bucket_source().is_some();
+    if is_guarded && has_tiering(broker) && level < Some(FORMAT_11_LEVEL) {
+        return Err(format!(
+            "broker {} runs an earlier release, which ignores the owner of the bucket: upgrade it",
+            broker.id
+        ));
+    }
     if has_tiering(broker) || !image.brokers.values().any(has_tiering) {
         return Ok(());
     }

@@ -6,6 +6,7 @@
 //! shards hold. A standalone broker has only a journal.
 
 mod admission;
+mod bucket;
 mod feature;
 mod image;
 mod journal;
@@ -18,6 +19,7 @@ mod topic_name;
 mod topic_table;
 
 pub use self::admission::add_listeners_advice;
+pub use self::bucket::{BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL, Feature,
     GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING,
@@ -49,6 +51,8 @@ pub const IN_SYNC_MIN_SETTING: &str = "min.insync.replicas";
 
 /// Kafka's resource type codes (`ConfigResource.Type`).
 pub mod resource_type {
+    /// The bucket of tiered storage. Kafka has this number for an unknown type.
+    pub const BUCKET: i8 = 0;
     pub const TOPIC: i8 = 2;
     /// A broker. The empty resource name selects the default for all brokers.
     pub const BROKER: i8 = 4;

@@ -4,11 +4,13 @@
 //! start, as after the loss of a disk.
 
 mod objects;
+mod role;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use self::objects::Objects;
+pub use self::role::RestoredRole;
 use crate::config::{TIERED_TOPIC, asks_for_tiering};
 use crate::disk::Change;
 use crate::import::commit;
@@ -20,8 +22,8 @@ use crate::metadata::{
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties};
 use crate::tier::{
-    BackedUpOffsets, BackupName, ClusterBackup, ClusterKeys, Heartbeat, Manifest, ObjectStore,
-    Precondition, RestoreFence,
+    BackedUpOffsets, BackupName, BucketOwner, ClusterBackup, ClusterKeys, Heartbeat, Manifest,
+    ObjectStore, ObjectVersion, Precondition, RestoreFence,
 };
 use crate::types::{
     ClusterId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
@@ -109,6 +111,7 @@ pub struct RestorePlan {
     /// The ids of topics that have a folder and are not deleted, but are not in the backup.
     pub other_topics: Vec<Uuid>,
     pub heartbeat: Option<Heartbeat>,
+    pub owner: Option<(BucketOwner, ObjectVersion)>,
     /// The topics have no partitions yet.
     image: Image,
     fence: RestoreFence,
@@ -228,6 +231,7 @@ impl RestorePlan {
             missing_offsets,
             other_topics,
             heartbeat,
+            owner: objects.owner(keys)?,
             image,
             fence,
         };
@@ -292,7 +296,10 @@ impl RestorePlan {
             let manifests = plan.topics.iter().flat_map(RestoredTopic::manifests);
             manifests.map(|it| (it.number, it.writer, it.end))
         });
-        self.heartbeat != earlier.heartbeat || self.backups != earlier.backups || now.ne(before)
+        self.heartbeat != earlier.heartbeat
+            || self.owner != earlier.owner
+            || self.backups != earlier.backups
+            || now.ne(before)
     }
 
     /// Keeps the lost cluster's brokers, should they return, from harming the restored one.
@@ -329,22 +336,34 @@ impl RestorePlan {
     /// # Errors
     ///
     /// A file cannot be written.
-    pub fn write(&self, disk: Disk<'_>, node: &NodeDirectories, seed: u64) -> Result<(), Obstacle> {
+    pub fn write(
+        &self,
+        disk: Disk<'_>,
+        node: &NodeDirectories,
+        role: RestoredRole,
+        seed: u64,
+    ) -> Result<(), Obstacle> {
         let mut prng = Prng::new(seed);
         let directory_id = Uuid::from_random(|| prng.next_u64());
-        let (cluster_id, own) = (self.cluster_id, Some(node.node));
+        let (cluster_id, own) = (role.cluster_id(self.cluster_id), Some(node.node));
         let properties = MetaProperties { cluster_id, node: own, directory_id };
         disk.apply(&[
             Change::Write(node.root.join(RESTORE_MARK), Vec::new()),
             Change::SyncDirectory(node.root.clone()),
             Change::Write(node.root.join(META_PROPERTIES), properties.encode()),
         ])?;
-        let image = self.image_of(node, directory_id);
+        let mut image = self.image_of(node, directory_id, role);
+        image.cluster_id = cluster_id;
         disk.apply(&commit(node, &image, SlotWriter::default(), prng.next_u64()))?;
         finish_handover(disk, node)
     }
 
-    fn image_of(&self, NodeDirectories { node, root, .. }: &NodeDirectories, id: Uuid) -> Image {
+    fn image_of(
+        &self,
+        NodeDirectories { node, root, .. }: &NodeDirectories,
+        id: Uuid,
+        role: RestoredRole,
+    ) -> Image {
         let manifests = self.topics.iter().flat_map(RestoredTopic::manifests);
         let newest = manifests.map(|it| it.leader_epoch.get()).max().unwrap_or(0);
         let state = PartitionState {
@@ -357,8 +376,11 @@ impl RestorePlan {
         };
         let log_directories = vec![DirectoryState { id, path: root.to_string(), is_online: true }];
         let own = Broker { id: *node, log_directories, ..Broker::default() };
-        let mut records =
-            vec![MetadataRecord::Broker(own), MetadataRecord::ProducerIds { next: self.fence.0 }];
+        let mut records = vec![
+            MetadataRecord::Broker(own),
+            MetadataRecord::ProducerIds { next: self.fence.0 },
+            role.record(self.cluster_id),
+        ];
         for topic in self.image.topics() {
             let Ok(at) = self.topics.binary_search_by(|it| it.name.as_str().cmp(&topic.name))
             else {

@@ -18,7 +18,10 @@ impl Pump {
         }
         let (image, bell) = (self.core.shard.image(), self.core.door.bell());
         // Tiered topics serve their local records even if the bucket fails.
-        if image.topics().any(|topic| asks_for_tiering(&topic.settings)) {
+        // A read-only copy writes nothing, not even the probe.
+        if image.bucket_source().is_some()
+            || image.topics().any(|topic| asks_for_tiering(&topic.settings))
+        {
             return true;
         }
         let folder = ClusterKeys(image.cluster_id.digest()).folder();

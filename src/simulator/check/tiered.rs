@@ -66,7 +66,7 @@ pub(crate) fn check_end(bucket: &SimBucket, image: &Image) -> Result<(), String>
     };
     let objects = bucket.objects.borrow();
     let is_backup =
-        |key: &str| matches!(key.split('/').nth(1), Some("cluster" | "offsets" | "heartbeat"));
+        |key: &str| matches!(key.split('/').nth(1), Some("cluster" | "offsets" | "heartbeat" | "owner"));
     let left =
         objects.keys().find(|it| !named.contains(*it) && !is_forgotten(it) && !is_backup(it));
     left.map_or(Ok(()), |key| Err(format!("{key} is left behind")))

@@ -148,7 +148,8 @@ impl Store {
                 return Err(AppendError::Barred(barrier));
             }
             if !self.roles.is_member {
-                return Ok(());
+                // A log that may still be replaced takes no markers. Their coordinator retries.
+                return if partition.is_leader() { Ok(()) } else { Err(AppendError::NotHere) };
             }
         }
         partition.set_bookmark();

@@ -133,6 +133,15 @@ pub enum BucketOp {
     Read(Box<RangeRead>),
 }
 
+impl BucketOp {
+    pub fn is_change(&self) -> bool {
+        match self {
+            Self::Get { .. } | Self::List { .. } | Self::Read(_) => false,
+            Self::Put { .. } | Self::Delete { .. } | Self::Upload(_) => true,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub enum BucketDone {
     Done,

@@ -41,6 +41,11 @@ impl ClusterKeys {
         format!("{}/heartbeat", self.0)
     }
 
+    /// The object with the stamp of the cluster that may change the others.
+    pub fn owner(self) -> String {
+        format!("{}/owner", self.0)
+    }
+
     /// The object that a restore writes.
     pub fn fence(self) -> String {
         format!("{}/restored", self.0)

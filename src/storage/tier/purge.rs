@@ -56,6 +56,10 @@ impl TopicPurge {
         self.running.is_none().then_some(self.due)
     }
 
+    pub fn pause(&mut self, until: Instant) {
+        self.due = until;
+    }
+
     /// The next request, if one is due. `empties` is set on the one shard that empties folders.
     pub fn next(&mut self, now: Instant, interval: Duration, empties: bool) -> Option<BucketOp> {
         self.deadline().filter(|due| *due <= now)?;

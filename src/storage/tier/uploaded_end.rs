@@ -4,7 +4,7 @@
 use super::{
     BucketDone, BucketOp, BucketResult, Manifest, PartitionKeys, RemoteSegment, SegmentMeta,
 };
-use crate::partition::Producers;
+use crate::partition::{Marker, Producers};
 use crate::types::{LeaderEpoch, Now, Offset};
 
 #[derive(Debug)]
@@ -12,6 +12,8 @@ pub struct UploadedEnd {
     pub offset: Offset,
     /// `None` if the bucket does not have them.
     pub producers: Option<Producers>,
+    /// The markers that ended the open transactions of `producers`.
+    pub markers: Vec<Marker>,
     /// The epoch of the last leader that has compared its log with the manifest.
     pub leader_epoch: LeaderEpoch,
 }
@@ -47,8 +49,16 @@ impl EndLookup {
         // the producers of a damaged object, rather than give up all uploaded records.
         let meta = SegmentMeta::of_result(result, &key, &segment).ok();
         let meta = meta.filter(|meta| meta.end_offset == segment.end_offset);
-        let producers = meta.and_then(|it| Producers::from_snapshot(&it.producer_snapshot, now));
-        EndStep::Done(Ok(Some(UploadedEnd { offset: segment.end_offset, producers, leader_epoch })))
+        let producers =
+            meta.as_ref().and_then(|it| Producers::from_snapshot(&it.producer_snapshot, now));
+        let open = producers.iter().flat_map(Producers::open_transactions);
+        let markers = open.filter_map(|it| Some(meta.as_ref()?.marker(it))).collect();
+        EndStep::Done(Ok(Some(UploadedEnd {
+            offset: segment.end_offset,
+            producers,
+            markers,
+            leader_epoch,
+        })))
     }
 
     fn manifest_read(&mut self, result: BucketResult) -> EndStep {
@@ -63,7 +73,8 @@ impl EndLookup {
             Err(problem) => return EndStep::Done(Err(problem)),
         };
         let Some(last) = segments.last().filter(|last| last.end_offset == end) else {
-            let end = UploadedEnd { offset: end, producers: None, leader_epoch };
+            let end =
+                UploadedEnd { offset: end, producers: None, markers: Vec::new(), leader_epoch };
             return EndStep::Done(Ok(Some(end).filter(|_| !is_closed)));
         };
         self.last = Some((*last, leader_epoch));

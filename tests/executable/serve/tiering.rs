@@ -89,7 +89,7 @@ impl Tiered {
     }
 
     #[track_caller]
-    fn wait_for_offset(&self, name: &str, least: i64) -> i64 {
+    pub(super) fn wait_for_offset(&self, name: &str, least: i64) -> i64 {
         eventually(|| self.offset(name), |offset| *offset >= Some(least)).unwrap()
     }
 
@@ -101,7 +101,7 @@ impl Tiered {
     }
 
     /// Leaves a transaction open that has at least `records` records.
-    fn abandon_transaction(&self, id: &str, records: usize) {
+    pub(super) fn abandon_transaction(&self, id: &str, records: usize) {
         let options = ["produce", "t", "--transactional-id", id, "--batch-bytes", "100000"];
         let mut producer = self.node.command(&options).stdin(Stdio::piped()).spawn().unwrap();
         let never = format!("{:01023}\n", -1).repeat(records + 100);
@@ -322,7 +322,7 @@ fn turning_it_off_or_deleting_the_topic_empties_the_bucket() {
     (0..2).for_each(|_| it.node.restart());
     fs::rename(&away, &root).unwrap();
 
-    let stay = [".lock", "/cluster/", "/offsets/", "/heartbeat"];
+    let stay = [".lock", "/cluster/", "/offsets/", "/heartbeat", "/owner"];
     let stays = |path: &str| stay.iter().any(|part| path.contains(part));
     eventually(|| it.objects(""), |all| all.iter().all(|it| stays(it.to_str().unwrap())));
 }
@@ -350,9 +350,7 @@ fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
     let kept = format!("{:01023}\n", 7).repeat(1200);
     it.node.produce(&["t", "--transactional-id", "b", "--batch-bytes", "100000"], kept.as_bytes());
     it.node.produce(&["t", "--transactional-id", "a"], b"never uploaded\n");
-    // A commit is acknowledged before its marker is written.
     let committed = |it: &Tiered| it.node.run(&["consume", "t", "--isolation", "read_committed"]);
-    eventually(|| committed(&it), |read| read.ends_with(b"never uploaded\n"));
     let uploaded_end = it.wait_for_offset("last_uploaded_offset", 1) + 1;
     it.lose_disk();
     it.wait_for_offset("end_offset", uploaded_end + 2);
@@ -363,24 +361,23 @@ fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
 }
 
 #[test]
-fn a_copy_of_the_broker_on_the_same_prefix_fences_the_original() {
+fn a_marker_waits_until_a_lost_log_continues_after_the_bucket() {
     let mut it = Tiered::start(MEBIBYTE);
-    it.write(MEBIBYTE);
+    it.write(1024);
     it.upload_all();
-    let folder = it.copy_disk();
-    // A deletion is answered only after the claim.
-    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
-    let (uploaded, manifest) = (it.objects(".log"), it.objects("manifest").remove(0));
-    let claimed = fs::read(&manifest).unwrap();
-    let _copy = start_in(folder, &it.bucket.path().join("root"));
-    eventually(|| fs::read(&manifest).unwrap(), |it| *it != claimed);
-
-    let local_start = it.end();
-    it.write(2 * MEBIBYTE);
-    it.wait_for_log("a copy of this cluster uses the same remote.log.storage.url");
-    assert_eq!(it.offset("local_start_offset"), Some(local_start));
-    it.assert_reads_from(local_start, &["--from", &local_start.to_string()]);
-    assert!(uploaded.iter().all(|object| object.exists()));
+    it.abandon_transaction("a", 300);
+    let [root, away] = ["root", "away"].map(|name| it.bucket.path().join(name));
+    fs::rename(&root, &away).unwrap();
+    it.lose_disk();
+    thread::scope(|scope| {
+        scope.spawn(|| it.node.produce(&["t", "--transactional-id", "a"], b"later\n"));
+        let listed = || String::from_utf8(it.node.run(&["transactions", "list"])).unwrap();
+        let state = eventually(listed, |it| !it.contains("Ongoing"));
+        fs::rename(&away, &root).unwrap();
+        assert!(state.contains("PrepareAbort"), "{state}");
+    });
+    let committed = || it.node.run(&["consume", "t", "--isolation", "read_committed"]);
+    eventually(committed, |read| *read == format!("{}later\n", it.written).as_bytes());
 }
 
 #[test]

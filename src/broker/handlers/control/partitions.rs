@@ -2,7 +2,7 @@
 
 use super::InOffice;
 use crate::controller::{
-    ActiveController, ControlError, InSyncProposal, PartitionUsage, UsageReport,
+    ActiveController, BucketSwap, ControlError, InSyncProposal, PartitionUsage, UsageReport,
 };
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, ShardUsage,
@@ -39,6 +39,11 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     let Ok(controller) = controller else { return ctx.respond(frame, &response) };
     for usage in request.millstream_usage {
         controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
+    }
+    for it in request.millstream_bucket {
+        let (name, value) = (it.name.to_owned(), it.value.to_owned());
+        let expected = it.expected.map(str::to_owned);
+        controller.swap_bucket_setting(leader, &BucketSwap { name, expected, value });
     }
     let mut decided = Vec::new();
     for topic in request.topics {

@@ -1,5 +1,6 @@
 //! Runs replication on a shard: leading, following, health checks and repair.
 
+mod bucket_swap;
 mod following;
 mod health;
 mod leading;

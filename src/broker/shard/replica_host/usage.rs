@@ -50,8 +50,8 @@ impl ReplicaHost<'_> {
         let request = AlterPartitionRequest {
             broker_id: own.node.get(),
             broker_epoch: own.broker_epoch.get(),
-            topics: Array::EMPTY,
             millstream_usage: Array::new(&usage),
+            ..Default::default()
         };
         let timeout = self.parts.settings.replication.socket_timeout;
         self.caller().call(now, Lane::Usage, &address, Call::new(2..=3, &request), timeout, 0);

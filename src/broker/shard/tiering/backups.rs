@@ -19,6 +19,11 @@ impl TieringHost<'_> {
         }
         let round = self.backup_round();
         self.tiering.backup_clock.round_begun(&round, self.now.instant);
+        if !self.is_owner() {
+            let writer = self.tiering.backup.as_mut().expect("it is due");
+            writer.begin(BackupRound::default(), self.now, self.settings.interval);
+            return;
+        }
         let writer = self.tiering.backup.as_mut().expect("it is due");
         match writer.begin(round, self.now, self.settings.interval) {
             Some(op) => self.ask_bucket(Recipient::Backup, op),
@@ -41,7 +46,8 @@ impl TieringHost<'_> {
         let (image, store) = (&self.parts.image, &self.parts.store);
         if !self.parts.is_running()
             || !store.has_session(self.now.instant)
-            || self.tiering.trust.doubts_prefix()
+            || self.tiering.doubts_prefix()
+            || self.is_read_only()
         {
             return BackupRound::default();
         }

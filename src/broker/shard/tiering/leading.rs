@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::{Recipient, TieringHost};
 use crate::config::TierMode;
 use crate::log::RetentionLimits;
-use crate::partition::{Durability, TierExtent};
+use crate::partition::{Durability, Marker, TierExtent};
 use crate::partitions::{Answer, Ask};
 use crate::tier::{BucketDone, BucketResult, TierFacts, TierLeader, TierPermits, TierStep};
 use crate::types::{Instant, LeaderEpoch, Offset, TopicPartition};
@@ -28,6 +28,8 @@ pub(super) struct HostedLeader {
     pub(super) checking_until: Option<Instant>,
     /// Set if an unclean election made this replica the leader.
     is_unclean: bool,
+    /// The markers of the transactions that are open where the log was begun anew.
+    pub(super) lost_markers: Vec<Marker>,
     /// Its entry in the schedule.
     due: Option<Instant>,
     /// The questions that wait for the manifest.
@@ -73,6 +75,8 @@ impl TieringHost<'_> {
         let partition = self.parts.store.partition(slot);
         let (epoch, generation) = (partition.leader_epoch, partition.generation);
         let may_lack_records = match self.parts.cluster.is_member {
+            // Later, the source's manifest has records that the copy must not see.
+            _ if self.is_read_only() => self.is_first_run(),
             true => self.parts.image.partition(id).is_some_and(|state| state.is_recovering),
             // The disk was replaced, or the partition given up.
             false => {
@@ -93,7 +97,7 @@ impl TieringHost<'_> {
         let mut machine =
             TierLeader::new(self.keys().partition(id), epoch, end, self.parts.prng.fork(), due);
         let checking_until = self.check_limit(id, end);
-        if checking_until.is_some() {
+        if checking_until.is_some() || !self.tiering.ownership.has_claimed() {
             machine.look_now();
         }
         let held_until = is_held.then(|| self.now.instant.after(self.settings.lookup_wait_max));
@@ -106,10 +110,25 @@ impl TieringHost<'_> {
             held_until,
             checking_until,
             is_unclean: may_lack_records && self.parts.cluster.is_member,
+            lost_markers: Vec::new(),
             due: None,
             parked,
         };
         self.tiering.leaders.insert(id, hosted);
+    }
+
+    /// Whether `millstream restore` runs this broker.
+    fn is_first_run(&self) -> bool {
+        let own = self.parts.image.brokers.get(&self.parts.identity.node);
+        !self.parts.cluster.is_member && own.is_some_and(|it| it.epoch.get() == 1)
+    }
+
+    /// Lets all machines take the steps that they have skipped while the bucket was closed to them.
+    pub(super) fn wake_leaders(&mut self) {
+        for id in self.tiering.leaders.keys().copied().collect::<Vec<_>>() {
+            self.tiering.leaders.get_mut(&id).expect("it is listed").machine.look_now();
+            self.schedule_leader(id, Some(self.now.instant));
+        }
     }
 
     pub(super) fn drop_leader(&mut self, id: TopicPartition) {
@@ -144,6 +163,8 @@ impl TieringHost<'_> {
         (id, slot): (TopicPartition, u32),
         input: impl FnOnce(&mut TierLeader, &TierFacts<'_>) -> T,
     ) -> T {
+        let (may_change, is_read_only) = (self.may_change_bucket(), self.is_read_only());
+        let new_folder = !self.tiering.doubts_prefix();
         let (tiering, store) = (&mut *self.tiering, &self.parts.store);
         let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
         let topic = &self.parts.topics.by_id(id.topic).expect("it is led").settings;
@@ -161,13 +182,14 @@ impl TieringHost<'_> {
                 bytes_max: total.retention_bytes.filter(|_| total.delete),
             },
             is_held: hosted.held_until.is_some(),
-            may_write: store.has_session(self.now.instant) && !trust.is_replaced(),
+            may_write: may_change && store.has_session(self.now.instant) && !trust.is_replaced(),
+            is_read_only,
             may_upload: tiering.uploads < UPLOADS_MAX,
             is_starting: trust.is_starting(),
             permits: TierPermits {
                 cut: accepts_loss || hosted.is_unclean,
                 hole: accepts_loss,
-                new_folder: !trust.doubts_prefix(),
+                new_folder,
             },
         };
         input(&mut hosted.machine, &facts)
@@ -182,9 +204,11 @@ impl TieringHost<'_> {
         self.release_if_compared(id, slot);
         let step = self.with_leader((id, slot), TierLeader::next);
         self.note_findings(id);
+        let (is_owner, is_foreign) =
+            (self.is_owner(), !self.tiering.ownership.has_no_other_owner());
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
         let (machine, parked) = (&mut hosted.machine, core::mem::take(&mut hosted.parked));
-        let (problems, start) =
+        let (mut problems, start) =
             (machine.take_problems(), machine.claimed_manifest().map(|it| it.start));
         let due = machine
             .deadline()
@@ -192,7 +216,11 @@ impl TieringHost<'_> {
             .chain(hosted.held_until)
             .chain(hosted.checking_until)
             .min();
-        self.parts.store.partition_mut(slot).tier.extent = machine.extent();
+        // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
+        problems.retain(|_| !is_foreign || machine.conflict().is_none());
+        let extent = machine.extent();
+        let uploaded_end = if is_owner { extent.uploaded_end } else { Offset::ZERO };
+        self.parts.store.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
         start.into_iter().for_each(|start| _ = self.parts.store.follow_log_start(slot, start));
         self.schedule_leader(id, due);
@@ -207,6 +235,7 @@ impl TieringHost<'_> {
         if hosted.held_until.take_if(|until| is_compared || *until <= self.now.instant).is_none() {
             return;
         }
+        let markers = core::mem::take(&mut hosted.lost_markers);
         let partition = self.parts.store.partition_mut(slot);
         partition.tier.compared_in = Some(partition.leader_epoch);
         if !is_compared {
@@ -221,6 +250,8 @@ impl TieringHost<'_> {
             true => self.roles().take(now, id),
             false => self.parts.store.lead_alone(slot),
         }
+        // They come first, or a coordinator's marker for a later transaction would decide these.
+        self.take_step(id, slot, TierStep::EndTransactions(markers));
     }
 
     fn take_step(&mut self, id: TopicPartition, slot: u32, step: TierStep) {

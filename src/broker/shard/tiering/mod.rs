@@ -4,6 +4,7 @@
 mod backup_age;
 mod backups;
 mod leading;
+mod ownership;
 mod questions;
 mod read_queue;
 mod reading;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use self::backup_age::BackupClock;
 use self::leading::HostedLeader;
+use self::ownership::Ownership;
 use self::questions::TierQuestion;
 use self::read_queue::ReadQueue;
 use self::restarts::{PendingRestart, Unanswered};
@@ -24,6 +26,7 @@ use super::images::partitions_of;
 use super::replica_host::{Following, Roles};
 use super::{Effect, Effects, Parts};
 use crate::config::{TIERING_SYSTEM, TierMode, TieringSettings, asks_for_tiering};
+use crate::controller::BucketSwap;
 use crate::metadata::LogIndex;
 use crate::metrics::TierMetrics;
 use crate::partitions::{Answer, TierRequest};
@@ -54,6 +57,8 @@ enum Recipient {
     Purge,
     Backup,
     Fence,
+    OwnerWatch,
+    OwnerKeeper,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +77,7 @@ pub(super) struct Tiering {
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
     trust: BucketTrust,
+    ownership: Ownership,
     purge: Option<TopicPurge>,
     backup: Option<BackupWriter>,
     /// The backup of the image at this position.
@@ -98,10 +104,16 @@ impl Tiering {
             self.questions_due.first().map(|it| it.0),
             self.restarts_due.first().map(|it| it.0),
             self.trust.deadline(),
+            self.ownership.deadline(),
             self.purge.as_ref().and_then(TopicPurge::deadline),
             self.backup.as_ref().and_then(BackupWriter::deadline),
         ];
         self.deadline = all.into_iter().flatten().min();
+    }
+
+    /// The next request for the controller.
+    pub(super) fn next_swap(&mut self) -> Option<BucketSwap> {
+        self.ownership.swaps.pop()
     }
 
     fn next_number(&mut self) -> u64 {
@@ -169,6 +181,7 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn topics_changed(&mut self, topics: &[Uuid]) {
+        self.review_ownership(topics);
         for topic in topics {
             let first = TopicPartition { topic: *topic, ..TopicPartition::default() };
             let hosted = self.tiering.leaders.range(first..).map(|(id, _)| *id);
@@ -177,15 +190,18 @@ impl TieringHost<'_> {
             ids.extend(entry.into_iter().flat_map(|it| partitions_of(&it.topic)));
             ids.into_iter().for_each(|id| self.review_leader(id));
         }
+        self.report_matching_logs();
     }
 
     pub(super) fn topic_deleted(&mut self, topic: Uuid) {
+        if !self.tiering.ownership.uses_bucket() && self.parts.serving {
+            return;
+        }
         if self.tiering.trust.is_behind_in(topic) {
             let folder = self.keys().topic(topic);
             return self.effects.log(Event::BucketProblem(format!(
                 "a deleted topic's folder {folder} has records that this broker never had, so it \
-                 is not emptied now. If this broker is a copy, give it its own \
-                 remote.log.storage.url before its next start"
+                 is not emptied now"
             )));
         }
         let now = self.now.instant;
@@ -213,6 +229,7 @@ impl TieringHost<'_> {
     pub(super) fn tick(&mut self) {
         const LEADERS_PER_TURN: usize = 256;
         let now = self.now.instant;
+        self.run_ownership();
         self.run_checks();
         for _ in 0..LEADERS_PER_TURN {
             let Some(id) = pop_due(&mut self.tiering.leaders_due, now) else { break };
@@ -239,7 +256,11 @@ impl TieringHost<'_> {
 
     fn run_purge(&mut self) {
         let empties = self.acts_for_cluster() && !self.tiering.trust.is_replaced();
+        let (now, may_change) = (self.now.instant, self.may_change_bucket());
         let Some(purge) = &mut self.tiering.purge else { return };
+        if !may_change && purge.deadline().is_some_and(|due| due <= now) {
+            purge.pause(now.after(self.settings.interval));
+        }
         if let Some(op) = purge.next(self.now.instant, self.settings.interval, empties) {
             self.ask_bucket(Recipient::Purge, op);
         }
@@ -259,6 +280,8 @@ impl TieringHost<'_> {
             }
             Recipient::Backup => self.backup_answered(result),
             Recipient::Fence => self.fence_answered(result),
+            Recipient::OwnerWatch => self.watch_answered(result),
+            Recipient::OwnerKeeper => self.keeper_answered(result),
             Recipient::Purge => {
                 let (now, image) = (self.now.instant, Arc::clone(&self.parts.image));
                 let (next, exists) = (image.next_producer_id, |id| image.topic(id).is_some());
@@ -280,8 +303,13 @@ impl TieringHost<'_> {
         }
     }
 
+    /// Every request passes here, so no machine can change another cluster's prefix.
     fn ask_bucket(&mut self, recipient: Recipient, op: BucketOp) {
         let token = self.tiering.await_result(recipient);
+        if op.is_change() && !matches!(recipient, Recipient::OwnerKeeper) && !self.is_owner() {
+            let refusal = BucketError::Failed("this cluster does not own the bucket".to_owned());
+            return self.bucket_answered(token, Err(refusal));
+        }
         self.effects.push(Effect::Bucket { token, op: Box::new(op) });
     }
 
@@ -299,7 +327,8 @@ impl TieringHost<'_> {
     }
 
     fn keys(&self) -> ClusterKeys {
-        ClusterKeys(self.parts.image.cluster_id.digest())
+        let image = &self.parts.image;
+        ClusterKeys(image.bucket_source().unwrap_or(image.cluster_id.digest()))
     }
 
     fn roles(&mut self) -> Roles<'_> {

@@ -50,6 +50,10 @@ impl TieringHost<'_> {
         let (serial, until) = (self.tiering.next_number(), self.now.instant.after(wait));
         self.take_restart(id);
         self.tiering.restarts.insert(id, PendingRestart { lookup, serial, until, followed });
+        // The leaders of a read-only copy have all its own records on their disks.
+        if followed.is_some() && self.is_read_only() {
+            return self.end_restart(id, Ok(None));
+        }
         // A lookup that was given up and repeated would only lengthen the bucket's queue.
         if followed.is_none() || !self.has_gap(id) {
             self.tiering.restarts_due.insert((until, id));
@@ -122,10 +126,12 @@ impl TieringHost<'_> {
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
         let Some((_, epoch)) = followed else {
             let is_held = self.tiering.leaders.get(&id).is_some_and(|it| it.held_until.is_some());
-            if let Ok(Some(end)) = found
+            if let Ok(Some(mut end)) = found
                 && is_held
                 && self.hosted_slot(id).is_some()
             {
+                self.tiering.leaders.get_mut(&id).expect("it is held").lost_markers =
+                    core::mem::take(&mut end.markers);
                 self.restart_log(id, slot, end);
                 self.hurry_leader(id);
             }

@@ -44,9 +44,12 @@ impl BucketTrust {
         self.fence.is_replaced()
     }
 
-    /// Whether a leader misses its folder and none has found one, as with a mistyped prefix.
-    pub(super) fn doubts_prefix(&self) -> bool {
-        !self.has_found_manifest && !self.conflicts.is_empty()
+    pub(super) fn look_at_fence(&mut self) {
+        self.fence.hurry();
+    }
+
+    pub(super) fn has_passed_fence(&self) -> bool {
+        self.fence.has_passed()
     }
 
     /// Whether a log is older than the bucket. The metadata and the offsets may then be older too.
@@ -61,6 +64,14 @@ impl BucketTrust {
 }
 
 impl Tiering {
+    /// Whether a leader misses its folder and none has found one, as with a mistyped prefix. An owner
+    /// recognizes its prefix by the stamp instead.
+    pub(super) fn doubts_prefix(&self) -> bool {
+        !self.ownership.has_claimed()
+            && !self.trust.has_found_manifest
+            && !self.trust.conflicts.is_empty()
+    }
+
     /// The gravest disagreement with the bucket that needs an operator, with its remedy.
     pub(in crate::shard) fn obstacle(&self) -> Option<String> {
         let conflict = || {
@@ -69,7 +80,12 @@ impl Tiering {
             Some(it.describe(self.leaders.get(id)?.machine.keys()))
         };
         let replaced = self.trust.is_replaced().then(|| REPLACED.to_owned());
-        replaced.or_else(conflict).or_else(|| self.backup.as_ref().and_then(BackupWriter::obstacle))
+        // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
+        let conflict = || conflict().filter(|_| self.ownership.has_no_other_owner());
+        replaced
+            .or_else(conflict)
+            .or_else(|| self.ownership.obstacle.clone())
+            .or_else(|| self.backup.as_ref().and_then(BackupWriter::obstacle))
     }
 }
 
@@ -82,6 +98,9 @@ impl TieringHost<'_> {
         let (image, now, wait) = (&self.parts.image, self.now.instant, self.check_wait());
         // A node that is only a controller has no local image to compare.
         if self.parts.cluster.is_member && !image.brokers.contains_key(&self.parts.identity.node) {
+            return;
+        }
+        if self.is_read_only() {
             return;
         }
         let has_tiered_topic = image.topics().any(|topic| asks_for_tiering(&topic.settings));
@@ -99,10 +118,10 @@ impl TieringHost<'_> {
         if let Some(op) = self.tiering.trust.fence.next(keys, now) {
             self.ask_bucket(Recipient::Fence, op);
         }
-        let trust = &mut self.tiering.trust;
-        let has_looked = trust.fence.has_looked();
+        let Tiering { trust, ownership, .. } = &mut *self.tiering;
+        let has_looked = trust.fence.has_looked() && ownership.has_looked();
         trust.starting_until.take_if(|it| *it <= now || (has_looked && trust.checking.is_empty()));
-        self.parts.store.bar_all(match trust.is_replaced() {
+        self.parts.store.bar_all(match trust.is_replaced() || ownership.is_replaced() {
             true => Some(AppendBarrier::Replaced),
             false => (trust.is_starting() && !has_looked).then_some(AppendBarrier::Checking),
         });

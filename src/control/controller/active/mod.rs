@@ -29,7 +29,8 @@ pub use self::reassignment::check_reassignment;
 use self::sessions::BrokerSession;
 pub use self::sessions::{BrokerBeat, BrokerStanding, ProbeResult};
 use super::{
-    Answer, Command, PRODUCER_IDS_PER_BLOCK, Policy, TokenSweep, features, supported_features,
+    Answer, BucketSwap, Command, PRODUCER_IDS_PER_BLOCK, Policy, TokenSweep, features,
+    supported_features,
 };
 use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
@@ -258,6 +259,15 @@ impl ActiveController {
             self.write(vec![RecordEncoder::producer_ids(broker, epoch, ProducerId::new(next))]);
         }
         Ok(first)
+    }
+
+    /// Swaps come every few seconds, so they do not prolong the time of `NoOp` records.
+    pub fn swap_bucket_setting(&mut self, sender: NodeId, swap: &BucketSwap) {
+        let was_idle = self.idle_since.0 == self.next_offset;
+        self.write_records(swap.decide(self.head(), sender).as_slice());
+        if was_idle {
+            self.idle_since.0 = self.next_offset;
+        }
     }
 
     fn level(&self) -> i16 {

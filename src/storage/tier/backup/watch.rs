@@ -12,7 +12,8 @@ pub struct FenceWatch {
     /// `None` before [`FenceWatch::begin`], and while a request is pending.
     due: Option<Instant>,
     has_looked: bool,
-    is_replaced: bool,
+    /// `None` until the fence was read.
+    is_replaced: Option<bool>,
 }
 
 impl FenceWatch {
@@ -30,7 +31,15 @@ impl FenceWatch {
     }
 
     pub fn is_replaced(&self) -> bool {
-        self.is_replaced
+        self.is_replaced == Some(true)
+    }
+
+    pub fn has_passed(&self) -> bool {
+        self.is_replaced == Some(false)
+    }
+
+    pub fn hurry(&mut self) {
+        self.due = self.due.and(Some(Instant::new(0)));
     }
 
     pub fn next(&mut self, keys: ClusterKeys, now: Instant) -> Option<BucketOp> {
@@ -48,7 +57,7 @@ impl FenceWatch {
         (self.due, self.has_looked) = (Some(now.after(interval)), true);
         let Ok(BucketDone::Object(object)) = result else { return };
         if let Ok(fence) = object.map(|(bytes, _)| RestoreFence::decode(&bytes)).transpose() {
-            self.is_replaced = fence > Some(RestoreFence(next_producer_id));
+            self.is_replaced = Some(fence > Some(RestoreFence(next_producer_id)));
         }
     }
 }

@@ -152,7 +152,7 @@ impl TierLeader {
                 return None;
             }
         }
-        self.conflict = None;
+        (self.conflict, self.has_matched) = (None, true);
         self.may_claim(facts).then_some(())?;
         self.problems.append(&mut notes);
         self.write(next)

@@ -28,18 +28,28 @@ impl TierLeader {
     ) -> Result<(), BucketError> {
         let [_, key] = self.keys.segment(last.name);
         let meta = SegmentMeta::of_result(Ok(done), &key, last).map_err(BucketError::Failed)?;
-        let marker = |(producer_id, entry): (ProducerId, &ProducerEntry)| Marker {
+        self.markers =
+            left_open(facts.partition, last.end_offset).map(|it| meta.marker(it)).collect();
+        Ok(())
+    }
+}
+
+impl SegmentMeta {
+    /// The marker of a transaction that is open at the segment's end.
+    pub(in crate::tier) fn marker(
+        &self,
+        (producer_id, entry): (ProducerId, &ProducerEntry),
+    ) -> Marker {
+        Marker {
             producer_id,
             producer_epoch: entry.epoch,
-            committed: !meta.aborted.iter().any(|it| {
+            committed: !self.aborted.iter().any(|it| {
                 it.producer_id == producer_id
                     && Some(it.first_offset) == entry.transaction_first_offset
             }),
             coordinator_epoch: entry.coordinator_epoch.max(0),
             transaction_version: 0,
-        };
-        self.markers = left_open(facts.partition, last.end_offset).map(marker).collect();
-        Ok(())
+        }
     }
 }
 

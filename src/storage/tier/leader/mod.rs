@@ -8,6 +8,7 @@ mod claim;
 mod conflict;
 pub(super) mod leftovers;
 mod markers;
+mod read_only;
 mod upkeep;
 
 use core::time::Duration;
@@ -41,8 +42,11 @@ pub struct TierFacts<'a> {
     pub retention: RetentionLimits,
     /// Set while the leader takes no appends, so that its log can still be replaced.
     pub is_held: bool,
-    /// Unset while the broker has no session, and may have been deposed, and in a replaced cluster.
+    /// Unset while the broker has no session, and may have been deposed, and unless its cluster owns the
+    /// prefix.
     pub may_write: bool,
+    /// Set in a copy that only reads the prefix of its source.
+    pub is_read_only: bool,
     /// Unset while the shard has its maximum of uploads.
     pub may_upload: bool,
     /// Set while the shard makes its first checks of the bucket.
@@ -90,6 +94,8 @@ enum Standing {
     Fenced,
     /// Tiering is off, and the bucket has nothing of the partition.
     Unused,
+    /// The manifest belongs to the source of a read-only copy, whose log continues it.
+    Borrowed,
 }
 
 #[derive(Debug)]
@@ -118,6 +124,8 @@ pub struct TierLeader {
     has_agreed: bool,
     /// Set once the log was compared with the manifest, or an attempt has failed.
     has_looked: bool,
+    /// Set once a comparison has found nothing that needs an operator.
+    has_matched: bool,
     /// Set once an upload has begun.
     has_uploaded: bool,
     /// The log end offset before this leader's first append.
@@ -174,6 +182,7 @@ impl TierLeader {
             has_claimed: false,
             has_agreed: false,
             has_looked: false,
+            has_matched: false,
             has_uploaded: false,
             inherited_end: log_end,
             agreed_end: None,
@@ -215,7 +224,14 @@ impl TierLeader {
 
     /// Whether the leader's log has been compared with the manifest, or never will be.
     pub fn has_compared(&self) -> bool {
-        self.has_claimed || self.conflict.is_some() || self.standing == Standing::Unused
+        self.has_claimed
+            || self.conflict.is_some()
+            || matches!(self.standing, Standing::Unused | Standing::Borrowed)
+    }
+
+    /// Whether this leader has claimed the manifest, or would do so if it were allowed to write.
+    pub fn matches_manifest(&self) -> bool {
+        (self.has_matched || self.standing == Standing::Unused) && self.conflict.is_none()
     }
 
     /// Whether the first attempt to compare the log with the manifest has ended.
@@ -292,8 +308,11 @@ impl TierLeader {
             return self.ask(PendingStep::ReadUnnamed, op);
         }
         match self.standing {
+            _ if facts.is_read_only => self.follow_source(facts),
             Standing::Unused if !facts.partition.settings.tiering.is_on() => None,
-            Standing::Unread | Standing::Unused | Standing::Fenced => self.read(),
+            Standing::Unread | Standing::Unused | Standing::Fenced | Standing::Borrowed => {
+                self.read()
+            }
             Standing::Absent => self.list(PendingStep::CheckFolder),
             Standing::Unclaimed => self.claim(facts),
             Standing::Claimed if facts.may_write => self.keep_up(facts),
@@ -391,6 +410,9 @@ impl TierLeader {
         facts: &TierFacts<'_>,
     ) -> Result<(), BucketError> {
         match (step, done) {
+            (PendingStep::Read, BucketDone::Object(object)) if facts.is_read_only => {
+                return self.source_read(object.map(|it| it.0), facts);
+            }
             (PendingStep::Read, BucketDone::Object(object)) => {
                 return self.manifest_read(object, facts);
             }

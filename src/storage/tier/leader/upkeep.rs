@@ -108,7 +108,10 @@ impl TierLeader {
     pub(super) fn note_waiting(&mut self, facts: &TierFacts<'_>) {
         let log = &facts.partition.log;
         let from = self.manifest().map_or(Offset::ZERO, |it| it.end).max(log.start_offset());
-        if from >= log.end_offset() || facts.partition.settings.tiering != TierMode::Uploading {
+        if from >= log.end_offset()
+            || facts.is_read_only
+            || facts.partition.settings.tiering != TierMode::Uploading
+        {
             return self.waiting.clear();
         }
         let first = log.segment_of(from).unwrap_or(from);

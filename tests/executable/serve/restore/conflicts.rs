@@ -7,15 +7,17 @@ use std::path::PathBuf;
 use millstream_testing::command::millstream;
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::waiting::eventually;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use super::ownership::claim;
 use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
-fn root(it: &Tiered) -> PathBuf {
+pub(super) fn root(it: &Tiered) -> PathBuf {
     it.bucket.path().join("root")
 }
 
-fn upload_one(it: &mut Tiered) {
+pub(super) fn upload_one(it: &mut Tiered) {
     it.write(1024);
     it.upload_all();
 }
@@ -37,7 +39,7 @@ fn run_logged_command(it: &Tiered) {
     on_bucket(it, &Vec::from_iter(["continue", "--execute"].into_iter().chain(words)));
 }
 
-fn restart_on(it: &mut Tiered, prefix: &str) {
+pub(super) fn restart_on(it: &mut Tiered, prefix: &str) {
     let bucket = it.bucket.path().join(prefix);
     fs::create_dir_all(&bucket).unwrap();
     it.node.stop();
@@ -99,7 +101,8 @@ fn only_an_operator_accepts_a_hole_and_its_segments_come_back() {
     it.assert_reads_from(0, &[]);
 }
 
-/// Uploads one more record, and starts a broker from `disk`, which must leave the manifest alone.
+/// Uploads one more record, and starts a broker from `disk`, which must leave the manifest alone even
+/// as the owner.
 fn go_back_to(it: &mut Tiered, disk: Folder) {
     upload_one(it);
     it.node.stop();
@@ -107,6 +110,7 @@ fn go_back_to(it: &mut Tiered, disk: Folder) {
     let newer = fs::read(&manifest).unwrap();
     it.node = start_in(disk, &root(it));
     assert_refuses_writes(&it.node);
+    claim(it);
     it.wait_for_log("the offsets from 1 to 2 in the bucket, so the partition takes no writes");
     assert_refuses_writes(&it.node);
     assert_eq!(fs::read(manifest).unwrap(), newer);
@@ -163,11 +167,16 @@ fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
     it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
     let copy = start_in(disk, &root(&it));
     let original = core::mem::replace(&mut it.node, copy);
+    let pid = Pid::from_raw(original.pid().cast_signed()).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    claim(&it);
     it.node.produce(&["t"], b"of the copy\n");
     it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
     eventually(|| it.offset("local_start_offset"), |start| *start == Some(3));
     it.node.stop();
+    kill_process(pid, Signal::CONT).unwrap();
     it.node = original;
+    claim(&it);
     it.write(1024);
     it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
     run_logged_command(&it);
@@ -215,6 +224,7 @@ fn a_cluster_that_lacks_a_tiered_topic_does_not_bury_its_backups() {
     let mut manifests = eventually(|| it.objects("manifest"), |all| all.len() == 2);
     it.node.stop();
     it.node = start_in(disk, &root(&it));
+    claim(&it);
     it.wait_for_log("a new backup would hide its records");
     assert_eq!(first_topic(), "a");
     manifests.retain(|it| !known.contains(it));

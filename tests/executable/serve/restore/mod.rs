@@ -2,6 +2,8 @@
 //! cluster from S3.
 
 mod conflicts;
+mod ownership;
+mod read_only;
 
 use std::fs;
 use std::path::PathBuf;
@@ -163,10 +165,8 @@ fn a_broker_that_returns_after_a_restore_harms_nothing() {
     }
     lost.run(&["topics", "create", "stray"]);
     lost.run(&["topics", "delete", "t", "--yes"]);
-    for work in ["deleted topics", "metadata and offsets"] {
-        let words = format!("{work}: `millstream restore` has replaced this cluster");
-        eventually(|| lost.last_words(), |it| it.contains(&words));
-    }
+    ownership::wait_for_rounds(&it);
+    assert!(it.objects("").iter().all(|it| !it.to_str().unwrap().contains("/deleted/")));
     it.assert_reads_from(0, &[]);
     assert_eq!(Restore::of(&it).report(&[])["partitions"][0]["topic"], "t");
 }

@@ -1,0 +1,209 @@
+//! Hosts the machines that decide whether this cluster owns its prefix.
+
+use super::{Recipient, TieringHost};
+use crate::config::{TierMode, asks_for_tiering};
+use crate::controller::BucketSwap;
+use crate::metadata::{
+    BUCKET_MATCHED, BUCKET_OWNER, FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION, NO_LEADER,
+};
+use crate::tier::{
+    BucketError, BucketResult, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamps,
+    OwnerWatch,
+};
+use crate::trace::Event;
+use crate::types::{Instant, ShardId, Uuid};
+
+/// The value of [`BUCKET_MATCHED`] after a broker's last shard.
+const ALL_SHARDS: &str = "all";
+
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    /// `None` until the cluster uses the bucket, and in a read-only copy.
+    watch: Option<OwnerWatch>,
+    /// Only the first shard has one.
+    keeper: Option<OwnerKeeper>,
+    /// These three repeat the image: see [`OwnerFacts`].
+    stamps: Option<OwnerStamps>,
+    has_earlier_brokers: bool,
+    logs_match: bool,
+    /// Set while leaders may have skipped work for lack of a permission.
+    has_held_leaders: bool,
+    /// The doubt that needs an operator, with its remedy.
+    pub(super) obstacle: Option<String>,
+    /// Requests for the shard to pass to the controller.
+    pub(super) swaps: Vec<BucketSwap>,
+}
+
+impl Ownership {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let keeper = self.keeper.as_ref().and_then(OwnerKeeper::deadline);
+        self.watch.as_ref()?.deadline().into_iter().chain(keeper).min()
+    }
+
+    pub(super) fn uses_bucket(&self) -> bool {
+        self.watch.is_some()
+    }
+
+    pub(super) fn has_looked(&self) -> bool {
+        self.watch.as_ref().is_none_or(OwnerWatch::has_looked)
+    }
+
+    pub(super) fn has_no_other_owner(&self) -> bool {
+        self.watch.as_ref().is_some_and(OwnerWatch::has_no_other_owner)
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        self.watch.as_ref().and_then(OwnerWatch::doubt) == Some(&OwnerDoubt::Replaced)
+    }
+
+    /// Whether the cluster has ever owned a prefix.
+    pub(super) fn has_claimed(&self) -> bool {
+        self.stamps.is_some_and(|it| it.previous.is_some())
+    }
+}
+
+fn logs_match(image: &Image) -> bool {
+    let has_matched =
+        |id| image.bucket_setting(&format!("{BUCKET_MATCHED}{id}")) == Some(ALL_SHARDS);
+    let tiered = image.topics().filter(|it| asks_for_tiering(&it.settings));
+    image.brokers.values().all(|it| it.is_fenced || has_matched(it.id))
+        && tiered.flat_map(|it| &it.partitions).all(|it| it.leader != NO_LEADER)
+}
+
+impl TieringHost<'_> {
+    fn owner_facts(&self) -> OwnerFacts {
+        let Ownership { stamps, has_earlier_brokers, logs_match, .. } = self.tiering.ownership;
+        OwnerFacts {
+            now: self.now,
+            keys: self.keys(),
+            interval: self.settings.interval,
+            stamps,
+            is_upgrading: stamps.is_none()
+                && (has_earlier_brokers || self.has_earlier_controller()),
+            has_session: self.parts.is_running()
+                && self.parts.store.has_session(self.now.instant)
+                && !self.tiering.trust.is_replaced(),
+            logs_match,
+        }
+    }
+
+    /// Such a controller ignores the requests for a stamp.
+    fn has_earlier_controller(&self) -> bool {
+        let active = self.parts.cluster.controller.as_ref();
+        active.and_then(|(id, _)| self.parts.image.controllers.get(id)).is_some_and(|it| {
+            it.features.get(MILLSTREAM_REPLICATION).is_none_or(|range| range.1 < FORMAT_11_LEVEL)
+        })
+    }
+
+    /// See [`OwnerWatch::is_owner`].
+    pub(super) fn is_owner(&self) -> bool {
+        self.tiering.ownership.watch.as_ref().is_some_and(|it| it.is_owner(&self.owner_facts()))
+    }
+
+    /// See [`OwnerWatch::may_change`].
+    pub(super) fn may_change_bucket(&self) -> bool {
+        self.tiering.ownership.watch.as_ref().is_some_and(|it| it.may_change(&self.owner_facts()))
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.parts.image.bucket_source().is_some()
+    }
+
+    /// Takes a new image, in which these topics have changed.
+    pub(super) fn review_ownership(&mut self, changed: &[Uuid]) {
+        let (image, topics) = (&self.parts.image, &self.parts.topics);
+        let is_broker = image.brokers.contains_key(&self.parts.identity.node);
+        if !self.parts.is_running() || !is_broker || self.is_read_only() {
+            return;
+        }
+        let own = &mut self.tiering.ownership;
+        own.stamps = image.bucket_setting(BUCKET_OWNER).and_then(OwnerStamps::parse);
+        own.has_earlier_brokers = !image.bucket_has_format_11();
+        own.logs_match = own.stamps.is_some() && !own.has_claimed() && logs_match(image);
+        let is_tiered = |id: &Uuid| topics.by_id(*id).is_some_and(|it| it.tiering != TierMode::Off);
+        if own.watch.is_none() && (own.stamps.is_some() || changed.iter().any(is_tiered)) {
+            own.keeper = (self.parts.shard == ShardId::FIRST)
+                .then(|| OwnerKeeper::new(self.parts.prng.fork(), self.now.instant));
+            self.tiering.trust.look_at_fence();
+            self.tiering.ownership.watch = Some(OwnerWatch::new(&self.owner_facts()));
+        }
+        self.run_ownership();
+    }
+
+    pub(super) fn run_ownership(&mut self) {
+        self.tiering.ownership.has_held_leaders |= !self.may_change_bucket();
+        let (facts, own) = (self.owner_facts(), &mut self.tiering.ownership);
+        let step = own.keeper.as_mut().and_then(|it| it.next(&facts));
+        if let Some(op) = own.watch.as_mut().and_then(|it| it.next(&facts)) {
+            self.ask_bucket(Recipient::OwnerWatch, op);
+        }
+        self.take_keeper_step(step);
+        if self.may_change_bucket() && core::mem::take(&mut self.tiering.ownership.has_held_leaders)
+        {
+            self.wake_leaders();
+        }
+    }
+
+    pub(super) fn watch_answered(&mut self, result: BucketResult) {
+        self.tiering.ownership.has_held_leaders |= !self.may_change_bucket();
+        let (facts, own) = (self.owner_facts(), &mut self.tiering.ownership);
+        let watch = own.watch.as_mut().expect("it has asked");
+        watch.completed(result, &facts);
+        let founding = own.keeper.as_ref().filter(|_| !watch.is_owner(&facts));
+        let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt));
+        own.obstacle = doubt.zip(own.stamps).map(|(it, own)| it.describe(facts.keys, own.current));
+        own.obstacle.iter().for_each(|it| self.effects.log(Event::BucketProblem(it.clone())));
+        self.report_matching_logs();
+        self.run_ownership();
+        self.run_checks();
+    }
+
+    pub(super) fn keeper_answered(&mut self, result: BucketResult) {
+        if let Err(error @ BucketError::Failed(_)) = &result {
+            let problem = format!("cannot claim or renew the ownership of the bucket: {error}");
+            self.effects.log(Event::BucketProblem(problem));
+        }
+        let (facts, image) = (self.owner_facts(), &self.parts.image);
+        let keeper = self.tiering.ownership.keeper.as_mut().expect("it has asked");
+        let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
+        let step = keeper.completed(result, &facts, is_known);
+        self.take_keeper_step(step);
+        self.run_ownership();
+    }
+
+    fn take_keeper_step(&mut self, step: Option<KeeperStep>) {
+        match step {
+            Some(KeeperStep::Ask(op)) => self.ask_bucket(Recipient::OwnerKeeper, op),
+            Some(KeeperStep::Propose(next)) => self.swap(BUCKET_OWNER.to_owned(), next.to_string()),
+            None => {}
+        }
+    }
+
+    /// Adds this shard to the evidence for a first claim. A broker's shards report in their order.
+    pub(super) fn report_matching_logs(&mut self) {
+        let (own, trust) = (&self.tiering.ownership, &self.tiering.trust);
+        if own.stamps.is_none() || own.has_claimed() || !trust.has_passed_fence() {
+            return;
+        }
+        let name = format!("{BUCKET_MATCHED}{}", self.parts.identity.node);
+        let Ok(count) = self.parts.image.bucket_setting(&name).unwrap_or("0").parse::<u16>() else {
+            return;
+        };
+        // The broker may have had more cores when the count began.
+        let (shard, last) = (self.parts.shard.get(), self.parts.shards - 1);
+        let mut leaders = self.tiering.leaders.values();
+        if count.min(last) == shard && leaders.all(|it| it.machine.matches_manifest()) {
+            self.swap(
+                name,
+                if shard == last { ALL_SHARDS.to_owned() } else { (count + 1).to_string() },
+            );
+        }
+    }
+
+    fn swap(&mut self, name: String, value: String) {
+        let expected = self.parts.image.bucket_setting(&name).map(str::to_owned);
+        if self.parts.is_running() {
+            self.tiering.ownership.swaps.push(BucketSwap { name, expected, value });
+        }
+    }
+}

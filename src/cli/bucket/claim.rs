@@ -1,0 +1,84 @@
+//! `millstream bucket claim`.
+
+use std::thread;
+
+use clap::Args;
+
+use crate::cli::CliError;
+use crate::cli::bucket_access::BucketAccess;
+use crate::cli::output::print;
+use crate::tier::{
+    BucketOwner, ClusterKeys, Heartbeat, OwnerStamp, Precondition, silence_of_stopped,
+};
+
+/// Make a cluster the owner of its prefix in the bucket
+///
+/// A broker that does not own its prefix logs this command. The present owner must be stopped, and can change
+/// nothing there afterwards. Without --execute, the command only shows its plan.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream bucket claim MkU3OEVBNTcwNTJENDM2Qg --stamp 5d1e07c2a94b3f68-812-0b7f3c9e41d2a655 -c server.properties")]
+pub(super) struct ClaimArgs {
+    /// The cluster's folder, as in the broker's log
+    #[arg(value_parser = cluster, allow_hyphen_values = true)]
+    cluster: ClusterKeys,
+    /// The new owner's stamp, as in the broker's log
+    #[arg(long, value_parser = stamp)]
+    stamp: OwnerStamp,
+    #[command(flatten)]
+    access: BucketAccess,
+    /// Change the owner, instead of showing the plan
+    #[arg(long)]
+    execute: bool,
+}
+
+fn cluster(text: &str) -> Result<ClusterKeys, &'static str> {
+    text.parse().map(ClusterKeys).map_err(|_| "expected a cluster id, as in the broker's log")
+}
+
+fn stamp(text: &str) -> Result<OwnerStamp, &'static str> {
+    OwnerStamp::parse(text).ok_or("expected a stamp, as in the broker's log")
+}
+
+pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
+    let (settings, keys) = (args.access.settings()?.tiering, args.cluster);
+    let store = millstream_bucket::open_store(&settings.location).map_err(CliError::Message)?;
+    let failed = |error| CliError::Message(format!("cannot claim {}: {error}", keys.folder()));
+    let read = || Ok((store.get(&keys.owner())?, store.get(&keys.heartbeat())?));
+    let before = read().map_err(failed)?;
+    let owner = before.0.as_ref().map(|(bytes, _)| BucketOwner::decode(bytes));
+    let present = match &owner {
+        Some(Ok(it)) => format!("its owner has the stamp {}", it.stamp),
+        Some(Err(what)) => format!("the object {} {what}", keys.owner()),
+        None if before.1.is_some() => "it has no owner".to_owned(),
+        None => "no cluster has used it: check remote.log.storage.url".to_owned(),
+    };
+    print(format!(
+        "{}: {present}\nThe new owner applies its own retention, and removes the objects of the \
+         topics that it has deleted.\n",
+        keys.folder()
+    ))?;
+    if !args.execute {
+        return print("nothing was changed: add --execute to claim\n");
+    }
+    let heartbeat = before.1.as_ref().and_then(|(bytes, _)| Heartbeat::decode(bytes).ok());
+    // An owner without a controller renews no stamp, but may still write heartbeats.
+    let period =
+        owner.and_then(Result::ok).map(|it| it.period).max(heartbeat.map(|it| it.interval));
+    let wait = silence_of_stopped(period.unwrap_or_default());
+    eprintln!("watching the bucket for {} s, to see that no cluster uses it", wait.as_secs());
+    thread::sleep(wait);
+    if read().map_err(failed)? != before {
+        return Err(CliError::Message(
+            "a cluster still writes to this prefix, so nothing was changed. If that is not the \
+             rightful owner, stop all its brokers"
+                .to_owned(),
+        ));
+    }
+    let unchanged = before.0.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
+    store
+        .put(&keys.owner(), BucketOwner::released(args.stamp).encode(), unchanged)
+        .map_err(failed)?;
+    print("claimed: the cluster with that stamp continues within a few seconds\n")
+}

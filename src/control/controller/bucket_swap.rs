@@ -1,0 +1,23 @@
+//! Changes the cluster's state about its bucket, for a broker that knows the present state.
+
+use crate::metadata::{BUCKET_MATCHED, BUCKET_OWNER, Image, MetadataRecord};
+use crate::types::NodeId;
+
+const VALUE_BYTES_MAX: usize = 128;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BucketSwap {
+    pub name: String,
+    /// Nothing changes unless the setting has this value.
+    pub expected: Option<String>,
+    pub value: String,
+}
+
+impl BucketSwap {
+    pub(super) fn decide(&self, image: &Image, sender: NodeId) -> Option<MetadataRecord> {
+        let is_valid = self.value.len() <= VALUE_BYTES_MAX
+            && (self.name == BUCKET_OWNER || self.name == format!("{BUCKET_MATCHED}{sender}"));
+        (is_valid && image.bucket_setting(&self.name) == self.expected.as_deref())
+            .then(|| MetadataRecord::bucket_setting(&self.name, self.value.clone()))
+    }
+}

@@ -1,0 +1,34 @@
+//! The cluster's state about its bucket. It is stored as settings of a resource that no client can
+//! name, which Kafka and earlier releases carry along unread.
+
+use super::{Image, MetadataRecord, resource_type};
+use crate::types::Uuid;
+
+/// The stamps by which the cluster proves that it owns the prefix.
+pub const BUCKET_OWNER: &str = "millstream.bucket.owner";
+/// Followed by a broker's id: how many of its shards have matched their logs with the manifests.
+pub const BUCKET_MATCHED: &str = "millstream.bucket.matched.";
+/// Set in a read-only copy, to the folder of the cluster whose records it reads.
+pub const BUCKET_SOURCE: &str = "millstream.bucket.source";
+
+impl Image {
+    pub fn bucket_setting(&self, name: &str) -> Option<&str> {
+        self.settings(resource_type::BUCKET, "")?.get(name).map(String::as_str)
+    }
+
+    /// See [`BUCKET_SOURCE`].
+    pub fn bucket_source(&self) -> Option<Uuid> {
+        self.bucket_setting(BUCKET_SOURCE)?.parse().ok()
+    }
+}
+
+impl MetadataRecord {
+    pub fn bucket_setting(name: &str, value: String) -> Self {
+        Self::Setting {
+            resource_type: resource_type::BUCKET,
+            resource: String::new(),
+            name: name.to_owned(),
+            value: Some(value),
+        }
+    }
+}

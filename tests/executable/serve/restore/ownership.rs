@@ -1,0 +1,107 @@
+//! Clusters with one id on one prefix: only the owner changes it.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use millstream_testing::command::{finish, millstream};
+use millstream_testing::folder::content;
+use millstream_testing::node::Node;
+use millstream_testing::waiting::eventually;
+
+use super::conflicts::{restart_on, root, upload_one};
+use super::{MEBIBYTE, Tiered, options, start_in, uploaded};
+
+fn logged_claim(it: &Tiered, node: &Node) -> Command {
+    const COMMAND: &str = "`millstream bucket claim ";
+    let log = eventually(|| node.last_words(), |log| log.contains(COMMAND));
+    let words = log.rsplit(COMMAND).next().unwrap().split('`').next().unwrap().split(' ');
+    let mut command = millstream(&["bucket", "claim", "--execute"]);
+    command.args(words).args(options(&root(it)));
+    command
+}
+
+pub(super) fn claim(it: &Tiered) {
+    let output = logged_claim(it, &it.node).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Lets ten task intervals of the running owner pass.
+pub(super) fn wait_for_rounds(it: &Tiered) {
+    let heartbeat = eventually(|| it.objects("heartbeat").pop(), Option::is_some).unwrap();
+    for _ in 0..10 {
+        let before = fs::read(&heartbeat).unwrap();
+        eventually(|| fs::read(&heartbeat).unwrap(), |now| *now != before);
+    }
+}
+
+pub(super) fn all_objects(it: &Tiered) -> Vec<(PathBuf, Vec<u8>)> {
+    content(it.bucket.path())
+}
+
+#[test]
+fn a_copy_of_a_running_cluster_changes_nothing_and_cannot_claim() {
+    let mut it = uploaded(2048);
+    let disk = it.copy_disk();
+    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
+    let (segments, copy) = (it.objects(".log"), start_in(disk, &root(&it)));
+    copy.produce(&["t"], b"of the copy\n");
+    copy.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    copy.run(&["configs", "set", "--topic", "t", "retention.ms=1"]);
+    wait_for_rounds(&it);
+    assert_eq!(it.objects(".log"), segments);
+    assert_eq!(copy.run(&["consume", "t", "--from", "2"]), b"of the copy\n");
+
+    let refusal = logged_claim(&it, &copy).output().unwrap();
+    assert!(String::from_utf8_lossy(&refusal.stderr).contains("still writes"), "{refusal:?}");
+    let health = eventually(
+        || finish(copy.command(&["cluster", "health"]), b""),
+        |it| String::from_utf8_lossy(&it.stdout).contains("bucket claim"),
+    );
+    assert_eq!(health.status.code(), Some(3));
+    copy.run(&["topics", "delete", "t", "--yes"]);
+    wait_for_rounds(&it);
+    upload_one(&mut it);
+    it.assert_reads_from(1, &[]);
+    assert!(!copy.last_words().contains("bucket continue"));
+}
+
+#[test]
+fn an_old_disk_with_all_records_deletes_nothing_until_it_is_claimed() {
+    let mut it = uploaded(2048);
+    let disk = it.copy_disk();
+    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
+    it.node.stop();
+    let before = all_objects(&it);
+    it.node = start_in(disk, &root(&it));
+    it.set(&["retention.ms=1"]);
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    it.node.restart();
+    it.wait_for_log("the disks are from a backup");
+    assert!(all_objects(&it) == before);
+    claim(&it);
+    eventually(|| it.objects(".log"), Vec::is_empty);
+}
+
+#[test]
+fn a_mistyped_prefix_is_noticed_before_any_record_has_left_the_disk() {
+    let mut it = Tiered::start(MEBIBYTE);
+    eventually(|| it.objects("manifest").len(), |count| *count == 1);
+    restart_on(&mut it, "toor");
+    it.write(2 * MEBIBYTE);
+    it.wait_for_log("check remote.log.storage.url");
+    assert_eq!(fs::read_dir(it.bucket.path().join("toor")).unwrap().count(), 0);
+    restart_on(&mut it, "root");
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_cluster_moves_to_a_copy_of_its_prefix() {
+    let mut it = uploaded(1024);
+    it.node.stop();
+    fs::rename(root(&it), it.bucket.path().join("moved")).unwrap();
+    restart_on(&mut it, "moved");
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+}
