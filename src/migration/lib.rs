@@ -34,5 +34,7 @@ pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{
     features_beyond_kafka, features_beyond_millstream, first_release_with, oldest_kafka_for,
 };
-pub use self::restore::{RESTORE_MARK, RestorePlan, RestoredPartition, RestoredTopic};
+pub use self::restore::{
+    OffsetsChoice, RESTORE_MARK, RestorePlan, RestoredMoment, RestoredPartition, RestoredTopic,
+};
 pub use self::stored::{replay_lane, replay_log, with_journal_entries};

@@ -21,6 +21,9 @@ mod generated {
     pub mod tier_file {
         include!("../../../schema/generated/tier_generated.rs");
     }
+    pub mod history_file {
+        include!("../../../schema/generated/history_generated.rs");
+    }
     pub mod metadata_file {
         include!("../../../schema/generated/metadata_generated.rs");
     }
@@ -29,6 +32,7 @@ mod generated {
 use core::fmt;
 
 pub use generated::checkpoint_file::checkpoint;
+pub use generated::history_file::history;
 pub use generated::metadata_file::metadata;
 pub use generated::tier_file::tier;
 pub use generated::wal_file::wal;

@@ -1,6 +1,7 @@
 //! `millstream restore`.
 
 mod first_start;
+mod moment;
 mod report;
 
 use core::time::Duration;
@@ -9,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io, thread};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::CliError;
 use super::bucket_access::{AccessSettings, BucketAccess};
 use super::files::Files;
 use super::migrate::import_options;
 use crate::io::FileName;
-use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan};
+use crate::migration::{Disk, NodeDirectories, OffsetsChoice, RESTORE_MARK, RestorePlan};
 use crate::runtime::create_directory;
 use crate::types::{ClusterId, Timestamp};
 
@@ -43,12 +44,23 @@ pub struct RestoreArgs {
     /// The number of a backup of the metadata [default: the newest]
     #[arg(long, value_name = "N")]
     backup: Option<u32>,
+    /// The committed offsets that the groups get
+    #[arg(long, value_name = "WHICH", default_value = "consistent")]
+    offsets: OffsetsOption,
     /// Restore, instead of showing the plan
     #[arg(long)]
     execute: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum OffsetsOption {
+    /// The newest whose results were all uploaded: a job may repeat records, and skips none
+    Consistent,
+    /// The newest: a job skips the records whose results are lost
+    Newest,
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
@@ -84,9 +96,13 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     args.check_empty()?;
     let store = millstream_bucket::open_store(&settings.tiering.location);
     let store = store.map_err(CliError::Message)?;
+    let choice = match args.offsets {
+        OffsetsOption::Consistent => OffsetsChoice::Consistent,
+        OffsetsOption::Newest => OffsetsChoice::Newest,
+    };
     let read = || {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        RestorePlan::read(&*store, args.cluster_id, args.backup, Timestamp::new(now as i64))
+        RestorePlan::read(&*store, args.cluster_id, args.backup, choice, Timestamp::new(now as i64))
     };
     let plan = read().map_err(CliError::Message)?;
     if !args.execute {

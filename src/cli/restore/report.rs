@@ -1,6 +1,6 @@
 //! Prints the plan of a restore, or its result.
 
-use super::RestoreArgs;
+use super::{RestoreArgs, moment};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, timestamp, units};
@@ -64,6 +64,7 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
              before it starts"
         )
     }));
+    all.extend(plan.moment.iter().flat_map(moment::warnings));
     all
 }
 
@@ -85,6 +86,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
             ("acls", plan.acl_count().into()),
             ("groups", plan.offsets.len().into()),
             ("lowered_offsets", plan.lowered.into()),
+            ("moment", plan.moment.as_ref().map_or(Json::Null, moment::json)),
             ("partitions", rows),
             ("warnings", Json::list(warnings.iter().map(Json::text))),
         ]));
@@ -93,6 +95,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
         [(plan.topics.len(), "topic"), (plan.acl_count(), "ACL"), (plan.offsets.len(), "group")];
     let [topics, acls, groups] = counts.map(|(count, noun)| units::count(count as u64, noun));
     let lowered = units::count(plan.lowered as u64, "committed offset");
+    let moment = plan.moment.as_ref().map(moment::text).unwrap_or_default();
     let next = match args.execute {
         true => format!("restored: start the broker with --cluster --data {}", args.data.display()),
         false => "nothing was changed: add --execute to restore".to_owned(),
@@ -103,7 +106,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
          Records that were not uploaded are lost, so a transaction may come back in part.\n\
          Lowered to the end of their partitions: {lowered}.\n\
          The brokers' files of settings, users' passwords and delegation tokens are not in the bucket.\n\
-         {warnings}{next}\n",
+         {moment}{warnings}{next}\n",
         plan.cluster_id,
         rows.table().unwrap_or_default()
     ))

@@ -3,11 +3,13 @@
 //! The directory has metadata only. Each tiered partition finds its uploaded records at the first
 //! start, as after the loss of a disk.
 
+mod moment;
 mod objects;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+pub use self::moment::{OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 use crate::config::{TIERED_TOPIC, asks_for_tiering};
 use crate::disk::Change;
@@ -102,6 +104,8 @@ pub struct RestorePlan {
     pub topics: Vec<RestoredTopic>,
     /// By group, topic and partition. None is after its partition's end.
     pub offsets: BTreeMap<String, BTreeMap<(String, i32), Offset>>,
+    /// `None` if the offsets are the newest, by choice or because the bucket has no history.
+    pub moment: Option<RestoredMoment>,
     /// The number of offsets that were lowered.
     pub lowered: usize,
     /// The partitions of `__consumer_offsets` of which the bucket has no backup.
@@ -176,6 +180,7 @@ impl RestorePlan {
         store: &dyn ObjectStore,
         cluster_id: Option<ClusterId>,
         number: Option<u32>,
+        choice: OffsetsChoice,
         now: Timestamp,
     ) -> Result<Self, String> {
         let objects = Objects(store);
@@ -224,6 +229,7 @@ impl RestorePlan {
             backup,
             topics,
             offsets,
+            moment: None,
             lowered: 0,
             missing_offsets,
             other_topics,
@@ -232,6 +238,7 @@ impl RestorePlan {
             fence,
         };
         plan.read_offsets(objects, keys, newest.as_ref())?;
+        plan.apply_history(objects, newest.as_ref(), choice)?;
         Ok(plan)
     }
 
@@ -252,7 +259,7 @@ impl RestorePlan {
                 let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
                     continue;
                 };
-                // The offsets are always the newest, and may belong to a later topic of this name.
+                // These offsets are the newest, and may belong to a later topic of this name.
                 let current = newest.and_then(|image| image.topic_named(&topic));
                 if current.is_some_and(|it| it.id != self.topics[at].id) {
                     continue;
@@ -271,8 +278,12 @@ impl RestorePlan {
 
     /// The groups that may have written results to a tiered topic, and lost them with its last
     /// segments. The bucket does not tell where a group writes, so these are all groups that have
-    /// consumed restored records while another topic is tiered.
+    /// consumed restored records while another topic is tiered, unless they went back to a
+    /// consistent moment.
     pub fn groups_that_may_skip(&self) -> Vec<&str> {
+        if self.moment.is_some() {
+            return Vec::new();
+        }
         let tiered = self.image.topics().filter(|it| asks_for_tiering(&it.settings));
         let tiered: Vec<_> = tiered.map(|it| &*it.name).collect();
         let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {

@@ -36,6 +36,11 @@ impl ClusterKeys {
         format!("{}/offsets/{topic}/", self.0)
     }
 
+    /// The folder of the earlier versions of those backups, and of the leaders' marks.
+    pub fn history(self, topic: Uuid) -> String {
+        format!("{}history/", self.offsets(topic))
+    }
+
     /// The object that a running cluster rewrites in each task interval.
     pub fn heartbeat(self) -> String {
         format!("{}/heartbeat", self.0)

@@ -4,6 +4,7 @@
 mod backup;
 mod bucket;
 mod envelope;
+mod history;
 mod keys;
 mod leader;
 mod manifest;
@@ -22,6 +23,10 @@ pub use self::backup::{
 pub use self::bucket::{
     BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
     ObjectWriter, Precondition, RangeRead, perform,
+};
+pub use self::history::{
+    EndMark, EndMarks, HistoryListing, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
+    VersionName,
 };
 pub use self::keys::{ClusterKeys, MANIFEST, PartitionKeys, SegmentName};
 pub use self::leader::{TierConflict, TierFacts, TierLeader, TierPermits, TierStep};

@@ -154,15 +154,59 @@ def tiered_storage(cluster):
     return summary
 
 
+def restore(cluster, *options):
+    places = ("--config", cluster[1].properties(), "--data", cluster.folder / "restored")
+    return json.loads(shell(BINARY, "restore", "--json", *places, *options))
+
+
+def wait_restorable(cluster, count, repeated):
+    """Waits until a restore would bring back `count` groups, which repeat these numbers of records."""
+    def is_planned():
+        plan = restore(cluster)
+        found = plan["moment"] and {it["group"]: it["records"] for it in plan["moment"]["repeated"]}
+        return (plan["groups"], found) == (count, repeated)
+
+    cluster.wait(f"a backup of {count} groups that repeat {repeated}", is_planned, 0.3)
+
+
+def check_backups_of_each(cluster, store, source):
+    """Each live node backs up the groups that it coordinates, marks its partitions, and notes deletions."""
+    def group_of(node):
+        names = (f"job-{number}" for number in range(100))
+        return next((it for it in names if admin.coordinator(cluster, it) is node), None)
+
+    def commit(offset):
+        for group in groups:
+            cluster.wait("a commit", lambda it=group: admin.commit(cluster, it, source, offset) == 0)
+
+    def manifests():
+        return {key for key in store.keys() if key.endswith("/manifest")}
+
+    nodes, known = cluster.live("broker"), manifests()
+    groups = [cluster.wait(f"a group on {node}", lambda it=node: group_of(it)) for node in nodes]
+    cluster.run("configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1h")
+    commit(1)
+    wait_restorable(cluster, 1 + len(groups), {})
+    for offset, node in enumerate(nodes, 2):
+        admin.create(cluster, "results", [[node.id]], TIERED)
+        admin.write(cluster, "results", "never uploaded")
+        commit(offset)
+        cluster.wait("the manifest", lambda: manifests() - known, 0.3)
+        cluster.wait("the cause", lambda: restore(cluster)["moment"]["held_back_by"] == "results-0", 0.3)
+        wait_restorable(cluster, 1 + len(groups), dict.fromkeys(groups, 1))
+        admin.delete(cluster, "results")
+        cluster.wait("the removal of its objects", lambda: not manifests() - known, 0.3)
+        wait_restorable(cluster, 1 + len(groups), {})
+
+
 def lose_and_restore(cluster):
     """Replaces the directories of all nodes by one that is restored for the first."""
     first = cluster[1]
-    restore = (BINARY, "restore", "--json", "--config", first.properties(), "--data", cluster.folder / "restored")
-    cluster.wait("the backup of the offsets", lambda: json.loads(shell(*restore))["groups"] == 1, 0.3)
+    wait_restorable(cluster, 1, {})
     for node in cluster.live():
         node.kill()
         shutil.rmtree(node.data)
-    result = json.loads(shell(*restore, "--execute"))
+    result = restore(cluster, "--execute")
     (cluster.folder / "restored").rename(first.data)
     return result
 
@@ -170,7 +214,8 @@ def lose_and_restore(cluster):
 @case("chaos", MUTUAL_TLS)
 def restored_cluster(cluster):
     """A cluster that has lost all disks comes back from MinIO, grows again, and survives without its first node."""
-    first, *others = cluster.found(Minio(cluster).settings() | EAGER)
+    store = Minio(cluster)
+    first, *others = cluster.found(store.settings() | EAGER)
     cluster.run("configs", "set", "--all-brokers", "min.insync.replicas=2")
     traffic = Traffic(cluster)
     for topic in traffic.topics:
@@ -209,6 +254,7 @@ def restored_cluster(cluster):
         expect("the state without the restored node", cluster.wait("the state", state) == before, True)
         admin.write(cluster, traffic.topics[0], "later")
         wait_uploaded(cluster, traffic.topics[0])
+        check_backups_of_each(cluster, store, traffic.topics[0])
     return f"{sum(map(len, before[0]))} records and {result['acls']} ACLs restored"
 
 

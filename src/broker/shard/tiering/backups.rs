@@ -58,7 +58,8 @@ impl TieringHost<'_> {
             cached.take_if(|(at, _)| *at != image.at);
             cached.get_or_insert_with(encode).1.clone()
         });
-        let offsets = self.coordinators.loaded().map(|(id, groups)| (id, offsets_of(groups)));
+        let loaded = self.coordinators.loaded();
+        let offsets = loaded.map(|(id, it)| (id, BackedUpOffsets::encode_all(offsets_of(it))));
         BackupRound { has_heartbeat, metadata, offsets: offsets.collect() }
     }
 }
@@ -76,14 +77,14 @@ fn unknown_topics(backup: &[u8], image: &Image) -> Option<Vec<Uuid>> {
     Some(tiered.filter(|id| image.topic(*id).is_none() && !image.removed.contains(id)).collect())
 }
 
-fn offsets_of(groups: &Groups) -> Vec<u8> {
-    BackedUpOffsets::encode_all(groups.report(usize::MAX).into_iter().flat_map(|report| {
+pub(super) fn offsets_of(groups: &Groups) -> impl Iterator<Item = BackedUpOffsets> {
+    groups.report(usize::MAX).into_iter().flat_map(|report| {
         report.committed.into_iter().map(move |(topic, offsets)| BackedUpOffsets {
             group: report.id.to_string(),
             topic,
             offsets,
         })
-    }))
+    })
 }
 
 /// A tiered topic's retention as settings of its own. It may come from the brokers' files, which are

@@ -3,6 +3,7 @@
 
 mod backup_age;
 mod backups;
+mod history;
 mod leading;
 mod questions;
 mod read_queue;
@@ -29,7 +30,8 @@ use crate::metrics::TierMetrics;
 use crate::partitions::{Answer, TierRequest};
 use crate::store::{Destination, Reply};
 use crate::tier::{
-    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, RemoteReader, TopicPurge,
+    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, RemoteReader,
+    TopicPurge,
 };
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, TopicPartition, Uuid};
@@ -53,6 +55,7 @@ enum Recipient {
     Marker,
     Purge,
     Backup,
+    History,
     Fence,
 }
 
@@ -74,6 +77,7 @@ pub(super) struct Tiering {
     trust: BucketTrust,
     purge: Option<TopicPurge>,
     backup: Option<BackupWriter>,
+    history: Option<HistoryWriter>,
     /// The backup of the image at this position.
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
     /// Set once a round of backups has seen a tiered topic.
@@ -100,6 +104,7 @@ impl Tiering {
             self.trust.deadline(),
             self.purge.as_ref().and_then(TopicPurge::deadline),
             self.backup.as_ref().and_then(BackupWriter::deadline),
+            self.history.as_ref().and_then(HistoryWriter::deadline),
         ];
         self.deadline = all.into_iter().flatten().min();
     }
@@ -153,6 +158,8 @@ impl TieringHost<'_> {
         self.tiering.quiet_until = self.now.instant.after(self.settings.interval);
         let writer = BackupWriter::new(self.keys(), self.tiering.quiet_until);
         self.tiering.backup.get_or_insert(writer);
+        let history = HistoryWriter::new(self.parts.prng.next_u64(), self.tiering.quiet_until);
+        self.tiering.history.get_or_insert(history);
         if self.parts.shard == ShardId::FIRST {
             self.purge();
         }
@@ -175,11 +182,15 @@ impl TieringHost<'_> {
             let mut ids: BTreeSet<_> = hosted.take_while(|id| id.topic == *topic).collect();
             let entry = self.parts.topics.by_id(*topic).filter(|it| it.tiering != TierMode::Off);
             ids.extend(entry.into_iter().flat_map(|it| partitions_of(&it.topic)));
-            ids.into_iter().for_each(|id| self.review_leader(id));
+            for id in ids {
+                self.review_leader(id);
+                self.mark_if_new(id);
+            }
         }
     }
 
     pub(super) fn topic_deleted(&mut self, topic: Uuid) {
+        self.tiering.history.iter_mut().for_each(|it| it.topic_deleted(topic));
         if self.tiering.trust.is_behind_in(topic) {
             let folder = self.keys().topic(topic);
             return self.effects.log(Event::BucketProblem(format!(
@@ -226,6 +237,7 @@ impl TieringHost<'_> {
         }
         self.run_purge();
         self.run_backup();
+        self.run_history();
     }
 
     /// Whether this is the one shard that does the work of the whole cluster.
@@ -258,6 +270,7 @@ impl TieringHost<'_> {
                 self.run_reader();
             }
             Recipient::Backup => self.backup_answered(result),
+            Recipient::History => self.history_answered(result),
             Recipient::Fence => self.fence_answered(result),
             Recipient::Purge => {
                 let (now, image) = (self.now.instant, Arc::clone(&self.parts.image));

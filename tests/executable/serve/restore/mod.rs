@@ -2,6 +2,7 @@
 //! cluster from S3.
 
 mod conflicts;
+mod moments;
 
 use std::fs;
 use std::path::PathBuf;
@@ -94,7 +95,7 @@ fn a_lost_broker_is_restored_from_its_bucket() {
     assert!(!restore.folder.has("data"));
     it.node.stop();
 
-    let (result, node) = restore.execute(&[]);
+    let (result, node) = restore.execute(&["--offsets", "newest"]);
     assert_eq!(
         [&result["groups"], &result["partitions"][2]["end_offset"], &result["warnings"]],
         [&json!(2), &json!(2048), &json!([])]
@@ -211,16 +212,4 @@ fn missing_objects_and_an_interruption_are_named() {
     let said = refused(&restore.folder, &["--data", directory.to_str().unwrap()]);
     assert!(said.contains("is incomplete: empty it"), "{said}");
     assert!(failure(restore.command(&["--execute"])).contains("is not empty"));
-}
-
-#[test]
-fn a_group_whose_results_may_be_lost_is_named() {
-    let it = uploaded(1024);
-    it.node.run(&["topics", "create", "output", "--set", "remote.storage.enable=true"]);
-    it.node.run(&["consume", "t", "--group", "copier", "--from", "beginning", "-n", "1"]);
-    let restore = Restore::of(&it);
-    eventually(
-        || restore.report(&[])["warnings"].to_string(),
-        |it| it.contains("group copier may skip"),
-    );
 }

@@ -1,0 +1,83 @@
+//! Feeds the [`HistoryWriter`] this shard's committed offsets and the ends of its tiered leaders.
+
+use super::backups::offsets_of;
+use super::{Recipient, TieringHost, partitions_of};
+use crate::config::asks_for_tiering;
+use crate::metadata::OFFSETS_TOPIC;
+use crate::tier::{BucketResult, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion};
+use crate::trace::Event;
+use crate::types::{Offset, TopicPartition};
+
+impl TieringHost<'_> {
+    pub(super) fn run_history(&mut self) {
+        let deadline = self.tiering.history.as_ref().and_then(HistoryWriter::deadline);
+        if deadline.is_none_or(|due| due > self.now.instant) {
+            return;
+        }
+        let round = self.history_round();
+        let writer = self.tiering.history.as_mut().expect("it is due");
+        if let Some(op) = writer.begin(round, self.now, self.settings.interval) {
+            self.ask_bucket(Recipient::History, op);
+        }
+    }
+
+    pub(super) fn history_answered(&mut self, result: BucketResult) {
+        let mut writer = self.tiering.history.take().expect("it has asked");
+        let leaders = || self.tiering.leaders.keys().filter_map(|id| self.end_of(*id)).collect();
+        let next = writer.completed(result, &leaders);
+        self.tiering.history = Some(writer);
+        match next {
+            Ok(op) => op.into_iter().for_each(|op| self.ask_bucket(Recipient::History, op)),
+            Err(problem) => self.effects.log(Event::BucketProblem(problem)),
+        }
+    }
+
+    pub(super) fn mark_if_new(&mut self, id: TopicPartition) {
+        if let Some((leader, writer)) = self.end_of(id).zip(self.tiering.history.as_mut()) {
+            writer.leader_added(&leader, self.now.instant);
+        }
+    }
+
+    /// Whether this shard's offsets and logs are known to be the cluster's current ones.
+    fn is_current(&self) -> bool {
+        let trust = &self.tiering.trust;
+        self.parts.is_running()
+            && self.parts.store.has_session(self.now.instant)
+            && !(trust.is_starting() || trust.is_replaced())
+    }
+
+    fn history_round(&self) -> Option<HistoryRound> {
+        let (image, trust) = (&self.parts.image, &self.tiering.trust);
+        // A leader of format 10 writes no marks, so no version would qualify.
+        let is_wanted = self.tiering.has_backups && image.bucket_has_format_11();
+        if !is_wanted || !self.is_current() || trust.doubts_prefix() || trust.is_behind() {
+            return None;
+        }
+        let folder = self.keys().history(image.topic_named(OFFSETS_TOPIC)?.id);
+        let offsets = self.coordinators.loaded().map(|(id, groups)| {
+            let all =
+                offsets_of(groups).filter_map(|it| Some((image.topic_named(&it.topic)?.id, it)));
+            (id.partition, OffsetsVersion(all.collect()))
+        });
+        let topics = image.topics().filter(|it| asks_for_tiering(&it.settings));
+        let tiered =
+            self.acts_for_cluster().then(|| topics.flat_map(|it| partitions_of(it)).collect());
+        Some(HistoryRound { folder, offsets: offsets.collect(), tiered })
+    }
+
+    /// `None` unless this shard leads the partition, with a log that agrees with the bucket.
+    fn end_of(&self, id: TopicPartition) -> Option<LeaderEnd> {
+        let slot = self.hosted_slot(id).filter(|_| self.is_current())?;
+        let (hosted, partition) = (&self.tiering.leaders[&id], self.parts.store.partition(slot));
+        let is_doubted = hosted.held_until.or(hosted.checking_until).is_some()
+            || hosted.machine.conflict().is_some();
+        let end = partition.end().offset;
+        (partition.settings.tiering.is_on() && !is_doubted).then(|| LeaderEnd {
+            id,
+            leader_epoch: partition.leader_epoch,
+            end,
+            last_segment: partition.log.segment_of(Offset::new(end.get() - 1)).unwrap_or(end),
+            uploaded_end: partition.tier.extent.uploaded_end,
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! Takes the committed offsets back to a moment whose results are all restored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::objects::Objects;
+use super::{RestorePlan, RestoredTopic};
+use crate::config::asks_for_tiering;
+use crate::log::LeaderEpochs;
+use crate::metadata::{Image, OFFSETS_TOPIC};
+use crate::tier::{ClusterKeys, EndMarks, HistoryListing, OffsetsVersion, VersionName};
+use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OffsetsChoice {
+    Consistent,
+    Newest,
+}
+
+/// The effect of going back to a consistent moment.
+#[derive(Debug, Default)]
+pub struct RestoredMoment {
+    /// The time of the newest version that is used, by its coordinator's clock.
+    pub taken_at: Option<Timestamp>,
+    /// The partition that rules out the next version, as `TOPIC-INDEX`.
+    pub held_back_by: Option<String>,
+    /// The distance from the newest offsets, summed for each group that goes back.
+    pub repeated: BTreeMap<String, i64>,
+    /// The groups that go back to the start of a partition, because no usable version has it.
+    pub from_start: BTreeSet<String>,
+    /// A sentence about each object that was passed over.
+    pub damaged: BTreeSet<String>,
+}
+
+/// Passes over damaged objects, since their absence only makes the restore go further back.
+struct HistoryReader<'a> {
+    objects: Objects<'a>,
+    folder: String,
+    damaged: BTreeSet<String>,
+}
+
+impl HistoryReader<'_> {
+    fn read<T>(
+        &mut self,
+        name: &str,
+        decode: fn(&[u8]) -> Result<T, String>,
+    ) -> Result<Option<T>, String> {
+        let key = format!("{}{name}", self.folder);
+        let decoded = self.objects.read(&key, "", |bytes| Ok(decode(bytes)))?.transpose();
+        Ok(decoded.unwrap_or_else(|what| {
+            self.damaged.insert(format!("the object {key} {what}"));
+            None
+        }))
+    }
+
+    /// The newest intact version up to `number`, of each partition of `__consumer_offsets`.
+    fn versions(
+        &mut self,
+        listing: &HistoryListing,
+        number: u64,
+    ) -> Result<Vec<(VersionName, OffsetsVersion)>, String> {
+        let mut found = Vec::new();
+        for names in listing.versions.values() {
+            for name in names.iter().rev().filter(|it| it.number <= number) {
+                if let Some(version) = self.read(&name.to_string(), OffsetsVersion::decode)? {
+                    found.push((*name, version));
+                    break;
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn named<'a>(topics: &'a [RestoredTopic], name: &str) -> Option<&'a RestoredTopic> {
+    topics.binary_search_by(|it| it.name.as_str().cmp(name)).ok().map(|at| &topics[at])
+}
+
+impl RestorePlan {
+    /// Corrects the newest offsets by their history, if the bucket has one. `newest` is the image of
+    /// a backup after the chosen one.
+    pub(super) fn apply_history(
+        &mut self,
+        objects: Objects<'_>,
+        newest: Option<&Image>,
+        choice: OffsetsChoice,
+    ) -> Result<(), String> {
+        let Some(topic) = self.image.topic_named(OFFSETS_TOPIC) else { return Ok(()) };
+        let folder = ClusterKeys(self.cluster_id.digest()).history(topic.id);
+        let listing = HistoryListing::of(objects.list(&folder)?);
+        let mut reader = HistoryReader { objects, folder, damaged: BTreeSet::new() };
+        for (_, version) in reader.versions(&listing, u64::MAX)? {
+            self.drop_offsets_of_namesakes(&version);
+        }
+        let has_history = !listing.versions.is_empty() || !listing.marks.is_empty();
+        if choice == OffsetsChoice::Newest || !has_history {
+            return Ok(());
+        }
+        let mut marks = EndMarks::default();
+        for name in &listing.marks {
+            marks.merge(&reader.read(name, EndMarks::decode)?.unwrap_or_default());
+        }
+        let least = self.least_covered(&marks, newest);
+        let number = least.as_ref().map_or(u64::MAX, |(number, _)| *number);
+        let moment = self.rewind(&reader.versions(&listing, number)?);
+        let has_later = listing.highest_number() > Some(number);
+        let held_back_by = least.filter(|_| has_later).map(|(_, partition)| partition);
+        self.moment = Some(RestoredMoment { held_back_by, damaged: reader.damaged, ..moment });
+        Ok(())
+    }
+
+    /// Drops the offsets that were committed in another topic with a restored topic's name.
+    fn drop_offsets_of_namesakes(&mut self, newest: &OffsetsVersion) {
+        for (id, entry) in &newest.0 {
+            if named(&self.topics, &entry.topic).is_some_and(|it| it.id != *id)
+                && let Some(offsets) = self.offsets.get_mut(&entry.group)
+            {
+                offsets.retain(|(topic, _), _| *topic != entry.topic);
+            }
+        }
+        self.offsets.retain(|_, offsets| !offsets.is_empty());
+    }
+
+    /// The highest number whose results are restored in all tiered partitions, and the partition
+    /// that decides it. The bucket does not tell where a job writes, so every partition counts.
+    fn least_covered(&self, marks: &EndMarks, newest: Option<&Image>) -> Option<(u64, String)> {
+        let (mut all, no_epochs) = (Vec::new(), LeaderEpochs::default());
+        // The tiered topics by id, with their names and the number of restored partitions.
+        let mut shapes: BTreeMap<_, _> =
+            self.other_topics.iter().map(|id| (*id, (id.to_string(), 0))).collect();
+        for topic in &self.topics {
+            let latest = newest.unwrap_or(&self.image).topic(topic.id);
+            let is_tiered = latest.is_some_and(|it| asks_for_tiering(&it.settings));
+            if !is_tiered && topic.manifests().next().is_none() {
+                continue;
+            }
+            shapes.insert(topic.id, (topic.name.clone(), topic.partitions.len() as i32));
+            for (partition, it) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+                let id = TopicPartition { topic: topic.id, partition };
+                let epochs = it.manifest.as_ref().map_or(&no_epochs, |it| &it.epochs);
+                all.push((marks.covered(id, it.end(), epochs), id));
+            }
+        }
+        // A partition that is newer than the backup of the metadata gets none of its records back.
+        let newer = marks.0.keys().filter(|id| {
+            shapes.get(&id.topic).is_some_and(|(_, count)| id.partition.get() >= *count)
+        });
+        all.extend(newer.map(|id| (marks.covered(*id, Offset::ZERO, &no_epochs), *id)));
+        let (number, id) = all.into_iter().min()?;
+        Some((number, format!("{}-{}", shapes[&id.topic].0, id.partition)))
+    }
+
+    /// Only lowers offsets, so a later reset or deletion by an operator stays in effect.
+    fn rewind(&mut self, versions: &[(VersionName, OffsetsVersion)]) -> RestoredMoment {
+        let mut earlier = BTreeMap::new();
+        for (id, entry) in versions.iter().flat_map(|(_, version)| &version.0) {
+            let offsets = entry.offsets.iter();
+            earlier.extend(offsets.map(|(index, it)| ((&entry.group, *id, index.get()), *it)));
+        }
+        let taken_at = versions.iter().map(|(name, _)| name).max().map(|it| it.taken_at);
+        let mut moment = RestoredMoment { taken_at, ..RestoredMoment::default() };
+        for (group, offsets) in &mut self.offsets {
+            for ((name, index), offset) in offsets {
+                let topic = named(&self.topics, name).expect("only restored topics have offsets");
+                let manifest = topic.partitions[*index as usize].manifest.as_ref();
+                // With no offset or one below the start, `auto.offset.reset` could skip to the end.
+                let start = manifest.map_or(Offset::ZERO, |it| it.start);
+                let found = earlier.get(&(group, topic.id, *index));
+                let safe = found.map_or(start, |it| start.max(*it));
+                if safe < *offset {
+                    let repeated = moment.repeated.entry(group.clone()).or_default();
+                    *repeated = repeated.saturating_add(offset.get() - safe.get());
+                    moment.from_start.extend(found.is_none().then(|| group.clone()));
+                    *offset = safe;
+                }
+            }
+        }
+        moment
+    }
+}

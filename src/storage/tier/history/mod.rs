@@ -1,0 +1,25 @@
+//! Earlier versions of the committed offsets, and the evidence by which a restore chooses one.
+//!
+//! The bucket orders the events, so no clock is trusted:
+//!
+//! 1. A coordinator takes its offsets, *then* lists the folder, and writes them under a number above
+//!    all listed ones. So once a number is visible, all versions up to it have been taken.
+//! 2. A leader sees a number, *then* marks the end of its log. So the results of all versions up to
+//!    that number are before the mark.
+//!
+//! A missing version or mark only makes a restore go further back.
+
+mod marks;
+mod thinning;
+mod version;
+mod writer;
+
+pub use self::marks::{EndMark, EndMarks, LeaderEnd};
+pub use self::version::{HistoryListing, OffsetsVersion, VersionName};
+pub use self::writer::{HistoryRound, HistoryWriter};
+
+/// The format version that introduced these objects.
+const FORMAT: u32 = 11;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,193 @@
+//! A shard's part in the history. In each task interval it lists the folder, and writes only what has
+//! changed.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::thinning::{THINNED_AT, Thinning};
+use super::version::MARKS_PREFIX;
+use super::{EndMarks, HistoryListing, LeaderEnd, OffsetsVersion, VersionName};
+use crate::record::crc32c;
+use crate::tier::purge::DELETIONS_MAX;
+use crate::tier::{BucketDone, BucketOp, BucketResult, Precondition};
+use crate::types::{Instant, Now, PartitionIndex, Timestamp, TopicPartition, Uuid};
+
+/// No version is added to this many, which bounds the history while no shard thins it.
+pub(super) const VERSIONS_MAX: usize = 4 * THINNED_AT;
+
+/// The input of one round.
+#[derive(Debug, Default)]
+pub struct HistoryRound {
+    pub folder: String,
+    /// The partitions of `__consumer_offsets` that this shard coordinates.
+    pub offsets: Vec<(PartitionIndex, OffsetsVersion)>,
+    /// All tiered partitions, on the one shard of the cluster that thins the history.
+    pub tiered: Option<BTreeSet<TopicPartition>>,
+}
+
+#[derive(Debug)]
+enum HistoryTask {
+    List(HistoryRound, Timestamp),
+    PutVersion(VersionName, Vec<u8>),
+    PutMarks,
+    /// Reads the last of the unread marks.
+    Thin(Thinning),
+    Delete(Vec<String>),
+}
+
+/// Performs no I/O, and makes one request at a time.
+#[derive(Debug, Default)]
+pub struct HistoryWriter {
+    folder: String,
+    /// The name of this run's marks. Those of earlier runs stay until they are superseded.
+    own_name: String,
+    /// The rest of the round; the last one is next.
+    tasks: Vec<HistoryTask>,
+    running: Option<HistoryTask>,
+    /// The name and checksum of the last version that was sent, by partition.
+    sent: BTreeMap<PartitionIndex, (VersionName, u32)>,
+    /// The highest number that is known to be in the bucket.
+    seen: Option<u64>,
+    marks: EndMarks,
+    has_unsent_marks: bool,
+    due: Instant,
+}
+
+impl HistoryWriter {
+    pub fn new(random: u64, due: Instant) -> Self {
+        Self { own_name: format!("{MARKS_PREFIX}{random:016x}"), due, ..Self::default() }
+    }
+
+    /// When to call [`HistoryWriter::begin`].
+    pub fn deadline(&self) -> Option<Instant> {
+        self.running.is_none().then_some(self.due)
+    }
+
+    /// Begins a round and returns its first request, or skips the round.
+    pub fn begin(
+        &mut self,
+        round: Option<HistoryRound>,
+        now: Now,
+        interval: Duration,
+    ) -> Option<BucketOp> {
+        self.due = now.instant.after(interval);
+        let round = round?;
+        if self.folder != round.folder {
+            (self.folder, self.seen, self.marks) =
+                (round.folder.clone(), None, EndMarks::default());
+        }
+        self.tasks.push(HistoryTask::List(round, now.timestamp));
+        self.next(&Vec::new)
+    }
+
+    /// Marks a new partition before its first record. Without that mark, no version would qualify
+    /// until the partition's first upload.
+    pub fn leader_added(&mut self, leader: &LeaderEnd, now: Instant) {
+        let is_new = leader.end.get() == 0 && self.marks.of(leader.id).is_empty();
+        if let Some(number) = self.seen.filter(|_| is_new) {
+            self.has_unsent_marks |= self.marks.note(number, leader);
+            self.due = now;
+        }
+    }
+
+    pub fn topic_deleted(&mut self, topic: Uuid) {
+        self.marks.0.retain(|id, _| id.topic != topic);
+    }
+
+    /// Handles the result of a request, and returns the next one of the round. `leaders` returns the
+    /// current state of the tiered partitions that this shard leads.
+    ///
+    /// # Errors
+    ///
+    /// A problem for the log. The round has ended.
+    pub fn completed(
+        &mut self,
+        result: BucketResult,
+        leaders: &dyn Fn() -> Vec<LeaderEnd>,
+    ) -> Result<Option<BucketOp>, String> {
+        match (self.running.take().expect("a request was made"), result) {
+            (task, Err(error)) => {
+                self.has_unsent_marks |= matches!(task, HistoryTask::PutMarks);
+                self.tasks.clear();
+                return Err(format!("cannot keep earlier versions of the offsets: {error}"));
+            }
+            (HistoryTask::List(round, taken_at), Ok(BucketDone::Names(names))) => {
+                self.plan(round, taken_at, HistoryListing::of(names));
+            }
+            (HistoryTask::PutVersion(name, _), Ok(_)) => self.seen = Some(name.number),
+            (HistoryTask::Thin(mut thinning), Ok(BucketDone::Object(object))) => {
+                let marks = object.and_then(|(bytes, _)| EndMarks::decode(&bytes).ok());
+                thinning.read.extend(thinning.listing.marks.pop().zip(marks));
+                self.tasks.push(HistoryTask::Thin(thinning));
+            }
+            (_, Ok(_)) => {}
+        }
+        Ok(self.next(leaders))
+    }
+
+    fn plan(&mut self, round: HistoryRound, taken_at: Timestamp, listing: HistoryListing) {
+        self.seen = listing.highest_number();
+        self.has_unsent_marks |= !listing.marks.contains(&self.own_name);
+        // Any first number is correct. The time avoids the numbers of versions that were removed by
+        // hand, whose marks may remain.
+        let number = self.seen.unwrap_or(taken_at.get().max(0).cast_unsigned()) + 1;
+        let mut puts = Vec::new();
+        for (partition, version) in round.offsets {
+            let listed = listing.versions.get(&partition).map_or(&[][..], Vec::as_slice);
+            if (listed.is_empty() && version.0.is_empty()) || listed.len() >= VERSIONS_MAX {
+                continue;
+            }
+            let bytes = version.encode();
+            let (name, crc) = (VersionName { number, partition, taken_at }, crc32c(&bytes));
+            // The newest version differs after a failed write, or a deposed coordinator's late one.
+            if listed.last().is_none_or(|last| self.sent.get(&partition) != Some(&(*last, crc))) {
+                self.sent.insert(partition, (name, crc));
+                puts.push(HistoryTask::PutVersion(name, bytes));
+            }
+        }
+        let thinning = round.tiered.map(|tiered| Thinning { listing, read: Vec::new(), tiered });
+        self.tasks.extend(thinning.filter(Thinning::is_due).map(HistoryTask::Thin));
+        self.tasks.push(HistoryTask::PutMarks);
+        self.tasks.extend(puts);
+    }
+
+    fn next(&mut self, leaders: &dyn Fn() -> Vec<LeaderEnd>) -> Option<BucketOp> {
+        let folder = self.folder.clone();
+        let key = |name: &String| format!("{folder}{name}");
+        let put = |key, bytes| BucketOp::Put { key, bytes, precondition: Precondition::None };
+        loop {
+            let mut task = self.tasks.pop()?;
+            let op = match &mut task {
+                HistoryTask::List(..) => Some(BucketOp::List { folder: folder.clone() }),
+                HistoryTask::PutVersion(name, bytes) => {
+                    Some(put(key(&name.to_string()), core::mem::take(bytes)))
+                }
+                HistoryTask::PutMarks => {
+                    self.changed_marks(&leaders()).map(|bytes| put(key(&self.own_name), bytes))
+                }
+                HistoryTask::Thin(thinning) => {
+                    thinning.listing.marks.last().map(|name| BucketOp::Get { key: key(name) })
+                }
+                HistoryTask::Delete(names) => {
+                    Some(BucketOp::Delete { keys: names.iter().map(key).collect() })
+                }
+            };
+            if op.is_some() {
+                self.running = Some(task);
+                return op;
+            }
+            if let HistoryTask::Thin(thinning) = task {
+                let delete = |names: &[String]| HistoryTask::Delete(names.to_vec());
+                self.tasks.extend(thinning.surplus().chunks(DELETIONS_MAX).map(delete));
+            }
+        }
+    }
+
+    fn changed_marks(&mut self, leaders: &[LeaderEnd]) -> Option<Vec<u8>> {
+        let number = self.seen.filter(|_| !leaders.is_empty())?;
+        for leader in leaders {
+            self.has_unsent_marks |= self.marks.note(number, leader);
+        }
+        core::mem::take(&mut self.has_unsent_marks).then(|| self.marks.encode())
+    }
+}

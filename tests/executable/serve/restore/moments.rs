@@ -1,0 +1,130 @@
+//! The committed offsets that a restore chooses.
+
+use std::fs;
+use std::path::PathBuf;
+
+use millstream::tier::{EndMarks, HistoryListing, OffsetsVersion};
+use millstream_testing::waiting::eventually;
+use serde_json::json;
+
+use super::{Restore, Tiered, uploaded};
+
+fn create_tiered(it: &Tiered, name: &str) {
+    let tiered = "remote.storage.enable=true";
+    it.node.run(&["topics", "create", name, "--partitions", "1", "--set", tiered]);
+}
+
+fn history(it: &Tiered) -> Vec<PathBuf> {
+    let mut all = it.objects("");
+    all.retain(|path| path.iter().any(|part| part == "history"));
+    all
+}
+
+/// Consumes one record of `t`, and waits until a version has the new offset and all leaders saw it.
+fn advance(it: &Tiered, group: &str, offset: i64) {
+    it.node.run(&["consume", "t", "--group", group, "--from", "beginning", "-n", "1"]);
+    let is_marked = || {
+        let paths = history(it);
+        let names = paths.iter().map(|it| it.file_name().unwrap().to_str().unwrap().to_owned());
+        let listing = HistoryListing::of(names.collect());
+        let read = |name: &str| fs::read(paths[0].with_file_name(name)).unwrap_or_default();
+        let newest = listing.versions.values().flatten().max()?;
+        let version = OffsetsVersion::decode(&read(&newest.to_string())).ok()?;
+        version.0.iter().find(|(_, it)| it.group == group && it.offsets[0].1.get() == offset)?;
+        let mut marks = EndMarks::default();
+        listing
+            .marks
+            .iter()
+            .flat_map(|it| EndMarks::decode(&read(it)))
+            .for_each(|it| marks.merge(&it));
+        let current =
+            marks.0.values().filter(|all| all.iter().any(|it| it.number == newest.number));
+        (current.count() == it.objects("manifest").len()).then_some(())
+    };
+    eventually(is_marked, Option::is_some);
+}
+
+#[test]
+fn a_job_repeats_the_records_whose_results_are_lost() {
+    let mut it = uploaded(4 * 1024);
+    create_tiered(&it, "idle");
+    advance(&it, "copier", 1);
+    create_tiered(&it, "output");
+    it.node.produce(&["output"], b"never uploaded\n");
+    advance(&it, "copier", 2);
+    it.node.restart();
+    advance(&it, "copier", 3);
+    advance(&it, "young", 1);
+    let restore = Restore::of(&it);
+    eventually(|| restore.report(&[]), |plan| plan["groups"] == 2);
+    it.node.kill();
+    let newest = restore.report(&["--offsets", "newest"]);
+    assert!(newest["warnings"][0].as_str().unwrap().contains("group copier may skip"));
+
+    let (result, node) = restore.execute(&[]);
+    let repeated = json!([{"group": "copier", "records": 2}, {"group": "young", "records": 1}]);
+    assert_eq!(result["moment"]["repeated"], repeated);
+    assert_eq!(result["moment"]["held_back_by"], "output-0");
+    let warnings = result["warnings"].to_string();
+    assert!(warnings.contains("young repeats records from the start"), "{warnings}");
+    assert!(!warnings.contains("copier"), "{warnings}");
+    it.node = node;
+    it.assert_reads_from(1, &["--group", "copier", "--from", "end", "-n", "3"]);
+    it.assert_reads_from(0, &["--group", "young", "--from", "end", "-n", "4"]);
+}
+
+#[test]
+fn the_newest_offsets_need_evidence_or_a_warning() {
+    let mut it = uploaded(1024);
+    create_tiered(&it, "output");
+    advance(&it, "copier", 1);
+    let restore = Restore::of(&it);
+    eventually(
+        || restore.report(&[]),
+        |it| {
+            it["groups"] == 1
+                && it["partitions"][0]["topic"] == "output"
+                && it["warnings"] == json!([])
+        },
+    );
+    it.node.stop();
+    assert_eq!(restore.report(&[])["moment"]["repeated"], json!([]));
+
+    let marks = history(&it).into_iter().filter(|it| it.to_str().unwrap().contains("/ends-"));
+    marks.for_each(|path| fs::write(path, "x").unwrap());
+    let warnings = restore.report(&[])["warnings"].to_string();
+    assert!(warnings.contains("from the start") && warnings.contains("is damaged"), "{warnings}");
+
+    // A bucket of format 10 has no history.
+    history(&it).into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    let plan = restore.report(&[]);
+    assert!(plan["moment"].is_null() && plan["warnings"].to_string().contains("copier may skip"));
+}
+
+#[test]
+fn an_earlier_backup_gets_no_offsets_of_a_recreated_topic() {
+    let mut it = uploaded(1024);
+    advance(&it, "former", 1);
+    let restore = Restore::of(&it);
+    let plan = eventually(|| restore.report(&[]), |plan| plan["groups"] == 1);
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    let early = ["--backup", &plan["backup"].to_string()];
+    eventually(
+        || restore.report(&early),
+        |it| it["partitions"][0]["end_offset"] == 0 && it["groups"] == 0,
+    );
+    create_tiered(&it, "t");
+    it.write(1024);
+    advance(&it, "later", 1);
+    eventually(|| restore.report(&[]), |plan| plan["groups"] == 1);
+    it.node.stop();
+    // Damage is a reason to choose an earlier backup. No metadata then has the new topic's id.
+    let kept = format!("/cluster/{:0>10}-", early[1]);
+    let paths = it.objects("").into_iter().map(|path| path.display().to_string());
+    for path in paths.filter(|it| it.contains("/cluster/") && !it.contains(&kept)) {
+        fs::write(path, "x").unwrap();
+    }
+    for choice in ["consistent", "newest"] {
+        assert_eq!(restore.report(&[early, ["--offsets", choice]].concat())["groups"], 0);
+    }
+}
