@@ -1,6 +1,7 @@
 //! `millstream restore`.
 
 mod first_start;
+mod moment;
 mod report;
 
 use std::fs::File;
@@ -8,14 +9,16 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io, thread};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::CliError;
 use super::bucket_access::{AccessSettings, BucketAccess};
 use super::files::Files;
 use super::migrate::import_options;
 use crate::io::FileName;
-use crate::migration::{Disk, NodeDirectories, RESTORE_MARK, RestorePlan, RestoredRole};
+use crate::migration::{
+    Disk, NodeDirectories, OffsetsChoice, RESTORE_MARK, RestoreOptions, RestorePlan, RestoredRole,
+};
 use crate::runtime::create_directory;
 use crate::tier::silence_of_stopped;
 use crate::types::{ClusterId, Timestamp};
@@ -47,12 +50,23 @@ pub struct RestoreArgs {
     /// Build a copy for staging, which reads the bucket and never changes it; the source may keep running
     #[arg(long)]
     read_only: bool,
+    /// The committed offsets that the groups get
+    #[arg(long, value_name = "WHICH", default_value = "consistent")]
+    offsets: OffsetsOption,
     /// Restore, instead of showing the plan
     #[arg(long)]
     execute: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum OffsetsOption {
+    /// The newest whose results were all uploaded: a job may repeat records, and skips none
+    Consistent,
+    /// The newest: a job skips the records whose results are lost
+    Newest,
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
@@ -88,9 +102,19 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
     args.check_empty()?;
     let store = millstream_bucket::open_store(&settings.tiering.location);
     let store = store.map_err(CliError::Message)?;
+    let offsets = match args.offsets {
+        OffsetsOption::Consistent => OffsetsChoice::Consistent,
+        OffsetsOption::Newest => OffsetsChoice::Newest,
+    };
+    let options = RestoreOptions {
+        cluster_id: args.cluster_id,
+        backup: args.backup,
+        offsets,
+        is_read_only: args.read_only,
+    };
     let read = || {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        RestorePlan::read(&*store, args.cluster_id, args.backup, Timestamp::new(now as i64))
+        RestorePlan::read(&*store, options, Timestamp::new(now as i64))
     };
     let plan = read().map_err(CliError::Message)?;
     if !args.execute {

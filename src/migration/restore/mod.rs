@@ -3,12 +3,14 @@
 //! The directory has metadata only. Each tiered partition finds its uploaded records at the first
 //! start, as after the loss of a disk.
 
+mod moment;
 mod objects;
 mod role;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+pub use self::moment::{OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 pub use self::role::RestoredRole;
 use crate::config::{TIERED_TOPIC, asks_for_tiering};
@@ -95,6 +97,17 @@ impl RestoredTopic {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// `None` if the bucket has only one cluster.
+    pub cluster_id: Option<ClusterId>,
+    /// The number of a backup other than the newest.
+    pub backup: Option<u32>,
+    pub offsets: OffsetsChoice,
+    /// A read-only copy cannot extend a manifest, so it adopts no segments.
+    pub is_read_only: bool,
+}
+
 #[derive(Debug)]
 pub struct RestorePlan {
     pub cluster_id: ClusterId,
@@ -104,6 +117,8 @@ pub struct RestorePlan {
     pub topics: Vec<RestoredTopic>,
     /// By group, topic and partition. None is after its partition's end.
     pub offsets: BTreeMap<String, BTreeMap<(String, i32), Offset>>,
+    /// `None` if the offsets are the newest, by choice or because the bucket has no history.
+    pub moment: Option<RestoredMoment>,
     /// The number of offsets that were lowered.
     pub lowered: usize,
     /// The partitions of `__consumer_offsets` of which the bucket has no backup.
@@ -170,19 +185,18 @@ fn other_topics(image: &Image, folders: &[String], deleted: &[String]) -> Vec<Uu
 }
 
 impl RestorePlan {
-    /// Reads the bucket, and changes nothing. `number` chooses a backup other than the newest.
+    /// Reads the bucket, and changes nothing.
     ///
     /// # Errors
     ///
     /// The store fails, or has no such backup, or an object is damaged.
     pub fn read(
         store: &dyn ObjectStore,
-        cluster_id: Option<ClusterId>,
-        number: Option<u32>,
+        options: RestoreOptions,
         now: Timestamp,
     ) -> Result<Self, String> {
-        let objects = Objects(store);
-        let (keys, backups) = objects.cluster(cluster_id)?;
+        let (objects, number, adopts) = (Objects(store), options.backup, !options.is_read_only);
+        let (keys, backups) = objects.cluster(options.cluster_id)?;
         let missing = || {
             let (first, last) = (backups[0].number, backups[backups.len() - 1].number);
             format!("there is no such backup: the bucket has the numbers {first} to {last}")
@@ -205,7 +219,7 @@ impl RestorePlan {
             let has_folder = folders.contains(&format!("{id}/"));
             let partition = |index| {
                 let id = TopicPartition { topic: id, partition: PartitionIndex::new(index) };
-                let found = has_folder.then(|| objects.partition(&keys.partition(id), now));
+                let found = has_folder.then(|| objects.partition(&keys.partition(id), adopts, now));
                 found.transpose().map(Option::unwrap_or_default)
             };
             let partitions = (0..count as i32).map(partition).collect::<Result<_, _>>()?;
@@ -227,6 +241,7 @@ impl RestorePlan {
             backup,
             topics,
             offsets,
+            moment: None,
             lowered: 0,
             missing_offsets,
             other_topics,
@@ -236,6 +251,7 @@ impl RestorePlan {
             fence,
         };
         plan.read_offsets(objects, keys, newest.as_ref())?;
+        plan.apply_history(objects, newest.as_ref(), options.offsets)?;
         Ok(plan)
     }
 
@@ -256,7 +272,7 @@ impl RestorePlan {
                 let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
                     continue;
                 };
-                // The offsets are always the newest, and may belong to a later topic of this name.
+                // These offsets are the newest, and may belong to a later topic of this name.
                 let current = newest.and_then(|image| image.topic_named(&topic));
                 if current.is_some_and(|it| it.id != self.topics[at].id) {
                     continue;
@@ -275,8 +291,12 @@ impl RestorePlan {
 
     /// The groups that may have written results to a tiered topic, and lost them with its last
     /// segments. The bucket does not tell where a group writes, so these are all groups that have
-    /// consumed restored records while another topic is tiered.
+    /// consumed restored records while another topic is tiered, unless they went back to a
+    /// consistent moment.
     pub fn groups_that_may_skip(&self) -> Vec<&str> {
+        if self.moment.is_some() {
+            return Vec::new();
+        }
         let tiered = self.image.topics().filter(|it| asks_for_tiering(&it.settings));
         let tiered: Vec<_> = tiered.map(|it| &*it.name).collect();
         let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {

@@ -29,11 +29,12 @@ impl Objects<'_> {
         decoded.transpose().map_err(|what| format!("the object {key} {what}: {remedy}"))
     }
 
-    /// Reads a partition's manifest, checks it against the folder, and adds the segments that
-    /// continue it.
+    /// Reads a partition's manifest, checks it against the folder, and if it `adopts`, adds the
+    /// segments that continue it.
     pub(super) fn partition(
         self,
         keys: &PartitionKeys,
+        adopts: bool,
         now: Timestamp,
     ) -> Result<RestoredPartition, String> {
         const REMEDY: &str = "put it back, or move its folder away to give up the records";
@@ -45,7 +46,7 @@ impl Objects<'_> {
         }
         let found: BTreeSet<_> = names.iter().map(|name| format!("{folder}{name}")).collect();
         let (mut manifest, mut adopted_segments) = (manifest.filter(|it| !it.is_closed), 0);
-        if let Some(manifest) = &mut manifest {
+        if let Some(manifest) = manifest.as_mut().filter(|_| adopts) {
             let survey = FolderSurvey::run(self.0, keys, &names, manifest, now);
             let survey = survey.map_err(|error| format!("cannot read {folder}: {error}"))?;
             adopted_segments = manifest.adopt(&survey.complete, None);

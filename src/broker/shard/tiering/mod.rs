@@ -3,6 +3,7 @@
 
 mod backup_age;
 mod backups;
+mod history;
 mod leading;
 mod ownership;
 mod questions;
@@ -32,7 +33,8 @@ use crate::metrics::TierMetrics;
 use crate::partitions::{Answer, TierRequest};
 use crate::store::{Destination, Reply};
 use crate::tier::{
-    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, RemoteReader, TopicPurge,
+    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, RemoteReader,
+    TopicPurge,
 };
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, TopicPartition, Uuid};
@@ -56,6 +58,7 @@ enum Recipient {
     Marker,
     Purge,
     Backup,
+    History,
     Fence,
     OwnerWatch,
     OwnerKeeper,
@@ -80,6 +83,7 @@ pub(super) struct Tiering {
     ownership: Ownership,
     purge: Option<TopicPurge>,
     backup: Option<BackupWriter>,
+    history: Option<HistoryWriter>,
     /// The backup of the image at this position.
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
     /// Set once a round of backups has seen a tiered topic.
@@ -107,6 +111,7 @@ impl Tiering {
             self.ownership.deadline(),
             self.purge.as_ref().and_then(TopicPurge::deadline),
             self.backup.as_ref().and_then(BackupWriter::deadline),
+            self.history.as_ref().and_then(HistoryWriter::deadline),
         ];
         self.deadline = all.into_iter().flatten().min();
     }
@@ -165,6 +170,8 @@ impl TieringHost<'_> {
         self.tiering.quiet_until = self.now.instant.after(self.settings.interval);
         let writer = BackupWriter::new(self.keys(), self.tiering.quiet_until);
         self.tiering.backup.get_or_insert(writer);
+        let history = HistoryWriter::new(self.parts.prng.next_u64(), self.tiering.quiet_until);
+        self.tiering.history.get_or_insert(history);
         if self.parts.shard == ShardId::FIRST {
             self.purge();
         }
@@ -188,7 +195,10 @@ impl TieringHost<'_> {
             let mut ids: BTreeSet<_> = hosted.take_while(|id| id.topic == *topic).collect();
             let entry = self.parts.topics.by_id(*topic).filter(|it| it.tiering != TierMode::Off);
             ids.extend(entry.into_iter().flat_map(|it| partitions_of(&it.topic)));
-            ids.into_iter().for_each(|id| self.review_leader(id));
+            for id in ids {
+                self.review_leader(id);
+                self.mark_if_new(id);
+            }
         }
         self.report_matching_logs();
     }
@@ -197,6 +207,7 @@ impl TieringHost<'_> {
         if !self.tiering.ownership.uses_bucket() && self.parts.serving {
             return;
         }
+        self.tiering.history.iter_mut().for_each(|it| it.topic_deleted(topic));
         if self.tiering.trust.is_behind_in(topic) {
             let folder = self.keys().topic(topic);
             return self.effects.log(Event::BucketProblem(format!(
@@ -243,6 +254,7 @@ impl TieringHost<'_> {
         }
         self.run_purge();
         self.run_backup();
+        self.run_history();
     }
 
     /// Whether this is the one shard that does the work of the whole cluster.
@@ -279,6 +291,7 @@ impl TieringHost<'_> {
                 self.run_reader();
             }
             Recipient::Backup => self.backup_answered(result),
+            Recipient::History => self.history_answered(result),
             Recipient::Fence => self.fence_answered(result),
             Recipient::OwnerWatch => self.watch_answered(result),
             Recipient::OwnerKeeper => self.keeper_answered(result),
