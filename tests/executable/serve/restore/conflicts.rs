@@ -42,7 +42,6 @@ fn run_logged_command(it: &Tiered) {
 pub(super) fn restart_on(it: &mut Tiered, prefix: &str) {
     let bucket = it.bucket.path().join(prefix);
     fs::create_dir_all(&bucket).unwrap();
-    it.node.stop();
     it.node.restart_with(&options(&bucket).iter().map(String::as_str).collect::<Vec<_>>());
 }
 
