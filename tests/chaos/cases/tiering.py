@@ -24,7 +24,7 @@ from stores import SECRET, Minio, Seaweed, installed
 
 EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, MAX_TIMESTAMP = -4, -5, -6, -3
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": 0, "segment.bytes": 1 << 20}
-BACKUP = re.compile("/(cluster/|offsets/|heartbeat$)")
+BACKUP = re.compile("/(cluster/|offsets/|heartbeat$|owner$)")
 EAGER = {
     "remote.log.manager.task.interval.ms": 200, "log.retention.check.interval.ms": 200,
     "checkpoint.interval.ms": 500, "remote.log.upload.interval.max.ms": 1000,
