@@ -23,7 +23,10 @@ use millstream::formats::checkpoint as format;
 use millstream::metadata::RecordEncoder;
 use millstream::prng::Prng;
 use millstream::record::{BatchBuilder, BatchOptions, Codec, Compression, NewRecord, compress};
-use millstream::tier::{BackedUpOffsets, ClusterBackup, Manifest, RestoreFence, SegmentMeta};
+use millstream::tier::{
+    BackedUpOffsets, ClusterBackup, Manifest, Page, PageName, PagedSegments, RemoteSegment,
+    RestoreFence, SegmentMeta,
+};
 use millstream::types::{Offset, PartitionIndex, ProducerId, Timestamp};
 
 const ROUNDS: u64 = 20_000;
@@ -273,8 +276,14 @@ fn objects_in_the_bucket() {
     };
     let offsets = vec![(PartitionIndex::new(1), end)];
     let offsets = BackedUpOffsets { group: "g".into(), topic: "t".into(), offsets };
+    let oldest = RemoteSegment { end_offset: Offset::new(1), ..bucket::SEGMENT };
+    let (newest, largest_timestamp) =
+        (PageName { end: oldest.end_offset, id: 1 }, oldest.largest_timestamp);
+    let paged = Some(PagedSegments { newest, oldest, bytes, largest_timestamp, is_in_root: false });
     let seeds = [
         meta.encode(),
+        Page::of(vec![oldest, bucket::SEGMENT]).encode(),
+        Manifest { end, paged, segments: vec![bucket::SEGMENT], ..Manifest::default() }.encode(),
         Manifest { end, segments: vec![bucket::SEGMENT], ..Manifest::default() }.encode(),
         ClusterBackup { cluster_id: "c".into(), entry: vec![1], shapes: vec![(3, 1)] }.encode(),
         RestoreFence::beyond(ProducerId::new(0)).encode(),

@@ -6,8 +6,8 @@ use millstream::record::crc32c;
 use millstream::store::LogQuery;
 use millstream::tier::{
     BackedUpOffsets, BucketDone, BucketError, BucketOp, ClusterBackup, ClusterKeys, Heartbeat,
-    Manifest, ObjectVersion, ReaderOutput, RemoteRead, RemoteReader, RemoteSegment, RestoreFence,
-    SegmentMeta, SegmentName,
+    Manifest, ObjectVersion, Page, ReaderOutput, RemoteRead, RemoteReader, RemoteSegment,
+    RestoreFence, SegmentMeta, SegmentName,
 };
 use millstream::types::{LeaderEpoch, Offset, Timestamp, TopicPartition, Uuid};
 
@@ -35,6 +35,7 @@ pub fn objects(data: &[u8]) -> bool {
     }
     let manifest = Manifest::decode(&object).map(|it| (it.bytes(), it.names(), it.encode()));
     manifest.is_ok()
+        || Page::decode(&object).map(|it| assert_eq!(Page::decode(&it.encode()), Ok(it))).is_ok()
         || Heartbeat::decode(&object).is_ok()
         || RestoreFence::decode(&object).map(|it| RestoreFence::beyond(it.0)).is_ok()
         || ClusterBackup::decode(&object).is_ok()

@@ -612,6 +612,611 @@ impl<'a> Segment {
 
 }
 
+// struct PageLink, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct PageLink(pub [u8; 32]);
+impl Default for PageLink { 
+  fn default() -> Self { 
+    Self([0; 32])
+  }
+}
+impl ::core::fmt::Debug for PageLink {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("PageLink")
+      .field("end_offset", &self.end_offset())
+      .field("id", &self.id())
+      .field("largest_timestamp", &self.largest_timestamp())
+      .field("level", &self.level())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for PageLink {}
+impl<'a> ::flatbuffers::Follow<'a> for PageLink {
+  type Inner = &'a PageLink;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a PageLink>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a PageLink {
+  type Inner = &'a PageLink;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<PageLink>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for PageLink {
+    type Output = PageLink;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const PageLink as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for PageLink {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> PageLink {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    end_offset: i64,
+    id: u64,
+    largest_timestamp: i64,
+    level: u8,
+  ) -> Self {
+    let mut s = Self([0; 32]);
+    s.set_end_offset(end_offset);
+    s.set_id(id);
+    s.set_largest_timestamp(largest_timestamp);
+    s.set_level(level);
+    s
+  }
+
+  pub fn end_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_end_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn id(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_id(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn largest_timestamp(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_largest_timestamp(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn level(&self) -> u8 {
+    let mut mem = ::core::mem::MaybeUninit::<<u8 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[24..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u8 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_level(&mut self, x: u8) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[24..].as_mut_ptr(),
+        ::core::mem::size_of::<<u8 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+// struct PageName, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct PageName(pub [u8; 16]);
+impl Default for PageName { 
+  fn default() -> Self { 
+    Self([0; 16])
+  }
+}
+impl ::core::fmt::Debug for PageName {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("PageName")
+      .field("end_offset", &self.end_offset())
+      .field("id", &self.id())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for PageName {}
+impl<'a> ::flatbuffers::Follow<'a> for PageName {
+  type Inner = &'a PageName;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a PageName>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a PageName {
+  type Inner = &'a PageName;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<PageName>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for PageName {
+    type Output = PageName;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const PageName as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for PageName {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> PageName {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    end_offset: i64,
+    id: u64,
+  ) -> Self {
+    let mut s = Self([0; 16]);
+    s.set_end_offset(end_offset);
+    s.set_id(id);
+    s
+  }
+
+  pub fn end_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_end_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn id(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_id(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+// struct PagedSegments, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct PagedSegments(pub [u8; 96]);
+impl Default for PagedSegments { 
+  fn default() -> Self { 
+    Self([0; 96])
+  }
+}
+impl ::core::fmt::Debug for PagedSegments {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("PagedSegments")
+      .field("newest", &self.newest())
+      .field("oldest", &self.oldest())
+      .field("bytes", &self.bytes())
+      .field("largest_timestamp", &self.largest_timestamp())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for PagedSegments {}
+impl<'a> ::flatbuffers::Follow<'a> for PagedSegments {
+  type Inner = &'a PagedSegments;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a PagedSegments>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a PagedSegments {
+  type Inner = &'a PagedSegments;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<PagedSegments>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for PagedSegments {
+    type Output = PagedSegments;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const PagedSegments as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for PagedSegments {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> PagedSegments {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    newest: &PageName,
+    oldest: &Segment,
+    bytes: u64,
+    largest_timestamp: i64,
+  ) -> Self {
+    let mut s = Self([0; 96]);
+    s.set_newest(newest);
+    s.set_oldest(oldest);
+    s.set_bytes(bytes);
+    s.set_largest_timestamp(largest_timestamp);
+    s
+  }
+
+  pub fn newest(&self) -> &PageName {
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid struct in this slot
+    unsafe { &*(self.0[0..].as_ptr() as *const PageName) }
+  }
+
+  #[allow(clippy::identity_op)]
+  pub fn set_newest(&mut self, x: &PageName) {
+    self.0[0..0 + 16].copy_from_slice(&x.0)
+  }
+
+  pub fn oldest(&self) -> &Segment {
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid struct in this slot
+    unsafe { &*(self.0[16..].as_ptr() as *const Segment) }
+  }
+
+  #[allow(clippy::identity_op)]
+  pub fn set_oldest(&mut self, x: &Segment) {
+    self.0[16..16 + 64].copy_from_slice(&x.0)
+  }
+
+  pub fn bytes(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[80..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_bytes(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[80..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn largest_timestamp(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[88..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_largest_timestamp(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[88..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+pub enum PageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Page<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Page<'a> {
+  type Inner = Page<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Page<'a> {
+  pub const VT_EARLIER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SEGMENTS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ABSORBED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Page { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Page<'bldr>> {
+    let mut builder = PageBuilder::new(_fbb);
+    if let Some(x) = args.absorbed { builder.add_absorbed(x); }
+    if let Some(x) = args.segments { builder.add_segments(x); }
+    if let Some(x) = args.earlier { builder.add_earlier(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn earlier(&self) -> Option<::flatbuffers::Vector<'a, PageLink>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, PageLink>>>(Page::VT_EARLIER, None)}
+  }
+  #[inline]
+  pub fn segments(&self) -> Option<::flatbuffers::Vector<'a, Segment>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Segment>>>(Page::VT_SEGMENTS, None)}
+  }
+  #[inline]
+  pub fn absorbed(&self) -> Option<::flatbuffers::Vector<'a, PageName>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, PageName>>>(Page::VT_ABSORBED, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Page<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, PageLink>>>("earlier", Self::VT_EARLIER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Segment>>>("segments", Self::VT_SEGMENTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, PageName>>>("absorbed", Self::VT_ABSORBED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PageArgs<'a> {
+    pub earlier: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, PageLink>>>,
+    pub segments: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Segment>>>,
+    pub absorbed: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, PageName>>>,
+}
+impl<'a> Default for PageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PageArgs {
+      earlier: None,
+      segments: None,
+      absorbed: None,
+    }
+  }
+}
+
+pub struct PageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_earlier(&mut self, earlier: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , PageLink>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Page::VT_EARLIER, earlier);
+  }
+  #[inline]
+  pub fn add_segments(&mut self, segments: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Segment>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Page::VT_SEGMENTS, segments);
+  }
+  #[inline]
+  pub fn add_absorbed(&mut self, absorbed: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , PageName>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Page::VT_ABSORBED, absorbed);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Page<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Page<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Page");
+      ds.field("earlier", &self.earlier());
+      ds.field("segments", &self.segments());
+      ds.field("absorbed", &self.absorbed());
+      ds.finish()
+  }
+}
 pub enum ManifestOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -637,6 +1242,7 @@ impl<'a> Manifest<'a> {
   pub const VT_EPOCHS: ::flatbuffers::VOffsetT = 16;
   pub const VT_SET_ASIDE: ::flatbuffers::VOffsetT = 18;
   pub const VT_IS_CLOSED: ::flatbuffers::VOffsetT = 20;
+  pub const VT_PAGED: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -652,6 +1258,7 @@ impl<'a> Manifest<'a> {
     builder.add_start_offset(args.start_offset);
     builder.add_writer(args.writer);
     builder.add_number(args.number);
+    if let Some(x) = args.paged { builder.add_paged(x); }
     if let Some(x) = args.set_aside { builder.add_set_aside(x); }
     if let Some(x) = args.epochs { builder.add_epochs(x); }
     if let Some(x) = args.segments { builder.add_segments(x); }
@@ -724,6 +1331,13 @@ impl<'a> Manifest<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Manifest::VT_IS_CLOSED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn paged(&self) -> Option<&'a PagedSegments> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<PagedSegments>(Manifest::VT_PAGED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Manifest<'_> {
@@ -741,6 +1355,7 @@ impl ::flatbuffers::Verifiable for Manifest<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Epoch>>>("epochs", Self::VT_EPOCHS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Segment>>>("set_aside", Self::VT_SET_ASIDE, false)?
      .visit_field::<bool>("is_closed", Self::VT_IS_CLOSED, false)?
+     .visit_field::<PagedSegments>("paged", Self::VT_PAGED, false)?
      .finish();
     Ok(())
   }
@@ -755,6 +1370,7 @@ pub struct ManifestArgs<'a> {
     pub epochs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Epoch>>>,
     pub set_aside: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Segment>>>,
     pub is_closed: bool,
+    pub paged: Option<&'a PagedSegments>,
 }
 impl<'a> Default for ManifestArgs<'a> {
   #[inline]
@@ -769,6 +1385,7 @@ impl<'a> Default for ManifestArgs<'a> {
       epochs: None,
       set_aside: None,
       is_closed: false,
+      paged: None,
     }
   }
 }
@@ -815,6 +1432,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ManifestBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Manifest::VT_IS_CLOSED, is_closed, false);
   }
   #[inline]
+  pub fn add_paged(&mut self, paged: &PagedSegments) {
+    self.fbb_.push_slot_always::<&PagedSegments>(Manifest::VT_PAGED, paged);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ManifestBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ManifestBuilder {
@@ -841,6 +1462,7 @@ impl ::core::fmt::Debug for Manifest<'_> {
       ds.field("epochs", &self.epochs());
       ds.field("set_aside", &self.set_aside());
       ds.field("is_closed", &self.is_closed());
+      ds.field("paged", &self.paged());
       ds.finish()
   }
 }

@@ -34,6 +34,8 @@ bugs! {
     DeleteBeforeUpload,
     /// Does not look for objects that no manifest names.
     LeaveOrphans,
+    /// Takes the segments in the pages of a manifest for orphans.
+    SweepPagedSegments,
     /// Uploads a segment without its aborted transactions.
     UploadWithoutAborted,
     /// Takes a manifest's write for done although it has failed.

@@ -39,6 +39,7 @@ impl RequestKind {
             BucketOp::Read(read) => Self("get", read.object.key.clone()),
             BucketOp::Put { key, .. } => Self::write(key),
             BucketOp::Upload(order) => Self("upload", order.keys.folder()),
+            BucketOp::Manifest(op) => Self(op.action(), folder_of(&op.keys.manifest()).to_owned()),
             BucketOp::List { folder } => Self("list", folder.clone()),
             BucketOp::Delete { keys } => {
                 Self("delete", keys.first().map_or("", |key| folder_of(key)).to_owned())

@@ -18,8 +18,8 @@ use crate::pacer::{Pacer, SendRate};
 use crate::pool::TaskPool;
 use crate::probe::{ProbeError, ProbedStore};
 use crate::tier::{
-    BucketDone, BucketError, BucketOp, BucketResult, ObjectStore, SegmentSource, SegmentUpload,
-    perform, upload,
+    BucketDone, BucketError, BucketOp, BucketResult, ManifestWork, ObjectStore, SegmentSource,
+    SegmentUpload, perform, upload,
 };
 
 pub(crate) type SharedStore = Arc<dyn ObjectStore + Send + Sync>;
@@ -28,6 +28,9 @@ pub(crate) type Completion = Box<dyn FnOnce(BucketResult) + Send>;
 const THREADS: usize = 8;
 /// A stalled lookup keeps its thread, and other consumers need the rest.
 const LOOKUP_THREADS: usize = 32;
+/// These two bound the whole manifests and the long listings that are in memory at once.
+const MANIFEST_THREADS: usize = 8;
+const SURVEY_THREADS: usize = 2;
 
 /// Opens a store without sending it a request.
 ///
@@ -69,6 +72,8 @@ pub struct Bucket {
     lookups: TaskPool,
     changes: TaskPool,
     uploads: TaskPool,
+    manifests: TaskPool,
+    surveys: TaskPool,
     cache: ChunkCache,
 }
 
@@ -87,6 +92,8 @@ impl Bucket {
                 lookups: TaskPool::start("bucket-get", LOOKUP_THREADS)?,
                 changes: TaskPool::start("bucket-put", THREADS)?,
                 uploads: TaskPool::start("upload", THREADS)?,
+                manifests: TaskPool::start("manifest", MANIFEST_THREADS)?,
+                surveys: TaskPool::start("survey", SURVEY_THREADS)?,
                 cache: ChunkCache::start(Arc::clone(&store) as _, settings.cache_bytes, files)?,
                 shared: Arc::new(SharedState {
                     store,
@@ -113,6 +120,15 @@ impl Bucket {
             BucketOp::Read(read) => self.cache.read(*read, Box::new(done)),
             BucketOp::Upload(order) => self.uploads.run(move || done(shared.upload(&order))),
             BucketOp::Get { .. } => self.lookups.run(move || done(perform(&*shared.store, op))),
+            BucketOp::Manifest(ref it) => {
+                let pool = match it.work() {
+                    ManifestWork::Lookup => &self.lookups,
+                    ManifestWork::Change => &self.changes,
+                    ManifestWork::Whole => &self.manifests,
+                    ManifestWork::Survey => &self.surveys,
+                };
+                pool.run(move || done(perform(&*shared.store, op)));
+            }
             _ => self.changes.run(move || done(perform(&*shared.store, op))),
         }
     }

@@ -8,8 +8,8 @@ use crate::io::MemoryRange;
 use crate::log::Part;
 use crate::tier::{
     BucketDone, BucketError, BucketOp, BucketResult, MANIFEST, Manifest, ObjectStore,
-    ObjectVersion, ObjectWriter, Precondition, RangeRead, SegmentName, SegmentSource, perform,
-    upload,
+    ObjectVersion, ObjectWriter, PartitionKeys, Precondition, RangeRead, SegmentName,
+    SegmentSource, perform, upload,
 };
 use crate::types::Offset;
 
@@ -71,7 +71,13 @@ impl SimBucket {
         })
     }
 
+    /// The manifest with the segments of its pages.
     pub(super) fn manifest(&self, key: &str) -> Option<Manifest> {
+        let keys = PartitionKeys::parse(key.strip_suffix(MANIFEST)?)?;
+        Some(self.root(key)?.whole(self, &keys).expect("the store does not fail"))
+    }
+
+    pub(super) fn root(&self, key: &str) -> Option<Manifest> {
         Some(Manifest::decode(&self.objects.borrow().get(key)?.0).expect("nothing damages it"))
     }
 }
@@ -105,12 +111,12 @@ impl ObjectStore for SimBucket {
         if precondition != Precondition::None && precondition != holding {
             return Err(BucketError::Conflict);
         }
-        let before = key.ends_with(MANIFEST).then(|| self.manifest(key)).flatten();
+        let before = self.manifest(key);
         self.writes.set(self.writes.get() + 1);
         let version = ObjectVersion(self.writes.get().to_string());
         self.objects.borrow_mut().insert(key.to_owned(), (bytes, version.clone()));
         self.written.borrow_mut().insert(key.to_owned());
-        if let Some(manifest) = key.ends_with(MANIFEST).then(|| self.manifest(key)).flatten() {
+        if let Some(manifest) = key.ends_with(MANIFEST).then(|| self.root(key)).flatten() {
             let named = before.unwrap_or_default().names();
             let aside = manifest.set_aside.iter().map(|it| it.name);
             self.found_unnamed.borrow_mut().extend(aside.filter(|it| !named.contains(it)));

@@ -70,6 +70,7 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
 /// Like [`catchers`], for bugs that need a cluster with tiered storage.
 fn tier_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
+        Bug::SweepPagedSegments => &["tiered"],
         Bug::DeleteBeforeUpload | Bug::LeaveOrphans | Bug::TrustFailedManifestWrite => &["tiered"],
         Bug::UploadWithoutAborted => &["isolated", "atomic", "delivered"],
         _ => &[],

@@ -33,6 +33,8 @@ pub(super) struct Layers {
     pub(super) skipped: Vec<String>,
     /// Replaces `share.record.lock.duration.ms` of every group.
     pub(super) record_lock: Option<core::time::Duration>,
+    /// Replaces the size of the pages of manifests.
+    pub(super) page_entries: Option<usize>,
 }
 
 impl Layers {

@@ -45,9 +45,5 @@ fn read_manifest(
     store: &dyn ObjectStore,
     keys: &PartitionKeys,
 ) -> Result<Option<(Manifest, ObjectVersion)>, String> {
-    let key = keys.manifest();
-    let object = store.get(&key).map_err(|error| format!("cannot read {key}: {error}"))?;
-    let Some((bytes, version)) = object else { return Ok(None) };
-    let manifest = Manifest::decode(&bytes).map_err(|what| format!("the object {key} {what}"))?;
-    Ok(Some((manifest, version)))
+    Manifest::load(store, keys).map_err(|error| format!("cannot read {}: {error}", keys.folder()))
 }

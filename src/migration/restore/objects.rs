@@ -39,6 +39,8 @@ impl Objects<'_> {
         const REMEDY: &str = "put it back, or move its folder away to give up the records";
         let (key, folder) = (keys.manifest(), keys.folder());
         let manifest = self.read(&key, REMEDY, Manifest::decode)?;
+        let manifest = manifest.map(|root| root.whole(self.0, keys)).transpose();
+        let manifest = manifest.map_err(|error| format!("cannot read {folder}: {error}"))?;
         let names = self.list(&folder)?;
         if manifest.is_none() && names.iter().any(|name| SegmentName::of_object(name).is_some()) {
             return Err(format!("the object {key} is missing: {REMEDY}"));

@@ -35,10 +35,12 @@ pub(crate) fn check_replica(
 fn named_keys(bucket: &SimBucket, image: &Image, id: TopicPartition) -> Vec<String> {
     let keys = keys(image).partition(id);
     let Some(manifest) = bucket.manifest(&keys.manifest()) else { return Vec::new() };
+    let pages = bucket.root(&keys.manifest()).map(|root| root.page_keys(bucket, &keys));
     manifest
         .names()
         .into_iter()
         .flat_map(|name| keys.segment(name))
+        .chain(pages.into_iter().flat_map(|it| it.expect("the store does not fail")))
         .chain([keys.manifest()])
         .collect()
 }

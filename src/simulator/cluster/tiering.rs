@@ -89,7 +89,8 @@ impl ClusterWorld<'_> {
                 return self.give(place, Input::Bucket { token, result });
             }
         };
-        let may_break_manifest = matches!(op, BucketOp::Put { .. } | BucketOp::Delete { .. });
+        let may_break_manifest = matches!(op, BucketOp::Put { .. } | BucketOp::Delete { .. })
+            || matches!(&op, BucketOp::Manifest(it) if it.is_change());
         let result = self.bucket.store.apply(op, files);
         self.report.cluster.uploads += u64::from(matches!(result, Ok(BucketDone::Uploaded(_))));
         self.report.cluster.remote_reads += u64::from(matches!(result, Ok(BucketDone::Parts(_))));

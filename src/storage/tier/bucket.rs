@@ -5,7 +5,7 @@ use core::fmt;
 use core::ops::Range;
 use std::sync::Arc;
 
-use super::{SegmentUpload, UploadedSegment};
+use super::{ManifestDone, ManifestOp, SegmentUpload, UploadedSegment};
 use crate::io::MemoryRange;
 use crate::log::Parts;
 use crate::record::crc32c;
@@ -131,6 +131,8 @@ pub enum BucketOp {
     /// Completes with [`BucketDone::Uploaded`].
     Upload(Box<SegmentUpload>),
     Read(Box<RangeRead>),
+    /// Completes with [`BucketDone::Manifest`].
+    Manifest(Box<ManifestOp>),
 }
 
 #[derive(Debug)]
@@ -145,6 +147,7 @@ pub enum BucketDone {
     Bytes(MemoryRange),
     /// The bytes of each range.
     Parts(Vec<Parts>),
+    Manifest(Box<ManifestDone>),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -222,6 +225,7 @@ pub fn perform(store: &dyn ObjectStore, op: BucketOp) -> BucketResult {
         }
         BucketOp::List { folder } => store.list(&folder).map(BucketDone::Names),
         BucketOp::Delete { keys } => store.delete(&keys).map(|()| BucketDone::Done),
+        BucketOp::Manifest(op) => op.run(store).map(|it| BucketDone::Manifest(Box::new(it))),
         BucketOp::Upload(_) | BucketOp::Read(_) => unreachable!("{op:?} needs the disk"),
     }
 }

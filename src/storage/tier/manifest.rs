@@ -1,17 +1,20 @@
 //! A partition's manifest: the list of its uploaded segments, and the only truth about them.
 
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
 use flatbuffers::FlatBufferBuilder;
 
 use super::envelope::{self, DAMAGED};
-use super::{SegmentName, UploadedSegment};
+use super::{PagedSegments, SegmentName, UploadedSegment};
 use crate::formats::tier as format;
 use crate::log::{LeaderEpochs, RetentionLimits};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMANI");
+/// The format version of pages, and of a root that has some.
+pub(super) const PAGED_VERSION: u32 = 11;
 /// Exclusive limit for decoded offsets and counters, so that adding to them cannot overflow.
 pub(super) const NUMBERS_BELOW: u64 = 1 << 61;
 /// Exclusive limit for a segment's size: its index has positions of 32 bits.
@@ -29,6 +32,43 @@ pub struct RemoteSegment {
     pub uploaded_at: Timestamp,
 }
 
+impl RemoteSegment {
+    /// Stands for segments that were lost together with their page. Reads of it fail, and retention
+    /// takes it to be as old as the first record of the `next` segment.
+    pub(super) fn placeholder(offsets: Range<Offset>, next: &Self) -> Self {
+        let name = SegmentName { base_offset: offsets.start, random: 0, ..next.name };
+        let (end_offset, largest_timestamp) = (offsets.end, next.first_timestamp);
+        Self { name, end_offset, bytes: 1, largest_timestamp, ..*next }
+    }
+
+    /// Whether the entry stands for lost segments. No batch fits in one byte.
+    pub fn is_placeholder(&self) -> bool {
+        (self.bytes, self.name.random) == (1, 0)
+    }
+
+    pub(super) fn is_possible(&self) -> bool {
+        (Offset::ZERO..self.end_offset).contains(&self.name.base_offset)
+            && self.bytes < SEGMENT_BYTES_BELOW
+    }
+}
+
+/// Applies retention to a manifest's segments, from the oldest on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetentionScan {
+    horizon: Option<Timestamp>,
+    excess_bytes: Option<u64>,
+}
+
+impl RetentionScan {
+    pub(super) fn expires(&mut self, segment: &RemoteSegment) -> bool {
+        self.excess_bytes = self.excess_bytes.and_then(|it| it.checked_sub(segment.bytes));
+        let newest = Some(segment.largest_timestamp).filter(|it| it.get() >= 0);
+        self.excess_bytes.is_some() || Some(newest.unwrap_or(segment.uploaded_at)) < self.horizon
+    }
+}
+
+/// While `paged` is set, this is only the root, and methods that list or change segments see only
+/// the newest ones. [`Manifest::whole`] adds the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Manifest {
     /// Rises with each write.
@@ -40,7 +80,9 @@ pub struct Manifest {
     pub start: Offset,
     /// Uploads continue here. No record before it is needed from a local log.
     pub end: Offset,
-    /// Ascending. Offsets between two segments have no records.
+    /// The segments before `segments`.
+    pub paged: Option<PagedSegments>,
+    /// Ascending, and always with the newest one. Offsets between two segments have no records.
     pub segments: Vec<RemoteSegment>,
     pub epochs: LeaderEpochs,
     /// Segments with records that the log lacks or contradicts. They are not read.
@@ -58,7 +100,15 @@ impl Manifest {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.bytes).sum()
+        self.segments.iter().map(|it| it.bytes).chain(self.paged.map(|it| it.bytes)).sum()
+    }
+
+    /// The largest timestamp of the segments that begin before `offset`. If one of those is in a
+    /// page, all segments in pages count.
+    pub fn largest_timestamp_before(&self, offset: Offset) -> Option<Timestamp> {
+        let paged = self.paged.map(|it| (it.oldest.name, it.largest_timestamp));
+        let all = self.segments.iter().map(|it| (it.name, it.largest_timestamp)).chain(paged);
+        all.filter(|(name, _)| name.base_offset < offset).map(|(_, largest)| largest).max()
     }
 
     /// The segments that end after `offset`.
@@ -86,22 +136,29 @@ impl Manifest {
         self.epochs.truncate_start(self.start);
     }
 
-    /// The log start offset after retention. `local_bytes` is the size of the records after `end`.
-    pub fn expired(&self, limits: &RetentionLimits, local_bytes: u64, now: Timestamp) -> Offset {
+    /// `local_bytes` is the size of the records after `end`.
+    pub(super) fn retention(
+        &self,
+        limits: &RetentionLimits,
+        local_bytes: u64,
+        now: Timestamp,
+    ) -> RetentionScan {
         let age_max = limits.age_max.and_then(|age| i64::try_from(age.as_millis()).ok());
-        let horizon = age_max.map(|age| Timestamp::new(now.get().saturating_sub(age)));
-        let mut over =
-            limits.bytes_max.and_then(|max| (self.bytes() + local_bytes).checked_sub(max));
-        let mut start = self.start;
-        for segment in &self.segments {
-            over = over.and_then(|over| over.checked_sub(segment.bytes));
-            let newest = Some(segment.largest_timestamp).filter(|it| it.get() >= 0);
-            if over.is_none() && Some(newest.unwrap_or(segment.uploaded_at)) >= horizon {
-                break;
-            }
-            start = segment.end_offset;
+        RetentionScan {
+            horizon: age_max.map(|age| Timestamp::new(now.get().saturating_sub(age))),
+            excess_bytes: limits
+                .bytes_max
+                .and_then(|max| (self.bytes() + local_bytes).checked_sub(max)),
         }
-        start
+    }
+
+    /// The log start offset after retention. A root with pages judges only its oldest segment.
+    pub fn expired(&self, limits: &RetentionLimits, local_bytes: u64, now: Timestamp) -> Offset {
+        let mut retention = self.retention(limits, local_bytes, now);
+        let oldest = self.paged.as_ref().map(|it| core::slice::from_ref(&it.oldest));
+        let expired =
+            oldest.unwrap_or(&self.segments).iter().take_while(|it| retention.expires(it));
+        expired.last().map_or(self.start, |it| it.end_offset)
     }
 
     /// Drops the set-aside segments that are below the log start and older than `age_max`. A size
@@ -134,9 +191,16 @@ impl Manifest {
         Some(changes.filter(differs).fold(end.min(self.end), Offset::min))
     }
 
+    /// Whether a cut at `offset` needs the whole manifest: it would leave the root no segment.
+    pub(super) fn cut_needs_pages(&self, offset: Offset) -> bool {
+        let first = self.segments.first().map(|it| it.name.base_offset.max(self.paged_end()));
+        self.paged.is_some() && first >= Some(offset)
+    }
+
     /// Gives up the records from `offset` on. Their segments are set aside. Returns the number of
     /// segments that are no longer served at all.
     pub(super) fn cut(&mut self, offset: Offset) -> usize {
+        assert!(!self.cut_needs_pages(offset), "the manifest is whole");
         let is_lost = |it: &mut RemoteSegment| it.name.base_offset.max(self.start) >= offset;
         let lost: Vec<_> = self.segments.extract_if(.., is_lost).collect();
         if let Some(last) = self.segments.last_mut().filter(|it| it.end_offset > offset) {
@@ -146,6 +210,7 @@ impl Manifest {
         (self.start, self.end) = (self.start.min(offset), offset);
         self.epochs.truncate_end(offset);
         self.set_aside.extend_from_slice(&lost);
+        self.set_aside.retain(|it| !it.is_placeholder());
         lost.len()
     }
 
@@ -156,6 +221,7 @@ impl Manifest {
         let epochs = self.epochs.entries().iter();
         let epochs = epochs.map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get()));
         let epochs = Some(builder.create_vector_from_iter(epochs));
+        let paged = self.paged.map(PagedSegments::encode);
         let arguments = format::ManifestArgs {
             number: self.number,
             leader_epoch: self.leader_epoch.get(),
@@ -166,10 +232,14 @@ impl Manifest {
             epochs,
             set_aside,
             is_closed: self.is_closed,
+            paged: paged.as_ref(),
         };
         let table = format::Manifest::create(&mut builder, &arguments);
         builder.finish(table, None);
-        envelope::seal(MAGIC, builder.finished_data())
+        match paged {
+            Some(_) => envelope::seal_as(PAGED_VERSION, MAGIC, builder.finished_data()),
+            None => envelope::seal(MAGIC, builder.finished_data()),
+        }
     }
 
     /// # Errors
@@ -179,7 +249,7 @@ impl Manifest {
         let body = envelope::open(MAGIC, bytes)?;
         let table = flatbuffers::root::<format::Manifest<'_>>(body).map_err(|_| DAMAGED)?;
         let [segments, set_aside] = [table.segments(), table.set_aside()]
-            .map(|list| list.into_iter().flatten().map(decode_segment).collect());
+            .map(|list| list.map(|it| it.iter().map(decode_segment).collect()).unwrap_or_default());
         let mut epochs = LeaderEpochs::default();
         for it in table.epochs().into_iter().flatten() {
             epochs.assign(LeaderEpoch::new(it.leader_epoch()), Offset::new(it.start_offset()));
@@ -190,6 +260,7 @@ impl Manifest {
             writer: table.writer(),
             start: Offset::new(table.start_offset()),
             end: Offset::new(table.end_offset()),
+            paged: table.paged().map(PagedSegments::decode),
             segments,
             epochs,
             set_aside,
@@ -200,18 +271,23 @@ impl Manifest {
 
     fn is_possible(&self) -> bool {
         let fits = |it: &RemoteSegment| {
-            (Offset::ZERO..it.end_offset).contains(&it.name.base_offset)
-                && (self.start.plus(1)..=self.end).contains(&it.end_offset)
-                && it.bytes < SEGMENT_BYTES_BELOW
+            it.is_possible() && (self.start.plus(1)..=self.end).contains(&it.end_offset)
+        };
+        let precedes = |paged: PagedSegments| {
+            fits(&paged.oldest)
+                && paged.bytes < NUMBERS_BELOW
+                && paged.oldest.end_offset <= paged.newest.end
+                && self.segments.first().is_some_and(|it| paged.newest.end < it.end_offset)
         };
         (Offset::ZERO..=self.end).contains(&self.start)
             && self.end.get().cast_unsigned().max(self.number) < NUMBERS_BELOW
             && self.segments.iter().all(fits)
+            && self.paged.is_none_or(precedes)
             && self.segments.is_sorted_by(|a, b| a.end_offset < b.end_offset)
     }
 }
 
-fn encode_segment(segment: &RemoteSegment) -> format::Segment {
+pub(super) fn encode_segment(segment: &RemoteSegment) -> format::Segment {
     format::Segment::new(
         segment.name.base_offset.get(),
         segment.name.leader_epoch.get(),
@@ -224,7 +300,7 @@ fn encode_segment(segment: &RemoteSegment) -> format::Segment {
     )
 }
 
-fn decode_segment(segment: &format::Segment) -> RemoteSegment {
+pub(super) fn decode_segment(segment: &format::Segment) -> RemoteSegment {
     RemoteSegment {
         name: SegmentName {
             base_offset: Offset::new(segment.base_offset()),

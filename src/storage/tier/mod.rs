@@ -8,6 +8,7 @@ mod keys;
 mod leader;
 mod manifest;
 mod meta;
+mod pages;
 mod purge;
 mod reader;
 mod repair;
@@ -27,6 +28,10 @@ pub use self::keys::{ClusterKeys, MANIFEST, PartitionKeys, SegmentName};
 pub use self::leader::{TierConflict, TierFacts, TierLeader, TierPermits, TierStep};
 pub use self::manifest::{Manifest, RemoteSegment};
 pub use self::meta::{CHUNK_BYTES, SegmentMeta};
+pub use self::pages::{
+    ManifestDone, ManifestOp, ManifestWork, Page, PageCache, PageLookup, PageName, PagedSegments,
+    SegmentSeek,
+};
 pub use self::purge::TopicPurge;
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
 pub use self::survey::FolderSurvey;

@@ -74,6 +74,15 @@ pub struct RemoteReader {
 
 impl RemoteReader {
     pub fn start(&mut self, id: u64, read: Box<RemoteRead>) {
+        if read.segment.is_placeholder() {
+            let (from, end) = (read.segment.name.base_offset, read.segment.end_offset);
+            let problem = format!(
+                "the segments from offset {from} to {end} are missing in {}: put them back and run \
+                 `millstream bucket set-aside --bring-back`, or pass them with `millstream topics trim`",
+                read.keys.folder()
+            );
+            return self.end(id, Err(problem));
+        }
         self.run(id, read);
     }
 

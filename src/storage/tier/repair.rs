@@ -15,7 +15,7 @@ impl Manifest {
     pub(super) fn covers(&self, from: Offset, end: Offset) -> bool {
         let mut reached = from.max(self.start);
         for segment in self.segments_after(reached) {
-            if reached >= end || segment.name.base_offset > reached {
+            if reached >= end || segment.name.base_offset > reached || segment.is_placeholder() {
                 break;
             }
             reached = segment.end_offset;
@@ -48,15 +48,25 @@ impl Manifest {
     }
 
     /// Serves a segment again if it begins in a hole, up to the hole's end. Returns whether it does.
+    /// A placeholder counts as a hole. The manifest must be whole.
     pub fn bring_back(&mut self, segment: &RemoteSegment) -> bool {
         let from = segment.name.base_offset.max(self.start);
         let at = self.segments.partition_point(|it| it.end_offset <= from);
-        let hole_end = self.segments.get(at).map_or(self.end, |it| it.name.base_offset);
-        let end_offset = segment.end_offset.min(hole_end);
+        let next = self.segments.get(at).copied();
+        let lost = next.filter(|it| it.is_placeholder() && it.name.base_offset <= from);
+        let hole_end = next.map_or(self.end, |it| it.name.base_offset);
+        let end_offset = segment.end_offset.min(lost.map_or(hole_end, |it| it.end_offset));
         if from >= end_offset {
             return false;
         }
-        self.segments.insert(at, RemoteSegment { end_offset, ..*segment });
+        let before = lost.filter(|it| it.name.base_offset.max(self.start) < from);
+        let after = lost.filter(|it| it.end_offset > end_offset);
+        let entries = [
+            before.map(|it| RemoteSegment { end_offset: from, ..it }),
+            Some(RemoteSegment { end_offset, ..*segment }),
+            after.map(|it| RemoteSegment::placeholder(end_offset..it.end_offset, &it)),
+        ];
+        self.segments.splice(at..at + usize::from(lost.is_some()), entries.into_iter().flatten());
         self.set_aside.retain(|it| it.name != segment.name || it.end_offset > end_offset);
         true
     }
@@ -77,6 +87,7 @@ impl Manifest {
     }
 
     /// Writes a command's change, if the manifest still has the `version` that the command read.
+    /// A whole manifest is stored flat, and its leader moves the segments to pages again.
     ///
     /// # Errors
     ///

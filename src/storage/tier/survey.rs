@@ -1,12 +1,14 @@
 //! Finds the segments in a partition's folder that its manifest does not name.
 
+use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    BucketDone, BucketError, BucketOp, Manifest, ObjectStore, PartitionKeys, RemoteSegment,
-    SegmentMeta, SegmentName, perform,
+    BucketDone, BucketError, BucketOp, Manifest, ObjectStore, PageName, PartitionKeys,
+    RemoteSegment, SegmentMeta, SegmentName, perform,
 };
-use crate::types::Timestamp;
+use crate::planted::{Bug, planted};
+use crate::types::{Offset, Timestamp};
 
 /// Reads the metadata of each unnamed segment, with one request at a time.
 #[derive(Debug, Default)]
@@ -15,19 +17,56 @@ pub struct FolderSurvey {
     pub complete: Vec<RemoteSegment>,
     /// Segments that lack an object or have unreadable metadata. Their end offsets are unknown.
     pub incomplete: Vec<SegmentName>,
+    pub(super) unnamed_pages: BTreeSet<PageName>,
+    /// Set if the pages were not all read. The survey then has only the segments after them.
+    pub(super) is_partial: bool,
+    /// The offsets that the segments in pages serve. No two ranges touch.
+    paged_offsets: Vec<Range<Offset>>,
 }
 
 impl FolderSurvey {
     /// `listing` has the names of the folder's objects.
     pub(super) fn new(listing: &[String], manifest: &Manifest) -> Self {
-        let (named, mut counts) = (manifest.names(), BTreeMap::<_, usize>::new());
-        let objects = BTreeSet::from_iter(listing).into_iter();
-        for name in objects.filter_map(|it| SegmentName::of_object(it)) {
-            *counts.entry(name).or_default() += 1;
+        let (named, mut objects) = (manifest.names(), BTreeMap::<_, BTreeSet<_>>::new());
+        let is_unnamed =
+            |it: &SegmentName| it.base_offset >= manifest.paged_end() && !named.contains(it);
+        for object in listing {
+            if let Some(name) = SegmentName::of_object(object).filter(is_unnamed) {
+                objects.entry(name).or_default().insert(object);
+            }
         }
-        let unnamed = counts.keys().filter(|name| !named.contains(name));
-        let (unread, incomplete) = unnamed.partition(|name| counts[*name] == 2);
-        Self { unread, complete: Vec::new(), incomplete }
+        let (unread, incomplete) = objects.keys().partition(|name| objects[*name].len() == 2);
+        let is_partial = manifest.paged.is_some();
+        let pages = listing.iter().filter_map(|it| PageName::of_object(it)).filter(|_| !is_partial);
+        Self { unread, incomplete, unnamed_pages: pages.collect(), is_partial, ..Self::default() }
+    }
+
+    /// The survey of a root whose `pages` are intact and have these `segments`.
+    pub(super) fn of_paged(
+        listing: &[String],
+        mut root: Manifest,
+        segments: &[RemoteSegment],
+        pages: &[PageName],
+    ) -> Self {
+        root.paged = None;
+        if !planted(Bug::SweepPagedSegments) {
+            root.segments = [segments, &root.segments].concat();
+        }
+        let mut survey = Self::new(listing, &root);
+        pages.iter().for_each(|name| _ = survey.unnamed_pages.remove(name));
+        for it in segments.iter().filter(|it| !it.is_placeholder()) {
+            match survey.paged_offsets.last_mut() {
+                Some(last) if last.end >= it.name.base_offset => last.end = it.end_offset,
+                _ => survey.paged_offsets.push(it.name.base_offset..it.end_offset),
+            }
+        }
+        survey
+    }
+
+    /// Like [`Manifest::covers`], with the segments in pages.
+    pub(super) fn covers(&self, root: &Manifest, from: Offset, end: Offset) -> bool {
+        let paged = self.paged_offsets.iter().find(|it| it.contains(&from.max(root.start)));
+        root.covers(paged.map_or(from, |it| it.end), end)
     }
 
     /// Makes all requests, and blocks meanwhile.

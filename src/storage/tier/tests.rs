@@ -87,7 +87,7 @@ fn a_damaged_impossible_or_later_manifest_is_refused() {
     let short = Manifest { end: Offset::new(19), ..manifest(&[1, 2]) };
     assert!([unordered, short].iter().all(|it| Manifest::decode(&it.encode()).is_err()));
     let mut later = intact;
-    later[4] += 1;
+    later[4..8].copy_from_slice(&(crate::formats::VERSION + 1).to_le_bytes());
     let crc = crate::record::crc32c(&later[4..]);
     later[..4].copy_from_slice(&crc.to_le_bytes());
     assert!(Manifest::decode(&later).unwrap_err().contains("format version"));

@@ -1,8 +1,10 @@
 //! Finds the end of a partition's uploaded records and the producers there, so that an empty log can
 //! begin at that offset.
 
+use super::pages::ManifestTask;
 use super::{
-    BucketDone, BucketOp, BucketResult, Manifest, PartitionKeys, RemoteSegment, SegmentMeta,
+    BucketDone, BucketOp, BucketResult, Manifest, ManifestDone, PartitionKeys, RemoteSegment,
+    SegmentMeta,
 };
 use crate::partition::Producers;
 use crate::types::{LeaderEpoch, Now, Offset};
@@ -33,8 +35,8 @@ pub struct EndLookup {
 
 impl EndLookup {
     pub fn begin(keys: PartitionKeys) -> (Self, BucketOp) {
-        let key = keys.manifest();
-        (Self { keys, last: None }, BucketOp::Get { key })
+        let op = ManifestTask::ReadRoot(1).on(&keys);
+        (Self { keys, last: None }, op)
     }
 
     pub fn completed(&mut self, result: BucketResult, now: Now) -> EndStep {
@@ -52,16 +54,13 @@ impl EndLookup {
     }
 
     fn manifest_read(&mut self, result: BucketResult) -> EndStep {
-        let manifest = match result {
-            Ok(BucketDone::Object(Some((bytes, _)))) => Manifest::decode(&bytes)
-                .map_err(|what| format!("the object {} {what}", self.keys.manifest())),
-            Ok(_) => return EndStep::Done(Ok(None)),
-            Err(error) => Err(error.to_string()),
+        let done = match result {
+            Ok(BucketDone::Manifest(done)) => *done,
+            Ok(other) => unreachable!("{other:?} is not a manifest"),
+            Err(error) => return EndStep::Done(Err(error.to_string())),
         };
-        let Manifest { segments, end, leader_epoch, is_closed, .. } = match manifest {
-            Ok(manifest) => manifest,
-            Err(problem) => return EndStep::Done(Err(problem)),
-        };
+        let ManifestDone::Read(Some((root, _))) = done else { return EndStep::Done(Ok(None)) };
+        let Manifest { segments, end, leader_epoch, is_closed, .. } = root;
         let Some(last) = segments.last().filter(|last| last.end_offset == end) else {
             let end = UploadedEnd { offset: end, producers: None, leader_epoch };
             return EndStep::Done(Ok(Some(end).filter(|_| !is_closed)));

@@ -223,10 +223,12 @@ impl BrokerSettings {
         self.over(layers).expect("no checked value has changed")
     }
 
-    /// Returns these settings with all topics tiered by default, for a simulation.
+    /// Returns these settings with all topics tiered by default and tiny manifest pages, for a
+    /// simulation.
     #[must_use]
     pub fn with_tiered_topics(&self) -> Self {
-        let layers = self.layers.with_default(super::TIERED_TOPIC, "true".to_owned());
+        let mut layers = self.layers.with_default(super::TIERED_TOPIC, "true".to_owned());
+        layers.page_entries = Some(2);
         self.over(layers).expect("only a default has changed")
     }
 
@@ -278,7 +280,7 @@ impl BrokerSettings {
             operation: operation::read(&reader)?,
             cordoned_log_directories: directories::cordoned(&reader, &log_directories)?,
             log_directories,
-            tiering: tiering::read(&reader)?.map(Arc::new),
+            tiering: tiering::read(&reader, layers.page_entries)?.map(Arc::new),
             topic_creation: topic_creation(&reader)?,
             topic_defaults: topic_defaults(&reader, &layers)?,
             offsets: coordination::offsets(&reader)?,

@@ -17,6 +17,7 @@ const ENCRYPTION: &str = "remote.log.storage.encryption";
 const KMS_KEY: &str = "remote.log.storage.encryption.kms.key.id";
 const SCHEMES: [(&str, CloudApi); 3] =
     [("s3://", CloudApi::S3), ("gs://", CloudApi::Google), ("az://", CloudApi::Azure)];
+const PAGE_ENTRIES: usize = 16;
 /// Keeps multiples of the interval from overflowing.
 const INTERVAL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -72,10 +73,15 @@ pub struct TieringSettings {
     pub lookup_wait_max: Duration,
     /// Maximum reads that one shard has in flight.
     pub reads_max: usize,
+    /// The segments in a small page of a manifest. Only a simulation changes it.
+    pub page_entries: usize,
 }
 
 /// `None` if tiered storage is off.
-pub(super) fn read(reader: &Reader<'_>) -> Result<Option<TieringSettings>, SettingError> {
+pub(super) fn read(
+    reader: &Reader<'_>,
+    page_entries: Option<usize>,
+) -> Result<Option<TieringSettings>, SettingError> {
     if !reader.boolean(TIERING_SYSTEM)? {
         return Ok(None);
     }
@@ -89,6 +95,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<Option<TieringSettings>, Setti
         fetch_wait_max: reader.millis("remote.fetch.max.wait.ms")?,
         lookup_wait_max: reader.millis("remote.list.offsets.request.timeout.ms")?,
         reads_max: reader.whole("remote.log.reader.max.pending.tasks")?,
+        page_entries: page_entries.unwrap_or(PAGE_ENTRIES),
     }))
 }
 

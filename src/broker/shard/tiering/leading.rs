@@ -160,6 +160,11 @@ impl TieringHost<'_> {
                 age_max: total.retention.filter(|_| total.delete),
                 bytes_max: total.retention_bytes.filter(|_| total.delete),
             },
+            page_entries: self
+                .parts
+                .image
+                .bucket_has_format_11()
+                .then_some(self.settings.page_entries),
             is_held: hosted.held_until.is_some(),
             may_write: store.has_session(self.now.instant) && !trust.is_replaced(),
             may_upload: tiering.uploads < UPLOADS_MAX,

@@ -4,6 +4,7 @@
 mod backup_age;
 mod backups;
 mod leading;
+mod pages;
 mod questions;
 mod read_queue;
 mod reading;
@@ -48,6 +49,8 @@ enum Recipient {
     Restart(TopicPartition, u64),
     /// The reader's request with this number.
     Reader(u64),
+    /// A lookup in the pages of a manifest.
+    Pages(crate::tier::PageLookup),
     Question(u64),
     /// A marker that a leader writes again. If the log refuses it, the next round finds it missing.
     Marker,
@@ -69,6 +72,7 @@ pub(super) struct Tiering {
     questions_due: BTreeSet<(Instant, u64)>,
     read_queue: ReadQueue,
     reader: RemoteReader,
+    pages: crate::tier::PageCache,
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
     trust: BucketTrust,
@@ -253,6 +257,7 @@ impl TieringHost<'_> {
                 self.end_upload(is_upload);
             }
             Recipient::Restart(id, serial) => self.restart_answered(id, serial, result),
+            Recipient::Pages(lookup) => self.pages_answered(lookup, result),
             Recipient::Reader(number) => {
                 self.tiering.reader.completed(number, result);
                 self.run_reader();

@@ -8,7 +8,7 @@ use crate::log::BatchRuns;
 use crate::partition::Partition;
 use crate::partitions::{Answer, AskError, FoundRecord, TierAsk, TierBoundary};
 use crate::store::{Destination, Reply};
-use crate::tier::Manifest;
+use crate::tier::{Manifest, SegmentSeek};
 use crate::types::{Instant, Offset, TopicPartition};
 
 /// The delay of a failed read's answer. Consumers retry at once, and would keep the bucket busy.
@@ -63,7 +63,7 @@ impl TieringHost<'_> {
             }
             TierAsk::Read { .. } => (AnswerKind::Records, lookup),
             TierAsk::Runs(_) => (AnswerKind::Runs, fetch),
-            // Monitoring does not wait.
+            // Monitoring does not wait for the manifest.
             TierAsk::At(_) => (AnswerKind::Found, Duration::ZERO),
             TierAsk::Find(_) | TierAsk::Boundary(_) => (AnswerKind::Found, lookup),
             TierAsk::Delete(_) => (AnswerKind::Deleted, lookup),
@@ -159,7 +159,17 @@ impl TieringHost<'_> {
             (_, None) => return self.park(key),
             (&TierAsk::Boundary(boundary), Some(it)) => find_boundary(partition, it, boundary),
             (&TierAsk::At(offset), Some(manifest)) => {
-                manifest.segments_after(offset).first().map(|segment| FoundRecord {
+                let found = match tiering.pages.find(id, manifest, SegmentSeek::after(offset)) {
+                    Ok(found) => found,
+                    Err(lookup) => {
+                        // Without this wait, a consumer far behind would show no lag in time.
+                        tiering.questions_due.remove(&(question.until, key));
+                        question.until = question.asked_at.after(self.settings.fetch_wait_max);
+                        tiering.questions_due.insert((question.until, key));
+                        return self.await_pages(key, lookup);
+                    }
+                };
+                found.map(|segment| FoundRecord {
                     timestamp: segment.first_timestamp,
                     ..FoundRecord::at(offset, None)
                 })

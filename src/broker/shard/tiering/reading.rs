@@ -5,7 +5,7 @@ use super::{Recipient, TieringHost};
 use crate::log::{BatchRuns, Read, ReadEnd, ReadLimits, TimestampSearch, TimestampTarget};
 use crate::partitions::{Answer, Ask, AskError, FoundRecord, TierAsk};
 use crate::store::{LogQuery, ReadDone};
-use crate::tier::{ReaderOutput, RemoteRead, RemoteSegment};
+use crate::tier::{ReaderOutput, RemoteRead, RemoteSegment, SegmentSeek};
 use crate::trace::Event;
 use crate::types::{Offset, Timestamp};
 
@@ -32,37 +32,44 @@ impl TieringHost<'_> {
         let machine = &self.tiering.leaders[&question.id].machine;
         let (manifest, local_start) =
             (machine.manifest().expect("it is known"), question.local_start);
-        let remote = |offset| {
-            let segments = manifest.segments_after(offset).iter().copied();
-            segments.take_while(move |segment| segment.name.base_offset < local_start)
+        let (id, pages) = (question.id, &self.tiering.pages);
+        let remote = |seek| {
+            let found = pages.find(id, manifest, seek);
+            found.map(|it| it.filter(|segment| segment.name.base_offset < local_start))
         };
         let source = match question.ask.as_ref().expect("it is not being read") {
             &TierAsk::Find(target @ TimestampTarget::AtOrAfter(wanted, first)) => {
-                let mut unsearched = remote(question.searched.max(first));
-                match unsearched.find(|it| it.largest_timestamp >= wanted) {
-                    Some(segment) => {
+                let offset = question.searched.max(first);
+                match remote(SegmentSeek { since: Some(wanted), offset }) {
+                    Err(lookup) => return self.await_pages(key, lookup),
+                    Ok(Some(segment)) => {
                         question.searched = segment.end_offset;
                         ReadSource::Bucket(segment, LogQuery::Search(TimestampSearch::new(target)))
                     }
-                    None => ReadSource::LocalLog,
+                    Ok(None) => ReadSource::LocalLog,
                 }
             }
             TierAsk::Find(TimestampTarget::Largest) => ReadSource::LocalLog,
             ask => match first_offset(ask) {
                 offset if offset < manifest.start => ReadSource::Deleted,
-                offset => remote(offset).next().map_or(ReadSource::LocalLog, |segment| {
-                    let ask = question.ask.take().expect("just seen");
-                    ReadSource::Bucket(segment, query_of(ask, &segment, local_start))
-                }),
+                offset => match remote(SegmentSeek::after(offset)) {
+                    Err(lookup) => return self.await_pages(key, lookup),
+                    Ok(Some(segment)) => {
+                        let ask = question.ask.take().expect("just seen");
+                        ReadSource::Bucket(segment, query_of(ask, &segment, local_start))
+                    }
+                    Ok(None) => ReadSource::LocalLog,
+                },
             },
         };
         match source {
             ReadSource::Bucket(segment, query) => {
                 let is_search = matches!(query, LogQuery::Search(_));
+                let next = remote(SegmentSeek::after(segment.end_offset)).ok().flatten();
                 let read = RemoteRead {
                     keys: machine.keys().clone(),
                     segment,
-                    next: remote(segment.end_offset).next().filter(|_| !is_search),
+                    next: next.filter(|_| !is_search),
                     log_start: manifest.start,
                     query,
                     bytes_per_second: self.settings.download_bytes_per_second,
@@ -108,11 +115,9 @@ impl TieringHost<'_> {
             return self.evaluate(key);
         }
         let manifest = self.tiering.leaders[&question.id].machine.manifest();
-        let remote = manifest.iter().flat_map(|it| &it.segments);
-        let largest =
-            remote.filter(|it| it.name.base_offset < local_start).map(|it| it.largest_timestamp);
+        let largest = manifest.and_then(|it| it.largest_timestamp_before(local_start));
         let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
-        match (&question.ask, largest.max().filter(|largest| *largest >= local)) {
+        match (&question.ask, largest.filter(|largest| *largest >= local)) {
             (Some(TierAsk::Find(TimestampTarget::Largest)), Some(largest)) => {
                 question.ask = Some(TierAsk::Find(TimestampTarget::since(largest)));
                 self.evaluate(key);

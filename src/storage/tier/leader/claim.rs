@@ -1,9 +1,10 @@
 //! Reads the manifest, compares it with the leader's log, and claims it.
 
 use super::{
-    BACKOFF_MIN, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict, TierFacts, TierLeader,
-    TierStep,
+    BACKOFF_MIN, DoomedObjects, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict,
+    TierFacts, TierLeader, TierStep,
 };
+use crate::tier::pages::ManifestTask;
 use crate::tier::repair::NO_WRITER;
 use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
 use crate::types::Offset;
@@ -11,23 +12,22 @@ use crate::types::Offset;
 impl TierLeader {
     pub(super) fn manifest_read(
         &mut self,
-        object: Option<(Vec<u8>, ObjectVersion)>,
+        read: Option<(Manifest, ObjectVersion)>,
         facts: &TierFacts<'_>,
-    ) -> Result<(), BucketError> {
+    ) {
         self.survey = None;
-        let Some((bytes, version)) = object else {
+        let Some((manifest, version)) = read else {
             self.give_up_claim();
             self.standing = Standing::Absent;
-            return Ok(());
+            return;
         };
-        let key = self.keys.manifest();
-        let manifest = Manifest::decode(&bytes)
-            .map_err(|what| BucketError::Failed(format!("the object {key} {what}")))?;
         let is_put_back = self.manifest.as_ref().is_some_and(|it| manifest.number < it.number);
         if is_put_back || manifest.writer == NO_WRITER {
             self.give_up_claim();
         }
         if self.manifest.as_ref() != Some(&manifest) {
+            // A rebuilt page may name a segment that was garbage.
+            self.doomed = DoomedObjects::default();
             self.leftovers.forget();
         }
         let is_own = (manifest.leader_epoch, manifest.writer) == (self.leader_epoch, self.writer);
@@ -53,7 +53,6 @@ impl TierLeader {
         self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
         self.read_at = facts.now.instant;
-        Ok(())
     }
 
     /// Makes the manifest count as another writer's, so that it is compared with the log again.
@@ -63,7 +62,7 @@ impl TierLeader {
         }
         (self.standing, self.uploaded, self.survey) = (Standing::Unread, None, None);
         self.leftovers.forget();
-        self.doomed.clear();
+        self.doomed = DoomedObjects::default();
     }
 
     /// Leaves the folder alone, and reads the manifest again after an interval.
@@ -137,6 +136,9 @@ impl TierLeader {
                 self.refuse(TierConflict::Behind { from, end }, facts);
                 return None;
             }
+            if next.cut_needs_pages(from) {
+                return self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys));
+            }
             next.cut(from);
             notes.push(format!(
                 "the leader's log lacks or contradicts the uploaded records from offset {from} to \
@@ -146,7 +148,7 @@ impl TierLeader {
         if closes || (next.is_closed && start <= next.end.max(partition.tier.untiered_start)) {
             next.restart(start, closes);
         } else if next.end < start {
-            let Some(survey) = &self.survey else { return self.list(PendingStep::ListUnnamed) };
+            let Some(survey) = &self.survey else { return self.begin_survey() };
             if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
                 self.refuse(conflict, facts);
                 return None;
@@ -155,7 +157,7 @@ impl TierLeader {
         self.conflict = None;
         self.may_claim(facts).then_some(())?;
         self.problems.append(&mut notes);
-        self.write(next)
+        self.write(next, None, facts)
     }
 
     /// Whether the bucket may be changed now. If not, sets the time of the next attempt.

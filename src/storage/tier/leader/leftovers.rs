@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::tier::{FolderSurvey, Manifest, RemoteSegment, SegmentName};
+use crate::tier::{FolderSurvey, Manifest, PageName, RemoteSegment, SegmentName};
 use crate::types::{Instant, Offset};
 
 #[derive(Debug, Default)]
@@ -11,6 +11,8 @@ pub(in crate::tier) struct Leftovers {
     /// Segments whose offsets are all below the log start or in served segments. They are deleted
     /// only after a successful write, which shows that the manifest was current.
     pub(in crate::tier) garbage: BTreeSet<SegmentName>,
+    /// Pages to which the intact manifest does not lead. They are deleted with `garbage`.
+    pub(in crate::tier) garbage_pages: BTreeSet<PageName>,
     garbage_due: Instant,
     /// Segments that may have the only copy of a record. The next write sets them aside.
     pub(in crate::tier) unique: Vec<RemoteSegment>,
@@ -27,14 +29,18 @@ impl Leftovers {
         garbage_due: Instant,
     ) -> Self {
         let mut sorted = Self { garbage_due, ..Self::default() };
+        if survey.is_partial {
+            return sorted;
+        }
+        sorted.garbage_pages.clone_from(&survey.unnamed_pages);
         let complete = survey.complete.iter().map(|it| (it.name, it.end_offset, Some(*it)));
         // An unfinished upload is judged by its first record.
         let after = |name: &SegmentName| Offset::new(name.base_offset.get().saturating_add(1));
         let incomplete = survey.incomplete.iter().map(|name| (*name, after(name), None));
         for (name, end, segment) in complete.chain(incomplete) {
             let is_in_log =
-                end <= log_end && manifest.covers(name.base_offset, end.min(manifest.end));
-            let is_covered = end <= manifest.end && manifest.covers(name.base_offset, end);
+                end <= log_end && survey.covers(manifest, name.base_offset, end.min(manifest.end));
+            let is_covered = end <= manifest.end && survey.covers(manifest, name.base_offset, end);
             if is_covered || (manifest.is_closed && is_in_log) {
                 sorted.garbage.insert(name);
             } else if is_in_log {
@@ -47,7 +53,7 @@ impl Leftovers {
     }
 
     pub(in crate::tier) fn has_due_garbage(&self, now: Instant) -> bool {
-        !self.garbage.is_empty() && self.garbage_due <= now
+        !(self.garbage.is_empty() && self.garbage_pages.is_empty()) && self.garbage_due <= now
     }
 
     /// Whether another survey would decide more, now that the manifest ends at `end`.

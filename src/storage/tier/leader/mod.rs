@@ -9,15 +9,18 @@ mod conflict;
 pub(super) mod leftovers;
 mod markers;
 mod upkeep;
+mod writing;
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 pub use self::conflict::TierConflict;
 use self::leftovers::Leftovers;
+use self::writing::DoomedObjects;
+use super::pages::{ManifestTask, WrittenManifest};
 use super::{
-    BucketDone, BucketError, BucketOp, BucketResult, FolderSurvey, Manifest, ObjectVersion,
-    PartitionKeys, Precondition, RemoteSegment, SegmentName, SegmentUpload, UploadedSegment,
+    BucketDone, BucketError, BucketOp, BucketResult, FolderSurvey, Manifest, ManifestDone,
+    ObjectVersion, PartitionKeys, RemoteSegment, SegmentUpload, UploadedSegment,
 };
 use crate::config::TieringSettings;
 use crate::log::{AbortedTransaction, RetentionLimits};
@@ -39,6 +42,8 @@ pub struct TierFacts<'a> {
     pub settings: &'a TieringSettings,
     /// The topic's limits over both tiers.
     pub retention: RetentionLimits,
+    /// The segments in a small page. `None` while a broker cannot read pages.
+    pub page_entries: Option<usize>,
     /// Set while the leader takes no appends, so that its log can still be replaced.
     pub is_held: bool,
     /// Unset while the broker has no session, and may have been deposed, and in a replaced cluster.
@@ -96,7 +101,7 @@ enum Standing {
 enum PendingStep {
     Read,
     CheckFolder,
-    Write(Manifest),
+    Write(Box<Manifest>),
     FindAborted(Box<SegmentUpload>),
     Upload,
     FindOutcomes(RemoteSegment),
@@ -141,8 +146,9 @@ pub struct TierLeader {
     uploaded: Option<Box<UploadedSegment>>,
     survey: Option<FolderSurvey>,
     leftovers: Leftovers,
-    /// Segments that no manifest can name any more.
-    doomed: BTreeSet<SegmentName>,
+    doomed: DoomedObjects,
+    /// Set if a page was missing or damaged. The next write rebuilds it.
+    doubts_pages: bool,
     /// When to look for orphans next.
     sweep_at: Instant,
     /// The log start offset that DeleteRecords asks for.
@@ -188,7 +194,8 @@ impl TierLeader {
             uploaded: None,
             survey: None,
             leftovers: Leftovers::default(),
-            doomed: BTreeSet::new(),
+            doomed: DoomedObjects::default(),
+            doubts_pages: false,
             sweep_at: Instant::new(0),
             wanted_start: Offset::ZERO,
             must_close: false,
@@ -271,6 +278,11 @@ impl TierLeader {
         self.wanted_start = self.wanted_start.max(offset);
     }
 
+    /// Notes that a read has met a missing or damaged page.
+    pub fn doubt_pages(&mut self) {
+        self.doubts_pages = true;
+    }
+
     /// Notes that tiering was turned off.
     pub fn close(&mut self) {
         self.must_close = self.standing != Standing::Unused;
@@ -293,7 +305,7 @@ impl TierLeader {
         }
         match self.standing {
             Standing::Unused if !facts.partition.settings.tiering.is_on() => None,
-            Standing::Unread | Standing::Unused | Standing::Fenced => self.read(),
+            Standing::Unread | Standing::Unused | Standing::Fenced => self.read(facts),
             Standing::Absent => self.list(PendingStep::CheckFolder),
             Standing::Unclaimed => self.claim(facts),
             Standing::Claimed if facts.may_write => self.keep_up(facts),
@@ -301,8 +313,9 @@ impl TierLeader {
         }
     }
 
-    fn read(&mut self) -> Option<TierStep> {
-        self.ask(PendingStep::Read, BucketOp::Get { key: self.keys.manifest() })
+    fn read(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        let segments_max = facts.page_entries.map_or(usize::MAX, |it| it * it);
+        self.ask(PendingStep::Read, ManifestTask::ReadRoot(segments_max).on(&self.keys))
     }
 
     fn ask(&mut self, step: PendingStep, op: BucketOp) -> Option<TierStep> {
@@ -314,14 +327,11 @@ impl TierLeader {
         self.ask(step, BucketOp::List { folder: self.keys.folder() })
     }
 
-    fn write(&mut self, mut next: Manifest) -> Option<TierStep> {
-        self.survey = None;
-        (next.number, next.leader_epoch, next.writer) =
-            (next.number + 1, self.leader_epoch, self.writer);
-        let precondition =
-            self.version.clone().map_or(Precondition::Absent, Precondition::Unchanged);
-        let op = BucketOp::Put { key: self.keys.manifest(), bytes: next.encode(), precondition };
-        self.ask(PendingStep::Write(next), op)
+    fn begin_survey(&mut self) -> Option<TierStep> {
+        let Some(root) = self.manifest.as_ref().filter(|it| it.paged.is_some()).cloned() else {
+            return self.list(PendingStep::ListUnnamed);
+        };
+        self.ask(PendingStep::ListUnnamed, ManifestTask::Survey(root).on(&self.keys))
     }
 
     /// Continues after [`TierStep::FindAborted`], and returns the upload. `None` means that the local
@@ -348,6 +358,7 @@ impl TierLeader {
                 | PendingStep::ReadUnnamed
         );
         let is_write = matches!(step, PendingStep::Write(_));
+        let is_survey = matches!(step, PendingStep::ListUnnamed);
         let doing = match step {
             PendingStep::Read | PendingStep::CheckFolder => "read the manifest",
             PendingStep::Write(_) => "write the manifest",
@@ -370,7 +381,8 @@ impl TierLeader {
         self.has_looked = true;
         // A claim needs its survey, but a sweep must not hold up uploads.
         self.survey.take_if(|_| self.standing == Standing::Claimed);
-        if is_write {
+        // The survey of a flat manifest also finds out that it has changed.
+        if is_write || (is_survey && error == BucketError::Conflict) {
             self.standing = Standing::Unread;
         }
         if error != BucketError::Conflict {
@@ -391,17 +403,28 @@ impl TierLeader {
         facts: &TierFacts<'_>,
     ) -> Result<(), BucketError> {
         match (step, done) {
-            (PendingStep::Read, BucketDone::Object(object)) => {
-                return self.manifest_read(object, facts);
-            }
+            (step, BucketDone::Manifest(done)) => match (step, *done) {
+                (PendingStep::Read, ManifestDone::Read(read)) => self.manifest_read(read, facts),
+                (PendingStep::Write(sent), ManifestDone::Written(written)) => {
+                    self.written(&sent, written, facts.now.instant);
+                }
+                (PendingStep::ListUnnamed, ManifestDone::Surveyed(survey)) => {
+                    self.doubts_pages |= survey.is_partial;
+                    self.survey = Some(survey);
+                }
+                (PendingStep::Delete, ManifestDone::Released) => {}
+                (step, done) => unreachable!("{step:?} was answered by {done:?}"),
+            },
             (PendingStep::CheckFolder, BucketDone::Names(names)) => {
                 return self.folder_checked(&names, facts);
             }
             (PendingStep::FindOutcomes(last), done) => {
                 return self.outcomes_found(&last, done, facts);
             }
-            (PendingStep::Write(next), BucketDone::Written(version)) => {
-                self.written(next, version, facts.now.instant)
+            (PendingStep::Write(sent), BucketDone::Written(version)) => {
+                let root = Manifest::clone(&sent);
+                let written = WrittenManifest { root, version, release: None, is_rebuilt: false };
+                self.written(&sent, written, facts.now.instant);
             }
             (PendingStep::Upload, BucketDone::Uploaded(it)) => self.uploaded = Some(it),
             (PendingStep::ListUnnamed, BucketDone::Names(names)) => {
@@ -414,25 +437,5 @@ impl TierLeader {
             (step, done) => unreachable!("{step:?} was answered by {done:?}"),
         }
         Ok(())
-    }
-
-    fn written(&mut self, next: Manifest, version: ObjectVersion, now: Instant) {
-        let mut before = self.manifest.as_ref().map(Manifest::names).unwrap_or_default();
-        if self.leftovers.has_due_garbage(now) {
-            before.append(&mut self.leftovers.garbage);
-        }
-        let count = core::mem::take(&mut self.leftovers.unique).len();
-        if count > 0 {
-            self.problems.push(format!(
-                "{count} segment(s) in {} have records that the manifest and the leader's log \
-                 lack: `millstream bucket set-aside` lists them",
-                self.keys.folder()
-            ));
-        }
-        (self.has_agreed, self.agreed_end, self.read_at) = (true, Some(next.end), now);
-        self.doomed.extend(before.difference(&next.names()));
-        self.must_close &= !next.is_closed;
-        (self.manifest, self.version) = (Some(next), Some(version));
-        (self.standing, self.has_claimed) = (Standing::Claimed, true);
     }
 }

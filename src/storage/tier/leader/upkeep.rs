@@ -5,8 +5,8 @@ use super::{PendingStep, TierFacts, TierLeader, TierStep};
 use crate::config::TierMode;
 use crate::log::{FileKind, file_name};
 use crate::planted::{Bug, planted};
-use crate::tier::purge::DELETIONS_MAX;
-use crate::tier::{BucketOp, Manifest, SegmentUpload};
+use crate::tier::pages::Expiry;
+use crate::tier::{Manifest, SegmentUpload};
 use crate::types::Offset;
 
 /// Task intervals between two searches for orphans when nothing has failed: an hour by default.
@@ -17,39 +17,34 @@ impl TierLeader {
         let (now, log) = (facts.now.instant, &facts.partition.log);
         if self.manifest().is_some_and(|it| it.end < log.start_offset()) {
             self.give_up_claim();
-            return self.read();
+            return self.read(facts);
         }
         self.sort_leftovers(facts);
-        if let Some(next) = self.changed_manifest(facts) {
-            return self.write(next);
+        if let Some((next, expiry)) = self.changed_manifest(facts) {
+            return self.write(next, expiry, facts);
         }
-        if !self.doomed.is_empty() {
-            // If the request fails, the next sweep finds these segments again.
-            let names = core::iter::from_fn(|| self.doomed.pop_first()).take(DELETIONS_MAX / 2);
-            let keys = names.flat_map(|name| self.keys.segment(name)).collect();
-            return self.ask(PendingStep::Delete, BucketOp::Delete { keys });
-        }
-        if let Some(step) = self.find_lost_markers(facts) {
+        if let Some(step) = self.delete_doomed().or_else(|| self.find_lost_markers(facts)) {
             return Some(step);
         }
         let manifest = self.manifest.as_ref().expect("it is claimed");
         // An operator may bring segments back, or put an earlier manifest back.
         let intervals = if manifest.set_aside.is_empty() { INTERVALS_PER_SWEEP } else { 1 };
         if self.read_at.after(intervals * facts.settings.interval) <= now {
-            return self.read();
+            return self.read(facts);
         }
         let is_due = self.leftovers.take_decidable(manifest.end) || self.sweep_at <= now;
         if is_due && !planted(Bug::LeaveOrphans) {
-            return self.list(PendingStep::ListUnnamed);
+            return self.begin_survey();
         }
         let is_uploading = facts.partition.settings.tiering == TierMode::Uploading;
         is_uploading.then(|| self.upload(facts)).flatten()
     }
 
     /// The manifest to write, if it has to change or to confirm garbage.
-    fn changed_manifest(&mut self, facts: &TierFacts<'_>) -> Option<Manifest> {
+    fn changed_manifest(&mut self, facts: &TierFacts<'_>) -> Option<(Manifest, Option<Expiry>)> {
         let (log, current) = (&facts.partition.log, self.manifest.as_ref().expect("it is claimed"));
         let (mut next, is_on) = (current.clone(), facts.partition.settings.tiering.is_on());
+        let mut expiry = None;
         self.must_close &= !current.is_closed;
         if self.must_close || (current.is_closed && is_on) {
             self.uploaded = None;
@@ -57,11 +52,23 @@ impl TierLeader {
         } else if is_on {
             self.uploaded.take_if(|it| !(it.from..it.end).contains(&current.end));
             self.uploaded.iter().for_each(|it| next.append(it, facts.now.trusted));
-            next.raise_start(self.wanted_start.max(expired(&next, facts)));
+            let start = self.wanted_start.max(expired(&next, facts));
+            if next.paged.is_none() {
+                next.raise_start(start);
+            } else if start > next.start {
+                let local_bytes = log.bytes_from(next.end);
+                let retention = next.retention(&facts.retention, local_bytes, facts.now.trusted);
+                expiry = Some(Expiry { wanted_start: self.wanted_start, retention });
+            }
             next.expire_set_aside(facts.retention.age_max, facts.now.trusted);
             next.set_aside.extend_from_slice(&self.leftovers.unique);
         }
-        (next != *current || self.leftovers.has_due_garbage(facts.now.instant)).then_some(next)
+        let is_due = next != *current
+            || expiry.is_some()
+            || self.doubts_pages
+            || next.needs_paging(facts.page_entries)
+            || self.leftovers.has_due_garbage(facts.now.instant);
+        is_due.then_some((next, expiry))
     }
 
     fn sort_leftovers(&mut self, facts: &TierFacts<'_>) {

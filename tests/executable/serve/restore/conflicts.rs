@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
-fn root(it: &Tiered) -> PathBuf {
+pub(super) fn root(it: &Tiered) -> PathBuf {
     it.bucket.path().join("root")
 }
 
@@ -26,11 +26,11 @@ fn on_bucket(it: &Tiered, arguments: &[&str]) -> Vec<u8> {
     output.stdout
 }
 
-fn set_aside(it: &Tiered, more: &[&str]) -> Value {
+pub(super) fn set_aside(it: &Tiered, more: &[&str]) -> Value {
     serde_json::from_slice(&on_bucket(it, &[&["set-aside", "--json"], more].concat())).unwrap()
 }
 
-fn run_logged_command(it: &Tiered) {
+pub(super) fn run_logged_command(it: &Tiered) {
     const COMMAND: &str = "`millstream bucket continue ";
     let log = eventually(|| it.node.last_words(), |log| log.contains(COMMAND));
     let words = log.rsplit(COMMAND).next().unwrap().split('`').next().unwrap().split(' ');

@@ -2,6 +2,7 @@
 //! cluster from S3.
 
 mod conflicts;
+mod pages;
 
 use std::fs;
 use std::path::PathBuf;

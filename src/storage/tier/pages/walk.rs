@@ -1,0 +1,207 @@
+//! Reads the segments in pages in ascending order, and loads only the pages that it needs.
+
+use core::ops::Range;
+
+use super::page::{Page, PageLink, PageName, PagedSegments, latest};
+use crate::tier::envelope::DAMAGED;
+use crate::tier::{
+    BucketError, Manifest, ObjectStore, ObjectVersion, PartitionKeys, RemoteSegment,
+};
+use crate::types::{Offset, Timestamp};
+
+/// The most segments that one lookup returns.
+const FOUND_MAX: usize = 32;
+
+/// Selects the segments that end after `offset` and have a timestamp of at least `since`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct SegmentSeek {
+    pub since: Option<Timestamp>,
+    pub offset: Offset,
+}
+
+impl SegmentSeek {
+    pub fn after(offset: Offset) -> Self {
+        Self { since: None, offset }
+    }
+
+    pub(super) fn selects(self, end: Offset, largest_timestamp: Timestamp) -> bool {
+        end > self.offset && Some(largest_timestamp) >= self.since
+    }
+
+    pub(super) fn first_in(self, segments: &[RemoteSegment]) -> Option<RemoteSegment> {
+        segments.iter().copied().find(|it| self.selects(it.end_offset, it.largest_timestamp))
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum PageError {
+    /// A page is missing or damaged.
+    Broken(String),
+    Store(BucketError),
+}
+
+impl From<BucketError> for PageError {
+    fn from(error: BucketError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl From<PageError> for BucketError {
+    fn from(error: PageError) -> Self {
+        match error {
+            PageError::Broken(problem) => Self::Failed(problem),
+            PageError::Store(error) => error,
+        }
+    }
+}
+
+/// Everything in a manifest's pages.
+#[derive(Debug, Default)]
+pub(super) struct PagedContent {
+    pub(super) segments: Vec<RemoteSegment>,
+    pub(super) pages: Vec<PageName>,
+    /// The offsets that missing or damaged pages stand for.
+    pub(super) lost: Vec<Range<Offset>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct PageFolder<'a> {
+    pub(super) store: &'a dyn ObjectStore,
+    pub(super) keys: &'a PartitionKeys,
+}
+
+impl<'a> PageFolder<'a> {
+    pub(super) fn root(self) -> Result<Option<(Manifest, ObjectVersion)>, BucketError> {
+        let key = self.keys.manifest();
+        let Some((bytes, version)) = self.store.get(&key)? else { return Ok(None) };
+        let root = Manifest::decode(&bytes)
+            .map_err(|what| BucketError::Failed(format!("the object {key} {what}")))?;
+        Ok(Some((root, version)))
+    }
+
+    pub(super) fn page(self, name: PageName) -> Result<Page, PageError> {
+        let key = name.key(self.keys);
+        let about = |what: &str| format!("the object {key} {what}");
+        match self.store.get(&key)?.map(|(bytes, _)| Page::decode(&bytes)) {
+            Some(Ok(page)) if page.end() == name.end => Ok(page),
+            // A page of a later release must not be replaced.
+            Some(Err(what)) if what != DAMAGED => Err(BucketError::Failed(about(&what)).into()),
+            Some(_) => Err(PageError::Broken(about(DAMAGED))),
+            None => Err(PageError::Broken(about("is missing"))),
+        }
+    }
+
+    /// The segments that a folded manifest has left in its object.
+    fn folded_segments(self, name: PageName) -> Result<Vec<RemoteSegment>, BucketError> {
+        let root = self.root()?.filter(|(it, _)| it.paged.is_none() && it.id_as_page() == name.id);
+        let mut segments = root.ok_or(BucketError::Conflict)?.0.segments;
+        segments.retain(|it| it.end_offset <= name.end);
+        Ok(segments)
+    }
+
+    pub(super) fn walk(self, paged: &PagedSegments, seek: SegmentSeek) -> PageWalk<'a> {
+        let PagedSegments { newest: name, largest_timestamp, .. } = *paged;
+        let ahead = vec![PageEntry::Link(PageLink { name, largest_timestamp, level: 0 })];
+        PageWalk { folder: self, seek, ahead, pages: Vec::new() }
+    }
+
+    pub(super) fn seek(
+        self,
+        paged: &PagedSegments,
+        seek: SegmentSeek,
+    ) -> Result<Vec<RemoteSegment>, PageError> {
+        let selects = |it: &&RemoteSegment| seek.selects(it.end_offset, it.largest_timestamp);
+        if paged.is_in_root {
+            let all = self.folded_segments(paged.newest)?;
+            return Ok(all.iter().filter(selects).take(FOUND_MAX).copied().collect());
+        }
+        let mut walk = self.walk(paged, seek);
+        let first = walk.next_segment()?;
+        let loaded = walk.ahead.iter().rev().map_while(|entry| match entry {
+            PageEntry::Segment(segment) => Some(segment),
+            PageEntry::Link(_) => None,
+        });
+        Ok(first.iter().chain(loaded.filter(selects)).take(FOUND_MAX).copied().collect())
+    }
+
+    pub(super) fn content(self, root: &Manifest) -> Result<PagedContent, BucketError> {
+        let mut content = PagedContent::default();
+        let Some(paged) = &root.paged else { return Ok(content) };
+        if paged.is_in_root {
+            return Ok(PagedContent { segments: self.folded_segments(paged.newest)?, ..content });
+        }
+        let mut walk = self.walk(paged, SegmentSeek::after(root.start));
+        loop {
+            let from = walk.seek.offset;
+            match walk.next_segment() {
+                Ok(Some(segment)) => content.segments.push(segment),
+                Ok(None) => {
+                    return Ok(PagedContent { pages: walk.pages_until(root.end), ..content });
+                }
+                Err(PageError::Broken(_)) => content.lost.push(from..walk.seek.offset),
+                Err(PageError::Store(error)) => return Err(error),
+            }
+        }
+    }
+}
+
+enum PageEntry {
+    Segment(RemoteSegment),
+    Link(PageLink),
+}
+
+impl PageEntry {
+    /// The end offset and the largest timestamp.
+    fn bounds(&self) -> (Offset, Timestamp) {
+        match self {
+            Self::Segment(it) => (it.end_offset, it.largest_timestamp),
+            Self::Link(it) => (it.name.end, it.largest_timestamp),
+        }
+    }
+}
+
+pub(super) struct PageWalk<'a> {
+    folder: PageFolder<'a>,
+    /// Its offset is the end of the last entry that was passed.
+    seek: SegmentSeek,
+    /// Descending.
+    ahead: Vec<PageEntry>,
+    /// The pages met so far, each with the log start offset from which it is garbage.
+    pages: Vec<(Offset, PageName)>,
+}
+
+impl PageWalk<'_> {
+    /// After an error, the walk continues after the offsets that the page stands for.
+    pub(super) fn next_segment(&mut self) -> Result<Option<RemoteSegment>, PageError> {
+        while let Some(entry) = self.ahead.pop() {
+            let (end, largest_timestamp) = entry.bounds();
+            match entry {
+                _ if !self.seek.selects(end, largest_timestamp) => {
+                    self.seek.offset = self.seek.offset.max(end);
+                }
+                PageEntry::Segment(segment) => {
+                    self.seek.offset = end;
+                    return Ok(Some(segment));
+                }
+                PageEntry::Link(PageLink { name, .. }) => {
+                    self.pages.push((end, name));
+                    let page = self.folder.page(name).inspect_err(|_| self.seek.offset = end)?;
+                    self.pages.extend(page.absorbed.into_iter().map(|it| (end, it)));
+                    self.ahead.extend(page.segments.into_iter().rev().map(PageEntry::Segment));
+                    self.ahead.extend(page.earlier.into_iter().rev().map(PageEntry::Link));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The largest timestamp after the segment that was returned last.
+    pub(super) fn largest_ahead(&self) -> Timestamp {
+        latest(self.ahead.iter().map(|it| it.bounds().1))
+    }
+
+    /// The pages met so far that no segment after `offset` needs.
+    pub(super) fn pages_until(&self, offset: Offset) -> Vec<PageName> {
+        self.pages.iter().filter(|(end, _)| *end <= offset).map(|(_, name)| *name).collect()
+    }
+}
