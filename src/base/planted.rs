@@ -40,6 +40,8 @@ bugs! {
     TakeLivePrefix,
     /// Continues an earlier version of a manifest without the segments that were uploaded since.
     TrustOldManifest,
+    /// Takes the segments in the pages of a manifest for orphans.
+    SweepPagedSegments,
     /// Uploads a segment without its aborted transactions.
     UploadWithoutAborted,
     /// Takes a manifest's write for done although it has failed.

@@ -10,6 +10,7 @@ mod leader;
 mod manifest;
 mod meta;
 mod owner;
+mod pages;
 mod purge;
 mod reader;
 mod repair;
@@ -36,6 +37,10 @@ pub use self::meta::{CHUNK_BYTES, SegmentMeta};
 pub use self::owner::{
     BucketOwner, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamp, OwnerStamps,
     OwnerWatch, silence_of_stopped,
+};
+pub use self::pages::{
+    ManifestDone, ManifestOp, ManifestWork, Page, PageCache, PageLookup, PageName, PagedSegments,
+    SegmentSeek,
 };
 pub use self::purge::TopicPurge;
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};

@@ -15,25 +15,22 @@ impl TierLeader {
             self.standing = Standing::Unread;
             return Some(TierStep::BeginAfterUploaded);
         }
-        self.read()
+        self.read(facts)
     }
 
     pub(super) fn source_read(
         &mut self,
-        bytes: Option<Vec<u8>>,
+        manifest: Option<Manifest>,
         facts: &TierFacts<'_>,
     ) -> Result<(), BucketError> {
-        let key = self.keys.manifest();
-        let failed = |what: &str| BucketError::Failed(format!("the object {key} {what}"));
-        let manifest =
-            bytes.map(|it| Manifest::decode(&it)).transpose().map_err(|it| failed(&it))?;
         let manifest = manifest.filter(|it| !it.is_closed).unwrap_or_default();
         if manifest.end < facts.partition.log.start_offset() {
             self.manifest = None;
-            return Err(failed(
-                "is missing, or lacks the restored records: check remote.log.storage.url. If the \
-                 source has deleted them, turn tiering off for this topic",
-            ));
+            return Err(BucketError::Failed(format!(
+                "the object {} is missing, or lacks the restored records: check \
+                 remote.log.storage.url. If the source has deleted them, turn tiering off for this topic",
+                self.keys.manifest()
+            )));
         }
         if manifest.end > Offset::ZERO && awaits_restart(facts) {
             self.standing = Standing::Unclaimed;

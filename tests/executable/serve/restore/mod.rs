@@ -4,6 +4,7 @@
 mod conflicts;
 mod moments;
 mod ownership;
+mod pages;
 mod read_only;
 
 use std::fs;
