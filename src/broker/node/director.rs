@@ -66,6 +66,10 @@ impl Director {
             return Proposal::Answered(answer);
         }
         if !self.journal.write(local.store, records, reply.map(|reply| (reply, answer))) {
+            // The sender of a swap repeats it, so queued swaps would pile up.
+            if let Command::SwapBucketSetting(_) = command {
+                return Proposal::Dropped;
+            }
             // Discard the decision; the command is decided again when there is room.
             self.waiting.push((reply, command.clone()));
         } else if is_start {

@@ -78,7 +78,7 @@ pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
     }
     let unchanged = before.0.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
     store
-        .put(&keys.owner(), BucketOwner::released(args.stamp).encode(), unchanged)
+        .put(&keys.owner(), BucketOwner::released(args.stamp.claimed()).encode(), unchanged)
         .map_err(failed)?;
     print("claimed: the cluster with that stamp continues within a few seconds\n")
 }

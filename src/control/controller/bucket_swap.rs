@@ -1,6 +1,6 @@
 //! Changes the cluster's state about its bucket, for a broker that knows the present state.
 
-use crate::metadata::{BUCKET_MATCHED, BUCKET_OWNER, Image, MetadataRecord};
+use crate::metadata::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, Image, MetadataRecord};
 use crate::types::NodeId;
 
 const VALUE_BYTES_MAX: usize = 128;
@@ -16,7 +16,10 @@ pub struct BucketSwap {
 impl BucketSwap {
     pub(super) fn decide(&self, image: &Image, sender: NodeId) -> Option<MetadataRecord> {
         let is_valid = self.value.len() <= VALUE_BYTES_MAX
-            && (self.name == BUCKET_OWNER || self.name == format!("{BUCKET_MATCHED}{sender}"));
+            && (self.name == BUCKET_OWNER
+                || [BUCKET_MATCHED, BUCKET_FULL]
+                    .iter()
+                    .any(|it| self.name == format!("{it}{sender}")));
         (is_valid && image.bucket_setting(&self.name) == self.expected.as_deref())
             .then(|| MetadataRecord::bucket_setting(&self.name, self.value.clone()))
     }

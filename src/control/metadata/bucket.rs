@@ -6,8 +6,11 @@ use crate::types::Uuid;
 
 /// The stamps by which the cluster proves that it owns the prefix.
 pub const BUCKET_OWNER: &str = "millstream.bucket.owner";
-/// Followed by a broker's id: how many of its shards have matched their logs with the manifests.
+/// Followed by a broker's id: a checksum of its prefix, and how many of its shards have matched their
+/// logs with the manifests there.
 pub const BUCKET_MATCHED: &str = "millstream.bucket.matched.";
+/// Followed by a broker's id: whether it has a full disk.
+pub const BUCKET_FULL: &str = "millstream.bucket.full.";
 /// Set in a read-only copy, to the folder of the cluster whose records it reads.
 pub const BUCKET_SOURCE: &str = "millstream.bucket.source";
 

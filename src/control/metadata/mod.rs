@@ -19,7 +19,7 @@ mod topic_name;
 mod topic_table;
 
 pub use self::admission::add_listeners_advice;
-pub use self::bucket::{BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
+pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL, Feature,
     GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REPLICATION, MILLSTREAM_TIERING,

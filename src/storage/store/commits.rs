@@ -131,6 +131,11 @@ impl Store {
         self.has_urgent_room(LaneIndex::FIRST, bytes)
     }
 
+    /// Whether a log directory is full.
+    pub fn is_full(&self) -> bool {
+        !self.directories.all_have_room(u64::MAX, None)
+    }
+
     /// Whether a log has room for an entry of `bytes` that overtakes waiting appends.
     pub(super) fn has_urgent_room(&mut self, lane: LaneIndex, bytes: usize) -> bool {
         // On a full device the entry may use the write-ahead log's reserved room, because the entry

@@ -83,10 +83,19 @@ def empty_and_refill(cluster, node, topic):
 
 def serve_from(cluster, store):
     cluster.settings |= store.settings() | EAGER | {"remote.log.manager.copy.max.bytes.per.second": 50_000_000}
-    cluster.start(*(cluster.add(number) for number in (1, 2, 3)), cluster.add(4, "broker"))
+    nodes, url = [*(cluster.add(number) for number in (1, 2, 3)), cluster.add(4, "broker")], "remote.log.storage.url"
+    cluster[4].settings[url] += "-mistyped"
+    cluster.start(*nodes)
+    admin.create(cluster, "first", [[4]], TIERED)
     traffic = Traffic(cluster)
     for topic in traffic.topics:
         admin.configure(cluster, admin.TOPIC, topic, TIERED)
+    traffic.flows()
+    expect("owners while the prefixes differ", [key for key in store.keys() if key.endswith("/owner")], [])
+    cluster[4].stop()
+    cluster[4].settings[url] = cluster.settings[url]
+    cluster.start(cluster[4])
+    admin.delete(cluster, "first")
     # Its segment is uploaded in parts.
     admin.create(cluster, "large", [[1, 2]], TIERED | {"segment.bytes": 1 << 30, "remote.storage.enable": "false"})
     cluster.run("produce", "large", stdin=f"{'x' * 99_999}\n" * 200)

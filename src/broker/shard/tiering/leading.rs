@@ -236,7 +236,15 @@ impl TieringHost<'_> {
 
     fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
-        let is_compared = hosted.machine.has_compared() || !hosted.mode.is_on();
+        let is_empty = self.parts.store.partition(slot).end().offset == Offset::ZERO;
+        // A standalone broker has no earlier leader to fence, so its empty log needs no claim.
+        let is_compared = hosted.machine.has_compared()
+            || !hosted.mode.is_on()
+            || (is_empty && !hosted.is_unclean && hosted.machine.matches_manifest());
+        if hosted.machine.awaits_permission() {
+            hosted.held_until =
+                hosted.held_until.and(Some(self.now.instant.after(self.settings.lookup_wait_max)));
+        }
         if hosted.held_until.take_if(|until| is_compared || *until <= self.now.instant).is_none() {
             return;
         }

@@ -1,20 +1,25 @@
 //! Hosts the machines that decide whether this cluster owns its prefix.
 
 use super::{Recipient, TieringHost};
-use crate::config::{TierMode, asks_for_tiering};
+use crate::config::{BucketLocation, TierMode, asks_for_tiering};
 use crate::controller::BucketSwap;
 use crate::metadata::{
-    BUCKET_MATCHED, BUCKET_OWNER, FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION, NO_LEADER,
+    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION,
+    NO_LEADER,
 };
+use crate::record::crc32c;
 use crate::tier::{
     BucketError, BucketResult, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamps,
     OwnerWatch,
 };
 use crate::trace::Event;
-use crate::types::{Instant, ShardId, Uuid};
+use crate::types::{Instant, NodeId, ShardId, Uuid};
 
-/// The value of [`BUCKET_MATCHED`] after a broker's last shard.
+/// The count in [`BUCKET_MATCHED`] after a broker's last shard.
 const ALL_SHARDS: &str = "all";
+const UNRENEWED: &str = "uploads wait, because the cluster has not renewed its ownership of the \
+    bucket since this broker started: check that the bucket takes writes, and that the active \
+    controller runs this release";
 
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
@@ -22,10 +27,11 @@ pub(super) struct Ownership {
     watch: Option<OwnerWatch>,
     /// Only the first shard has one.
     keeper: Option<OwnerKeeper>,
-    /// These three repeat the image: see [`OwnerFacts`].
+    /// These four repeat the image: see [`OwnerFacts`].
     stamps: Option<OwnerStamps>,
     has_earlier_brokers: bool,
     logs_match: bool,
+    has_full_broker: bool,
     /// Set while leaders may have skipped work for lack of a permission.
     has_held_leaders: bool,
     /// The doubt that needs an operator, with its remedy.
@@ -62,9 +68,23 @@ impl Ownership {
     }
 }
 
-fn logs_match(image: &Image) -> bool {
-    let has_matched =
-        |id| image.bucket_setting(&format!("{BUCKET_MATCHED}{id}")) == Some(ALL_SHARDS);
+/// Begins the value of [`BUCKET_MATCHED`]. Otherwise a broker with a mistyped prefix would claim it on
+/// the evidence that the others have found in the right one.
+fn place_of(location: &BucketLocation) -> String {
+    let place = match location {
+        BucketLocation::Directory(path) => path.trim_end_matches('/').to_owned(),
+        BucketLocation::Cloud(it) => format!("{}/{}", it.bucket, it.prefix),
+    };
+    format!("{:08x} ", crc32c(place.as_bytes()))
+}
+
+fn is_full(image: &Image, broker: NodeId) -> bool {
+    image.bucket_setting(&format!("{BUCKET_FULL}{broker}")) == Some("true")
+}
+
+fn logs_match(image: &Image, location: &BucketLocation) -> bool {
+    let all = place_of(location) + ALL_SHARDS;
+    let has_matched = |id| image.bucket_setting(&format!("{BUCKET_MATCHED}{id}")) == Some(&all);
     let tiered = image.topics().filter(|it| asks_for_tiering(&it.settings));
     image.brokers.values().all(|it| it.is_fenced || has_matched(it.id))
         && tiered.flat_map(|it| &it.partitions).all(|it| it.leader != NO_LEADER)
@@ -84,6 +104,15 @@ impl TieringHost<'_> {
                 && self.parts.store.has_session(self.now.instant)
                 && !self.tiering.trust.is_replaced(),
             logs_match,
+            lag_max: self
+                .parts
+                .settings
+                .cluster
+                .as_ref()
+                .map(|it| it.session_timeout)
+                .unwrap_or_default(),
+            rests: self.tiering.ownership.has_full_broker
+                && self.tiering.ownership.watch.as_ref().is_some_and(OwnerWatch::is_renewed),
         }
     }
 
@@ -119,7 +148,11 @@ impl TieringHost<'_> {
         let own = &mut self.tiering.ownership;
         own.stamps = image.bucket_setting(BUCKET_OWNER).and_then(OwnerStamps::parse);
         own.has_earlier_brokers = !image.bucket_has_format_11();
-        own.logs_match = own.stamps.is_some() && !own.has_claimed() && logs_match(image);
+        own.logs_match = own.stamps.is_some()
+            && !own.has_claimed()
+            && logs_match(image, &self.settings.location);
+        own.has_full_broker = own.keeper.is_some()
+            && image.brokers.values().any(|it| !it.is_fenced && is_full(image, it.id));
         let is_tiered = |id: &Uuid| topics.by_id(*id).is_some_and(|it| it.tiering != TierMode::Off);
         if own.watch.is_none() && (own.stamps.is_some() || changed.iter().any(is_tiered)) {
             own.keeper = (self.parts.shard == ShardId::FIRST)
@@ -151,7 +184,8 @@ impl TieringHost<'_> {
         watch.completed(result, &facts);
         let founding = own.keeper.as_ref().filter(|_| !watch.is_owner(&facts));
         let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt));
-        own.obstacle = doubt.zip(own.stamps).map(|(it, own)| it.describe(facts.keys, own.current));
+        let doubt = doubt.zip(own.stamps).map(|(it, own)| it.describe(facts.keys, own.current));
+        own.obstacle = doubt.or_else(|| watch.lacks_renewal().then(|| UNRENEWED.to_owned()));
         own.obstacle.iter().for_each(|it| self.effects.log(Event::BucketProblem(it.clone())));
         self.report_matching_logs();
         self.run_ownership();
@@ -168,6 +202,10 @@ impl TieringHost<'_> {
         let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
         let step = keeper.completed(result, &facts, is_known);
         self.take_keeper_step(step);
+        let (node, has_no_room) = (self.parts.identity.node, self.parts.store.is_full());
+        if has_no_room != is_full(&self.parts.image, node) {
+            self.swap(format!("{BUCKET_FULL}{node}"), has_no_room.to_string());
+        }
         self.run_ownership();
     }
 
@@ -186,17 +224,15 @@ impl TieringHost<'_> {
             return;
         }
         let name = format!("{BUCKET_MATCHED}{}", self.parts.identity.node);
-        let Ok(count) = self.parts.image.bucket_setting(&name).unwrap_or("0").parse::<u16>() else {
-            return;
-        };
+        let place = place_of(&self.settings.location);
+        let count = self.parts.image.bucket_setting(&name).and_then(|it| it.strip_prefix(&place));
+        let Ok(count) = count.unwrap_or("0").parse::<u16>() else { return };
         // The broker may have had more cores when the count began.
         let (shard, last) = (self.parts.shard.get(), self.parts.shards - 1);
         let mut leaders = self.tiering.leaders.values();
         if count.min(last) == shard && leaders.all(|it| it.machine.matches_manifest()) {
-            self.swap(
-                name,
-                if shard == last { ALL_SHARDS.to_owned() } else { (count + 1).to_string() },
-            );
+            let count = if shard == last { ALL_SHARDS.to_owned() } else { (count + 1).to_string() };
+            self.swap(name, place + &count);
         }
     }
 

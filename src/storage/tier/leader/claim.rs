@@ -119,7 +119,7 @@ impl TierLeader {
         let (partition, mut next) = (facts.partition, self.manifest.clone().expect("it is read"));
         let (start, mut notes) = (partition.log.start_offset(), Vec::new());
         let closes = self.must_close || !partition.settings.tiering.is_on();
-        self.has_looked = true;
+        (self.has_looked, self.awaits_permission) = (true, false);
         if next.writer == NO_WRITER && !next.is_closed {
             // An operator's hole must not cover local records, which would be deleted as uploaded.
             let uploaded_end = next.segments.last().map_or(next.start, |it| it.end_offset);
@@ -129,6 +129,7 @@ impl TierLeader {
             // Records of a later epoch were acknowledged after the last claim, and must stay.
             if facts.is_held && !closes && partition.epochs.latest() <= Some(next.leader_epoch) {
                 self.due = self.due.min(facts.now.instant.after(HURRIED_BACKOFF_MAX));
+                (self.awaits_permission, self.has_matched) = (!facts.may_write, facts.permits.cut);
                 return self.may_claim(facts).then_some(TierStep::BeginAfterUploaded);
             }
             let end = next.end;

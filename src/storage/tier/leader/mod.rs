@@ -131,6 +131,8 @@ pub struct TierLeader {
     has_looked: bool,
     /// Set once a comparison has found nothing that needs an operator.
     has_matched: bool,
+    /// Set while a held log is known to lack uploaded records, and may not be replaced yet.
+    awaits_permission: bool,
     /// Set once an upload has begun.
     has_uploaded: bool,
     /// The log end offset before this leader's first append.
@@ -189,6 +191,7 @@ impl TierLeader {
             has_agreed: false,
             has_looked: false,
             has_matched: false,
+            awaits_permission: false,
             has_uploaded: false,
             inherited_end: log_end,
             agreed_end: None,
@@ -244,6 +247,10 @@ impl TierLeader {
     /// Whether the first attempt to compare the log with the manifest has ended.
     pub fn has_looked(&self) -> bool {
         self.has_looked
+    }
+
+    pub fn awaits_permission(&self) -> bool {
+        self.awaits_permission
     }
 
     pub fn has_found_manifest(&self) -> bool {

@@ -33,14 +33,16 @@ impl OwnerDoubt {
             Self::Foreign => "the bucket belongs to another cluster with this id. If that cluster \
                 is lost, stop this one and run `millstream restore`"
                 .to_owned(),
-            Self::Replaced => "a restore or a claim of the bucket has replaced this cluster, so it \
+            Self::Replaced => {
+                "a restore or a claim of the bucket has replaced this cluster, so it \
                 takes no writes"
-                .to_owned(),
+                    .to_owned()
+            }
             Self::Behind => "the bucket is newer than this cluster's metadata: the disks are from \
                 a backup, or a copy of this cluster uses the same remote.log.storage.url"
                 .to_owned(),
             Self::OlderBucket => "the bucket is older than this cluster's metadata: \
-                remote.log.storage.url names a copy of it, or a backup of this cluster has claimed it"
+                remote.log.storage.url names an outdated copy of it"
                 .to_owned(),
             Self::Missing => format!(
                 "the bucket lacks the object {}, so uploads stop: check remote.log.storage.url on \
@@ -56,8 +58,9 @@ impl OwnerDoubt {
                  If it belongs to a lost cluster, stop this one and run `millstream restore`",
                 keys.topic(*topic)
             ),
-            Self::Unmatched => "the bucket has no owner, and a tiered partition has no leader or \
-                does not match its manifest: see the logs of all brokers"
+            Self::Unmatched => "the bucket has no owner, and the brokers differ in \
+                remote.log.storage.url, or a tiered partition has no leader or does not match its \
+                manifest: see the logs of all brokers"
                 .to_owned(),
         };
         format!(

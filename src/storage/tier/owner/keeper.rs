@@ -135,7 +135,10 @@ impl OwnerKeeper {
     ) -> Option<KeeperStep> {
         self.seen.take_if(|it| it.0 != stamp);
         let free_at = self.seen.get_or_insert((stamp, facts.now.instant)).1.after(2 * period);
-        let own = facts.stamps.filter(|it| it.current == stamp || it.previous == Some(stamp))?;
+        let own = match facts.stamps? {
+            own if own.current.claimed() == stamp => OwnerStamps { current: stamp, ..own },
+            own => Some(own).filter(|it| it.current == stamp || it.previous == Some(stamp))?,
+        };
         let is_keeper = self.written == Some(stamp) || self.proposed == Some(own.current);
         if !is_keeper && asked_at < free_at && !planted(Bug::TakeLivePrefix) {
             self.due = self.due.min(free_at);
@@ -144,6 +147,9 @@ impl OwnerKeeper {
         self.is_taking_over |= !is_keeper || own.previous.is_none();
         if stamp != own.current {
             return self.write(own.current, Precondition::Unchanged(version), facts);
+        }
+        if facts.rests && facts.stamps == Some(own) {
+            return None;
         }
         let next = own.renewed(&mut self.prng);
         self.proposed = Some(next.current);

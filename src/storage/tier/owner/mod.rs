@@ -29,7 +29,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OwnerStamp {
-    /// Random, and new at each founding and restore.
+    /// Random, and new at each founding, restore and claim.
     incarnation: u64,
     /// Rises with each renewal, from 1 on.
     counter: u64,
@@ -38,6 +38,13 @@ pub struct OwnerStamp {
 }
 
 impl OwnerStamp {
+    /// The stamp that `bucket claim` writes for the cluster that has this one. It begins an
+    /// incarnation, so that the former owner counts as replaced even if it is a copy of the new one.
+    #[must_use]
+    pub fn claimed(self) -> Self {
+        Self { incarnation: self.token, counter: self.counter + 1, token: self.incarnation }
+    }
+
     pub fn has_incarnation_of(self, other: Self) -> bool {
         self.incarnation == other.incarnation
     }
@@ -149,6 +156,11 @@ pub struct OwnerFacts {
     pub has_session: bool,
     /// Set once all leaders of the cluster have found their logs to match their manifests.
     pub logs_match: bool,
+    /// The time by which the metadata of a broker with a session may lag behind the controller's.
+    pub lag_max: Duration,
+    /// Set while a broker has a full disk, unless this broker needs a renewal. Renewals would use up
+    /// the room that is reserved for the records of deletions.
+    pub rests: bool,
 }
 
 impl OwnerFacts {

@@ -65,6 +65,8 @@ impl World {
             is_upgrading: false,
             has_session: true,
             logs_match: true,
+            lag_max: Duration::ZERO,
+            rests: false,
         };
         let keeper = OwnerKeeper::new(Prng::new(self.starts), facts.now.instant);
         TestCluster { facts, watch: OwnerWatch::new(&facts), keeper, has_ever_changed: false }
@@ -154,11 +156,35 @@ fn an_empty_cluster_needs_an_operator_and_then_replaces_the_owner() {
     let mut empty = world.start(None);
     world.run(600, &mut [&mut empty]);
     empty.assert_kept_out(&OwnerDoubt::Foreign);
-    let claim = BucketOwner::released(empty.facts.stamps.unwrap().current);
+    let claim = BucketOwner::released(empty.facts.stamps.unwrap().current.claimed());
     world.objects.insert(KEYS.owner(), claim.encode());
     world.run(20, &mut [&mut lost, &mut empty]);
     assert!(empty.may_change() && !lost.may_change());
     assert_eq!(lost.watch.doubt(), Some(&OwnerDoubt::Replaced));
+}
+
+#[test]
+fn the_claim_of_a_backup_replaces_the_original() {
+    let (mut world, mut original) = World::with_owner(20);
+    let stamps = original.facts.stamps;
+    world.run(60, &mut [&mut original]);
+    let claim = BucketOwner::released(stamps.unwrap().current.claimed());
+    world.objects.insert(KEYS.owner(), claim.encode());
+    let mut backup = world.start(stamps);
+    world.run(40, &mut [&mut original, &mut backup]);
+    assert!(backup.may_change());
+    assert_eq!(original.watch.doubt(), Some(&OwnerDoubt::Replaced));
+}
+
+#[test]
+fn renewals_rest_and_their_lack_is_reported_only_after_a_start() {
+    let (mut world, mut owner) = World::with_owner(20);
+    let (stamps, mut started) = (owner.facts.stamps, world.start(owner.facts.stamps));
+    (owner.facts.rests, started.facts.has_session) = (true, false);
+    world.run(600, &mut [&mut owner, &mut started]);
+    assert_eq!(owner.facts.stamps, stamps);
+    assert!(owner.may_change() && !owner.watch.lacks_renewal());
+    assert!(!started.may_change() && started.watch.lacks_renewal());
 }
 
 #[test]

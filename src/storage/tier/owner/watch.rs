@@ -1,9 +1,13 @@
 //! Reads the object `owner` in each task interval, and decides whether a shard may change the bucket.
 
+use core::time::Duration;
+
 use super::{BucketOwner, OwnerDoubt, OwnerFacts, OwnerStamp, OwnerStamps, silence_of_stopped};
 use crate::planted::{Bug, planted};
 use crate::tier::{BucketDone, BucketOp, BucketResult};
 use crate::types::Instant;
+
+const RENEWAL_WAIT: Duration = Duration::from_secs(60);
 
 /// One result of reading the object.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +36,9 @@ impl Sighting {
         };
         // Only the owner can have renewed the stamp while the request was in flight.
         let is_renewed = (self.least_counter..own.written_counter()).contains(&stamp.counter);
-        if !stamp.has_incarnation_of(own.current) {
+        if stamp.has_incarnation_of(own.current.claimed()) {
+            Judgement::Ahead
+        } else if !stamp.has_incarnation_of(own.current) {
             Judgement::Doubted(own.previous.map_or(OwnerDoubt::Foreign, |_| OwnerDoubt::Replaced))
         } else if stamp == own.current || Some(stamp) == own.previous || is_renewed {
             Judgement::Own
@@ -64,6 +70,7 @@ pub struct OwnerWatch {
     /// of the two is set.
     own_at: Option<Instant>,
     unowned_at: Option<Instant>,
+    first_own_at: Option<Instant>,
     doubt: Option<OwnerDoubt>,
 }
 
@@ -81,6 +88,7 @@ impl OwnerWatch {
             ahead: None,
             own_at: None,
             unowned_at: None,
+            first_own_at: None,
             doubt: None,
         }
     }
@@ -103,8 +111,22 @@ impl OwnerWatch {
         self.own_at.or(self.unowned_at).is_some()
     }
 
+    /// Whether a renewal that began after the start has reached the bucket.
+    pub fn is_renewed(&self) -> bool {
+        self.written_counter > self.inherited_counter
+    }
+
+    /// Whether the bucket has this cluster's stamp, but for long no renewal has followed the start.
+    pub fn lacks_renewal(&self) -> bool {
+        !self.is_renewed()
+            && self
+                .own_at
+                .zip(self.first_own_at)
+                .is_some_and(|(last, first)| last.since(first) >= RENEWAL_WAIT)
+    }
+
     fn permitted_at(&self, facts: &OwnerFacts) -> Option<Instant> {
-        let own = self.own_at.filter(|_| self.written_counter > self.inherited_counter);
+        let own = self.own_at.filter(|_| self.is_renewed());
         let planted = planted(Bug::IgnoreBucketOwner).then_some(facts.now.instant);
         planted.or(own).or(self.unowned_at.filter(|_| facts.is_upgrading))
     }
@@ -156,6 +178,7 @@ impl OwnerWatch {
         match sighting.judge(facts.stamps) {
             Judgement::Own => {
                 (self.own_at, self.unowned_at, self.doubt) = (at, None, None);
+                self.first_own_at = self.first_own_at.or(at);
                 let counter = sighting.stamp.map_or(0, |it| it.counter);
                 self.written_counter = self.written_counter.max(counter);
             }
@@ -163,7 +186,8 @@ impl OwnerWatch {
             Judgement::Ahead => {
                 let first = earlier.filter(|_| facts.has_session).unwrap_or(sighting);
                 (self.ahead, self.unowned_at) = (Some(first), None);
-                if sighting.at.since(first.at) >= silence_of_stopped(facts.period()) {
+                if sighting.at.since(first.at) >= silence_of_stopped(facts.period()) + facts.lag_max
+                {
                     self.refuse(OwnerDoubt::Behind);
                 }
             }

@@ -105,3 +105,30 @@ fn a_cluster_moves_to_a_copy_of_its_prefix() {
     upload_one(&mut it);
     it.assert_reads_from(0, &[]);
 }
+
+#[test]
+fn a_lost_log_waits_for_the_claim_and_an_empty_one_does_not() {
+    let mut it = uploaded(1024);
+    it.node.run(&[
+        "topics",
+        "create",
+        "a",
+        "--partitions",
+        "1",
+        "--set",
+        "remote.storage.enable=true",
+    ]);
+    eventually(|| it.objects("manifest").len(), |count| *count == 2);
+    it.node.stop();
+    fs::remove_file(it.objects("/owner").remove(0)).unwrap();
+    for partition in ["a-0", "t-0"] {
+        fs::create_dir_all(it.node.data().join(partition)).unwrap();
+        fs::write(it.node.data().join(partition).join("set-aside"), "").unwrap();
+    }
+    it.node.restart();
+    it.node.produce(&["a"], b"served without an owner\n");
+    assert!(!it.node.last_words().contains("the bucket has not answered"));
+    claim(&it);
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+}
