@@ -132,8 +132,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 metrics:
-  # A Secret with a bearer token for /metrics under the key "token". With it or with SASL, /metrics needs a login.
-  # Otherwise /metrics shows the topics that ACLs hide, and each node warns of that.
+  # A Secret with a bearer token for /metrics under the key "token". With it, SASL or ACLs, /metrics needs a login.
   tokenSecretName: ""
   # These two need the Prometheus operator.
   serviceMonitor:

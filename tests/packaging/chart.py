@@ -32,6 +32,7 @@ REJECTED = {
     "external.enabled=true,external.host=kafka": "needs {id}",
     "metrics.prometheusRule.enabled=true": "needs metrics.serviceMonitor",
     "tls.enabled=true,sasl.enabled=true,sasl.adminSecretName=a,metrics.serviceMonitor.enabled=true": "tokenSecretName",
+    "tls.enabled=true,tls.clientAuth=required,acls.enabled=true,metrics.serviceMonitor.enabled=true": "tokenSecretName",
     r"config.node\.id=1": "must not have node.id",
     r"config.log\.dirs=/data": "must not have log.dirs",
 }

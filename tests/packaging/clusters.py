@@ -226,6 +226,9 @@ def single(folder):
     shell(PYTHON, "-c", COMMIT, *settings, *(f"ssl.{name}.location={folder / file}" for name, file in files.items()))
 
     context = ssl.create_default_context(cafile=cluster.authority.certificate)
+    status = get(pod.machine.host, pod.port("admin"), "/metrics", context, hosts[1])[0]
+    require(status == 401, f"/metrics answers {status} without a certificate")
+    context.load_cert_chain(folder / "alice.crt", folder / "alice.key")
 
     def page_with_rare_metrics():
         page = get(pod.machine.host, pod.port("admin"), "/metrics", context, hosts[1])[1]

@@ -16,6 +16,10 @@
 {{- if and .sasl.enabled .metrics.serviceMonitor.enabled (not .metrics.tokenSecretName) -}}
   {{- fail "with sasl.enabled, metrics.serviceMonitor needs metrics.tokenSecretName to log in" -}}
 {{- end -}}
+{{- $isOpen := eq (lower (toString (get .config "admin.login.enable"))) "false" -}}
+{{- if and .acls.enabled .metrics.serviceMonitor.enabled (not .metrics.tokenSecretName) (not $isOpen) -}}
+  {{- fail "with acls.enabled, metrics.serviceMonitor needs metrics.tokenSecretName to log in" -}}
+{{- end -}}
 {{- if and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled) -}}
   {{- fail "metrics.prometheusRule needs metrics.serviceMonitor, which sets the job that the alerts select" -}}
 {{- end -}}
@@ -90,6 +94,11 @@
 {{- if $values.acls.enabled -}}
   {{- $_ := set $fixed "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" -}}
   {{- $_ := set $fixed "super.users" (join ";" $superUsers) -}}
+  {{- $_ := set $defaults "admin.login.enable" true -}}
+  {{- if not $values.sasl.enabled -}}
+    {{- /* Users have only their certificates, and the probes have none. */ -}}
+    {{- $_ := set $defaults "listener.name.admin.ssl.client.auth" "requested" -}}
+  {{- end -}}
 {{- end -}}
 {{- if $values.metrics.tokenSecretName -}}
   {{- $_ := set $fixed "admin.login.enable" true -}}

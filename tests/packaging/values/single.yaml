@@ -26,8 +26,6 @@ extraEnv: [{name: PARTITIONS, value: "1"}]
 extraVolumes: [{name: audit, emptyDir: {}}]
 extraVolumeMounts: [{name: audit, mountPath: /var/audit}]
 config:
-  # The test reads the metrics without a login. With ACLs, a node warns unless that is said.
-  admin.login.enable: false
   wal.bytes.max: 33554432
   socket.request.max.bytes: 4194304
   offsets.topic.num.partitions: ${env:PARTITIONS}
