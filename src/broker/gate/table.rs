@@ -285,7 +285,7 @@ static TABLE: &[Row] = &[
         .data_path()
         .needs(Read, Group)
         .local(0..=4, heartbeat::handle),
-    row(ApiKey::LeaveGroup, Writes(Groups), Unaudited)
+    row(ApiKey::LeaveGroup, Writes(Groups), Audited)
         .needs(Read, Group)
         .local(0..=5, leave_group::handle),
     row(ApiKey::SyncGroup, Neither, Unaudited).needs(Read, Group).local(0..=5, sync_group::handle),
@@ -316,7 +316,7 @@ static TABLE: &[Row] = &[
     row(ApiKey::DeleteRecords, Changes, Audited)
         .needs(Delete, Topic)
         .local(0..=2, delete_records::handle),
-    row(ApiKey::InitProducerId, Changes, Unaudited)
+    row(ApiKey::InitProducerId, Changes, Audited)
         .data_path()
         .needs(Write, TransactionalId)
         .local(0..=5, init_producer_id::handle),

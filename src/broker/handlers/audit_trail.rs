@@ -36,6 +36,7 @@ impl ChangeAuthor {
             Some(ErrorCode::None) => ctx.audit_change_by(who, api.name(), description),
             Some(
                 code @ (ErrorCode::RequestTimedOut
+                | ErrorCode::ConcurrentTransactions
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::NotEnoughReplicasAfterAppend),
             ) => ctx.audit_change_by(who, api.name(), || {

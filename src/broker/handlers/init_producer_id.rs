@@ -5,6 +5,7 @@
 //! If no id is left and there is no controller, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka.
 
+use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command};
@@ -18,12 +19,20 @@ use crate::request::error::transaction_error_code;
 use crate::request::responder::Responder;
 use crate::types::{Instant, ProducerId, Requester};
 
-/// A request that waits for the controller or for the transaction coordinator.
+/// A request that waits for the controller.
 #[derive(Debug)]
 struct InitProducerId {
     version: i16,
     /// Deadline of the wait for the controller. Set only in a cluster.
     deadline: Option<Instant>,
+}
+
+/// A request that waits for the transaction coordinator. It is always audited, because a tool that
+/// fences a producer sends the same request as a producer that starts.
+#[derive(Debug)]
+struct InitTransactions {
+    id: String,
+    author: ChangeAuthor,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -42,7 +51,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let expected = (request.producer_id >= 0).then_some(named);
         let init = ProducerRequest::Init { timeout_ms: request.transaction_timeout_ms, expected };
         let init = TransactionRequest::Producer(id.into(), init);
-        let api = InitProducerId { version: frame.version, deadline: None };
+        let api = InitTransactions {
+            id: short_name(id).to_owned(),
+            author: ChangeAuthor::of(ctx, frame),
+        };
         return ctx.ask_transactions(Caller::of(frame), [init], api).into();
     }
     // Without a transactional id, a producer gets a new id even if it names its old one (KIP-360).
@@ -107,7 +119,7 @@ impl Pending for InitProducerId {
     }
 }
 
-impl Respond<TransactionResponse> for InitProducerId {
+impl Respond<TransactionResponse> for InitTransactions {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
         let response = match only(answers).granted() {
             Ok(it) => InitProducerIdResponse { producer_epoch: it.epoch.get(), ..granted(it.id) },
@@ -115,6 +127,9 @@ impl Respond<TransactionResponse> for InitProducerId {
                 refused(transaction_error_code(error, ApiKey::InitProducerId, to.version))
             }
         };
+        self.author.record(ctx, response.error_code, || {
+            format!("fenced any earlier producer of transactional id {}", self.id)
+        });
         ctx.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -1,5 +1,7 @@
-//! LeaveGroup: members leave their group or are removed from it.
+//! LeaveGroup: members leave their group or are removed from it. Both are audited, because
+//! the request does not show reliably whether the member itself has sent it.
 
+use super::audit_trail::{ChangeAuthor, short_name};
 use crate::coordinator::group::{GroupError, LeaveRequest, LeavingMember, Request, Response};
 use crate::protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberResponse,
@@ -13,7 +15,10 @@ use crate::request::error::group_error_code;
 const BATCHED_FROM: i16 = 3;
 
 #[derive(Debug)]
-struct LeaveGroup;
+struct LeaveGroup {
+    group: String,
+    author: ChangeAuthor,
+}
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = LeaveGroupRequest::decode(frame.body, frame.version) else {
@@ -31,7 +36,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         members.collect()
     };
     let leave = LeaveRequest { group: request.group_id.to_owned(), members };
-    ctx.ask_as_member(frame, request.group_id, Request::Leave(leave), LeaveGroup)
+    let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
+    ctx.ask_as_member(frame, request.group_id, Request::Leave(leave), LeaveGroup { group, author })
 }
 
 impl Respond for LeaveGroup {
@@ -44,6 +50,16 @@ impl Respond for LeaveGroup {
             Ok(left) => (left, 0),
             Err(error) => (Vec::new(), group_error_code(error).code()),
         };
+        let Self { group, author } = self;
+        if error_code != 0 {
+            author.record(ctx, error_code, || format!("removed members from group {group}"));
+        }
+        for member in &left {
+            let name = short_name(member.instance_id.as_ref().unwrap_or(&member.member_id));
+            author.record(ctx, code(member.result), || {
+                format!("removed member {name} from group {group}")
+            });
+        }
         if let ([only], ..BATCHED_FROM) = (&left[..], to.version) {
             error_code = code(only.result);
         }

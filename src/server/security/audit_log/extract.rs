@@ -1,5 +1,6 @@
 //! Makes room in a full extract of the audit log. The *source* of a line is its principal and its
-//! API. The sources with the most bytes lose their oldest lines, so a flood removes its own lines.
+//! API. The sources with the most bytes lose lines, and first from the middle of their busiest
+//! minutes. So a flood removes its own lines, and not the earlier ones of the same source.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,18 +12,33 @@ use serde::Deserialize;
 
 use super::files::open_private;
 
-#[derive(Deserialize, Default, Hash)]
-struct LineSource {
+/// The length of a time in RFC 3339 up to its minute.
+const MINUTE_BYTES: usize = "2026-01-31T12:00".len();
+
+#[derive(Deserialize, Default)]
+struct LineFields {
     principal: Option<String>,
     api: Option<String>,
+    time: String,
+}
+
+/// The size of a line, and hashes of its source and its minute.
+struct MeasuredLine {
+    source: u64,
+    minute: u64,
+    bytes: u64,
 }
 
 /// Replaces the file by one of at most `bytes_max`. A crash leaves the old or the new file.
 pub(super) fn thin(path: &str, bytes_max: u64) -> io::Result<()> {
     let (mut old, hasher) = (BufReader::new(File::open(path)?), RandomState::new());
     let measure = |line: Vec<u8>| {
-        let source: LineSource = serde_json::from_slice(&line).unwrap_or_default();
-        (hasher.hash_one(source), line.len() as u64 + 1)
+        let LineFields { principal, api, time } = serde_json::from_slice(&line).unwrap_or_default();
+        MeasuredLine {
+            source: hasher.hash_one((principal, api)),
+            minute: hasher.hash_one(time.get(..MINUTE_BYTES)),
+            bytes: line.len() as u64 + 1,
+        }
     };
     let lines = (&mut old).split(b'\n').map(|line| line.map(measure));
     let kept = select(&lines.collect::<io::Result<Vec<_>>>()?, bytes_max);
@@ -42,19 +58,34 @@ pub(super) fn thin(path: &str, bytes_max: u64) -> io::Result<()> {
     fs::rename(new_path, path)
 }
 
-/// Takes the source and the size of each line, oldest first, and returns which lines stay.
-fn select(lines: &[(u64, u64)], bytes_max: u64) -> Vec<bool> {
-    // A line's rank is the size of the newer lines of its source.
-    let (mut newer_bytes, mut ranked) = (BTreeMap::<u64, u64>::new(), Vec::new());
-    for (index, (source, bytes)) in lines.iter().enumerate().rev() {
-        let newer = newer_bytes.entry(*source).or_default();
-        ranked.push((*newer, Reverse(index)));
-        *newer += bytes;
+/// Orders the indexes of lines by their distance from the first or last line of their source in
+/// their minute, and then from new to old.
+fn by_priority(lines: &[MeasuredLine]) -> impl Iterator<Item = usize> {
+    let key = |index: &usize| (lines[*index].source, lines[*index].minute);
+    let mut indexes = Vec::from_iter(0..lines.len());
+    indexes.sort_by_key(key);
+    let mut ordered = Vec::new();
+    for burst in indexes.chunk_by(|one, other| key(one) == key(other)) {
+        let depth = |at: usize| at.min(burst.len() - 1 - at);
+        ordered.extend(burst.iter().enumerate().map(|(at, index)| (depth(at), Reverse(*index))));
+    }
+    ordered.sort_unstable();
+    ordered.into_iter().map(|(_, Reverse(index))| index)
+}
+
+/// Takes the lines, oldest first, and returns which of them stay.
+fn select(lines: &[MeasuredLine], bytes_max: u64) -> Vec<bool> {
+    // A line's rank is the size of the lines of its source that have priority over it.
+    let (mut preferred_bytes, mut ranked) = (BTreeMap::<u64, u64>::new(), Vec::new());
+    for index in by_priority(lines) {
+        let preferred = preferred_bytes.entry(lines[index].source).or_default();
+        ranked.push((*preferred, Reverse(index)));
+        *preferred += lines[index].bytes;
     }
     ranked.sort_unstable();
     let (mut kept, mut left) = (vec![false; lines.len()], bytes_max);
     for (_, Reverse(index)) in ranked {
-        if let Some(rest) = left.checked_sub(lines[index].1) {
+        if let Some(rest) = left.checked_sub(lines[index].bytes) {
             (kept[index], left) = (true, rest);
         }
     }

@@ -52,9 +52,13 @@ fn no_flood_pushes_other_changes_or_logins_out_of_the_files() {
     };
     writer.write(TIME, &batch("admin", [login("INSIDE", None), change("CreateAcls", "payroll")]));
     writer.write(TIME, &batch("app", [change("DeleteTopics", "evidence")]));
+    let same_api = |text| change("RenewDelegationToken", text);
+    writer.write(TIME, &batch("app", ["earlier"; 3].map(same_api)));
+    let later = Timestamp::new(60_000);
+    writer.write(later, &batch("app", [same_api("just-before")]));
     let mut all = String::new();
     for round in 0..200 {
-        writer.write(TIME, &flood(&format!("round-{round}")));
+        writer.write(later, &flood(&format!("round-{round}")));
         let files = fs::read_dir(&folder).unwrap();
         all = files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()).collect();
         assert!(all.len() <= BYTES_MAX, "{}", all.len());
@@ -63,6 +67,7 @@ fn no_flood_pushes_other_changes_or_logins_out_of_the_files() {
     let counts = ["INSIDE", "payroll", "evidence", "round-99", "round-199"]
         .map(|it| all.matches(it).count());
     assert_eq!(counts, [1, 1, 1, 0, 7]);
+    assert_eq!(["earlier", "just-before"].map(|it| all.matches(it).count()), [3, 1]);
     assert!(all.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
 }
 
@@ -70,6 +75,7 @@ fn no_flood_pushes_other_changes_or_logins_out_of_the_files() {
 fn no_flood_takes_the_room_of_others_in_the_queue() {
     let (mut queue, flood) = (AuditQueue::default(), flood(&"x".repeat(1000)));
     assert!((0..10_000).any(|_| queue.push(TIME, flood.clone()) == 5), "the queue is bounded");
+    assert_eq!(queue.push(TIME, batch("app", [change("DeleteTopics", &"x".repeat(1000))])), 0);
     let others = batch("admin", flood.events.into_iter().map(|(_, event, _)| event));
     assert_eq!(queue.push(TIME, AuditBatch { dropped: 3, ..others }), 3);
 }

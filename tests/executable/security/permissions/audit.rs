@@ -16,7 +16,12 @@ type AuditedStep = (ApiKey, i16, Value, &'static str);
 /// Checks a cluster that has served all requests of `cases.yaml`.
 pub fn compare_with_table(cluster: &SecuredCluster, layout: Layout) {
     let mut admin = User::log_in(cluster.address, ADMIN);
-    let steps = [changes_of_metadata(), changes_of_groups()].concat();
+    let join = json!({
+        "group_id": "j", "group_instance_id": "static", "session_timeout_ms": 600_000,
+        "rebalance_timeout_ms": 600_000, "protocol_type": "test", "protocols": [{ "name": "p" }],
+    });
+    assert_eq!(admin.call(ApiKey::JoinGroup, 5, &join)["error_code"], 0);
+    let steps = [changes_of_metadata(), changes_of_groups(), removals_of_clients()].concat();
     steps.iter().for_each(|(api, version, request, _)| drop(admin.call(*api, *version, request)));
     admin.revoke("topic-all");
     let own = json!({ "owner_principal_type": null, "owner_principal_name": null });
@@ -33,6 +38,7 @@ pub fn compare_with_table(cluster: &SecuredCluster, layout: Layout) {
         Vec::from_iter(expected.filter(|it| !changes.iter().any(|change| change == it)))
     };
     eventually(missing, Vec::is_empty);
+    assert!(!cluster.audited_changes().iter().any(|[_, text]| text.contains("member absent")));
     let wrong = || {
         let logged = BTreeSet::from_iter(cluster.audited_changes().into_iter().map(|[api, _]| api));
         Vec::from_iter(ApiKey::all().filter(|api| match gate::auditing(*api) {
@@ -114,5 +120,15 @@ fn changes_of_groups() -> Vec<AuditedStep> {
             "deleted the offsets of share group s for topic public",
         ),
         (ApiKey::DeleteGroups, 2, json!({ "groups_names": ["s"] }), "deleted group s"),
+    ]
+}
+
+fn removals_of_clients() -> Vec<AuditedStep> {
+    let members = ["absent", "static"].map(|it| json!({ "group_instance_id": it }));
+    let leave = json!({ "group_id": "j", "members": members });
+    let fence = json!({ "transactional_id": "t", "transaction_timeout_ms": 60_000 });
+    vec![
+        (ApiKey::LeaveGroup, 5, leave, "removed member static from group j"),
+        (ApiKey::InitProducerId, 4, fence, "fenced any earlier producer of transactional id t"),
     ]
 }
