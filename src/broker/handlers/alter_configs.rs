@@ -56,9 +56,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             resource: resource.resource_name.to_owned(),
             changes: changes.collect(),
             replaces: true,
+            author: ctx.has_authorizer().then(|| frame.requester.clone()),
         }
     });
-    begin(ctx, frame, false, alterations.collect(), request.validate_only)
+    let alterations = alterations.collect();
+    begin(ctx, frame, false, alterations, request.validate_only)
 }
 
 /// Handles IncrementalAlterConfigs.
@@ -77,9 +79,11 @@ pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Ha
             resource: resource.resource_name.to_owned(),
             changes: changes.collect(),
             replaces: false,
+            author: ctx.has_authorizer().then(|| frame.requester.clone()),
         }
     });
-    begin(ctx, frame, true, alterations.collect(), request.validate_only)
+    let alterations = alterations.collect();
+    begin(ctx, frame, true, alterations, request.validate_only)
 }
 
 fn begin(
@@ -138,7 +142,12 @@ fn without_padding(image: &Image, alteration: &Alteration) -> Alteration {
         .iter()
         .partition(|it| it.operation == Some(Operation::Delete) && !is_stored(&it.name));
     let changes = others.into_iter().chain(needless.into_iter().take(NEEDLESS_REMOVALS_MAX));
-    Alteration { resource: resource.to_owned(), changes: changes.cloned().collect(), ..*alteration }
+    Alteration {
+        resource: resource.to_owned(),
+        changes: changes.cloned().collect(),
+        author: None,
+        ..*alteration
+    }
 }
 
 /// Describes an alteration for the audit log. Each setting has its own description, so that a long

@@ -5,13 +5,11 @@ use super::refusals::Reason;
 use crate::acl::{AclOperation, AclResource};
 use crate::config::{Operation, dead_letter_topic};
 use crate::controller::Alteration;
+use crate::controller::setting_authors::{LETTER_COPIES, LETTER_TOPIC};
 use crate::metadata::resource_type;
 use crate::protocol::ErrorCode;
 use crate::request::context::Context;
 use crate::types::Requester;
-
-const TOPIC: &str = "errors.deadletterqueue.topic.name";
-const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
 
 const NO_WRITE: Reason<'static> = (
     ErrorCode::TopicAuthorizationFailed,
@@ -29,7 +27,7 @@ pub(super) fn denial(
     who: &Requester,
     alteration: &Alteration,
 ) -> Option<Reason<'static>> {
-    let Alteration { resource_type: resource_type::GROUP, resource, changes, replaces } =
+    let Alteration { resource_type: resource_type::GROUP, resource, changes, replaces, .. } =
         alteration
     else {
         return None;
@@ -40,10 +38,10 @@ pub(super) fn denial(
         let value = change.value.as_deref().filter(|_| change.operation != Some(Operation::Delete));
         Some(value.unwrap_or_default().trim())
     };
-    let may_copy =
-        new_value(COPIES).is_some_and(|it| !it.is_empty() && !it.eq_ignore_ascii_case("false"));
+    let may_copy = new_value(LETTER_COPIES)
+        .is_some_and(|it| !it.is_empty() && !it.eq_ignore_ascii_case("false"));
     let image = ctx.image;
-    let topic = match new_value(TOPIC) {
+    let topic = match new_value(LETTER_TOPIC) {
         Some(name) if !name.is_empty() => name,
         None if may_copy && !replaces => {
             dead_letter_topic(image.settings(resource_type::GROUP, resource)?)?

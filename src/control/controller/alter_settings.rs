@@ -3,6 +3,7 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
+use super::setting_authors::{authors_after, without_authors};
 use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, tiering};
 use crate::config::{
     self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
@@ -12,7 +13,7 @@ use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
     MetadataRecord, resource_type, shown_setting, validate_topic_name,
 };
-use crate::types::NodeId;
+use crate::types::{NodeId, Requester};
 
 /// A requested change to one setting.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub struct Alteration {
     pub changes: Vec<SettingChange>,
     /// If set, settings that are not in `changes` revert to their defaults.
     pub replaces: bool,
+    /// The client, if an authorizer has checked it.
+    pub author: Option<Requester>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,7 +121,8 @@ fn alter(
 ) -> Result<(Settings, Settings), AlterSettingsError> {
     check_resource(image, policy, alteration)?;
     check_changes(alteration)?;
-    let before = stored_settings(image, alteration)?;
+    let stored = stored_settings(image, alteration)?;
+    let before = without_authors(alteration.resource_type, &stored);
     let mut after = if alteration.replaces { Settings::new() } else { before.clone() };
     for change in &alteration.changes {
         let name = &change.name;
@@ -130,7 +134,12 @@ fn alter(
     check_settings(image, policy, alteration, (&before, &after))?;
     let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
     own_settings::check(image, policy, new).map_err(AlterSettingsError::Setting)?;
-    Ok((before, after))
+    let authors = authors_after(image, policy, alteration, (&stored, &after));
+    if authors.iter().any(|(_, text)| text.len() > VALUE_BYTES_MAX) {
+        return Err(request("a setting for dead letters, or the principal's name, is too long"));
+    }
+    after.extend(authors);
+    Ok((stored, after))
 }
 
 fn check_resource(

@@ -17,6 +17,7 @@ mod own_settings;
 mod placement;
 mod reachability;
 mod security;
+pub mod setting_authors;
 mod start;
 mod striping;
 #[cfg(test)]

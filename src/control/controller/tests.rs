@@ -95,6 +95,7 @@ impl Cluster {
             resource: resource.to_owned(),
             changes: changes.iter().map(|change| change_of(change)).collect(),
             replaces,
+            author: None,
         };
         let alterations = vec![alteration];
         let command = Command::AlterSettings { alterations, validate_only };
@@ -245,6 +246,7 @@ fn resources_that_are_not_there_are_refused() {
         resource: name.to_owned(),
         changes: Vec::new(),
         replaces: false,
+        author: None,
     };
     let alterations = vec![alteration("one"), alteration("two"), alteration("one")];
     let command = Command::AlterSettings { alterations, validate_only: false };
@@ -468,6 +470,7 @@ fn what_does_not_fit_into_an_entry_is_refused() {
         resource: name(group),
         changes: changes.iter().map(|change| change_of(change)).collect(),
         replaces: false,
+        author: None,
     });
     let alterations = alterations.collect();
     let (answer, records) =

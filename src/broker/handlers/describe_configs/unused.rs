@@ -2,6 +2,7 @@
 //! An operator could otherwise neither find nor delete them.
 
 use crate::config::{Described, Kind, NO_EFFECT, Source, Synonym, broker_setting};
+use crate::controller::setting_authors::without_authors;
 use crate::metadata::{Image, resource_type};
 
 /// Adds the stored settings of `resource` that `rows` lack, and whose names pass `wanted`.
@@ -21,7 +22,7 @@ pub(super) fn add(
         _ => return rows,
     };
     let Some(stored) = stored else { return rows };
-    let mut unused = (**stored).clone();
+    let mut unused = without_authors(kind, stored);
     for row in rows.iter().filter(|row| row.source == source) {
         unused.remove(&row.name);
     }

@@ -8,6 +8,7 @@
 //! appends them. Failed attempts are retried without end. As in Kafka, records are archived without
 //! letters if the settings forbid their topic, since waiting would stop the group.
 
+mod authors;
 mod compose;
 mod readers;
 mod topic;
@@ -17,6 +18,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+pub(crate) use self::authors::AuthorCheck;
 pub use self::compose::{LetterBatch, LetterOrder, Originals};
 pub(crate) use self::readers::ReaderCheck;
 pub use self::topic::{LEVEL_TOO_LOW, LetterRoute, LetterTopic};
@@ -185,6 +187,10 @@ impl LetterWriter {
             match route(&key) {
                 LetterRoute::Off => _ = self.archive_queue(&key),
                 LetterRoute::Refused { topic, problem } => self.give_up(key, topic, problem),
+                LetterRoute::Denied { topic, problem } => {
+                    let (_, attempt) = self.begin(key, topic);
+                    self.fail(now, attempt, problem);
+                }
                 LetterRoute::Create(topic) => {
                     let (id, attempt) = self.begin(key, topic.name.as_str().into());
                     self.wait(id, attempt, LetterOutput::Create(id, topic));

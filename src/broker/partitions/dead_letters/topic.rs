@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::config::{BrokerSettings, GroupSettings, dead_letter_topic};
+use crate::config::{BrokerSettings, dead_letter_topic};
 use crate::controller::NewTopic;
+use crate::controller::setting_authors::group_settings;
 use crate::coordinator::share::ShareKey;
 use crate::metadata::{DEAD_LETTERS_LEVEL, Image, SHARE_VERSION, resource_type};
 use crate::partitions::Topics;
@@ -37,6 +38,12 @@ pub enum LetterRoute {
     Off,
     /// The settings forbid the topic that the group names.
     Refused {
+        topic: Arc<str>,
+        problem: String,
+    },
+    /// The ACLs deny the topic to the client that has named it. The letters wait, so that replacing
+    /// an ACL loses none.
+    Denied {
         topic: Arc<str>,
         problem: String,
     },
@@ -84,7 +91,7 @@ impl LetterRoute {
             id: TopicPartition { topic: entry.topic.id, partition },
             name: Arc::clone(&entry.topic.name),
             source: Arc::clone(&source.name),
-            copies: GroupSettings::resolve_fitting(overrides, broker).share.copies_dead_letters,
+            copies: group_settings(overrides, broker).share.copies_dead_letters,
             needs_keys: entry.settings.cleanup.compact,
             bytes_max: entry.settings.message_bytes_max.min(segment_bytes.unwrap_or(usize::MAX)),
             compression: entry.compression().unwrap_or_default(),

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{CoordinatorHost, Wait};
-use crate::config::GroupSettings;
+use crate::controller::setting_authors::group_settings;
 use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
 use crate::metadata::resource_type;
 use crate::partitions::{Answer, offsets_batch_options};
@@ -23,7 +23,7 @@ pub(super) fn settings(parts: &Parts) -> Settings {
     let (broker, image) = (&parts.settings, &parts.image);
     let own = image.resources(resource_type::GROUP).map(|group| {
         let settings = image.settings(resource_type::GROUP, group).expect("it has some");
-        (group.to_owned(), GroupSettings::resolve_fitting(settings, broker))
+        (group.to_owned(), group_settings(settings, broker))
     });
     let own = Arc::new(own.collect_tree());
     Settings {

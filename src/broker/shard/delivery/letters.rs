@@ -8,8 +8,8 @@ use crate::coordinator::share::ShareKey;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::NO_LEADER;
 use crate::partitions::dead_letters::{
-    AttemptId, LEVEL_TOO_LOW, LetterBatch, LetterFault, LetterOutput, LetterRoute, LetterWriter,
-    ReaderCheck,
+    AttemptId, AuthorCheck, LEVEL_TOO_LOW, LetterBatch, LetterFault, LetterOutput, LetterRoute,
+    LetterWriter, ReaderCheck,
 };
 use crate::partitions::delivery::DeadRange;
 use crate::partitions::{Answer, Ask, Job, Prepared};
@@ -85,11 +85,15 @@ impl DeliveryHost<'_> {
         let DeadLetters { writer, readers, .. } = &mut self.delivery.letters;
         let authorizer = settings.security.authorizer.as_ref().filter(|it| it.enforces);
         writer.tick(self.now, |key| {
-            let mut route = LetterRoute::find(key, image, topics, settings);
-            if let (LetterRoute::To(topic), Some(authorizer)) = (&mut route, authorizer)
+            let route = LetterRoute::find(key, image, topics, settings);
+            let Some(policy) = authorizer.map(|it| &it.policy) else { return route };
+            let authors = AuthorCheck { policy, image, group: &key.group };
+            let mut route = authors.restrict(route);
+            if let LetterRoute::To(topic) = &mut route
                 && topic.copies
-                && let Some(problem) =
-                    readers.objection(&authorizer.policy, image.carried.acls(), topic)
+                && let Some(problem) = authors
+                    .objection(topic)
+                    .or_else(|| readers.objection(policy, image.carried.acls(), topic))
             {
                 topic.copies = false;
                 let group = key.group.to_string();

@@ -22,7 +22,8 @@ use self::loading::LoadStep;
 pub(super) use self::transfers::TransferredShares;
 use super::report::{SharePartitionReport, ShareReport};
 use super::{Effects, Message, Parts};
-use crate::config::{GroupSettings, ShareGroupSettings};
+use crate::config::ShareGroupSettings;
+use crate::controller::setting_authors::group_settings;
 use crate::coordinator::share::{ShareFailure, ShareKey};
 use crate::metadata::{DEAD_LETTERS_LEVEL, SHARE_GROUPS_LEVEL, SHARE_VERSION, resource_type};
 use crate::metrics::Metrics;
@@ -330,7 +331,7 @@ impl DeliveryHost<'_> {
         let Some(overrides) = self.parts.image.settings(resource_type::GROUP, group) else {
             return broker.group_defaults.share;
         };
-        let settings = GroupSettings::resolve_fitting(overrides, broker);
+        let settings = group_settings(overrides, broker);
         self.delivery.group_settings.insert(Arc::clone(group), settings.share);
         settings.share
     }

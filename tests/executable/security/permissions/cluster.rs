@@ -85,6 +85,10 @@ impl SecuredCluster {
         cluster
     }
 
+    pub fn broker_log(&self) -> String {
+        self.millstream.last().unwrap().last_words()
+    }
+
     /// The API and the description of each change in the nodes' audit logs.
     pub fn audited_changes(&self) -> Vec<[String; 2]> {
         let names = (0..self.millstream.len()).map(|index| format!("{index}.audit.changes"));

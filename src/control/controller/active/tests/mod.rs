@@ -188,8 +188,13 @@ impl ControlBench {
         let operation = Some(if value.is_empty() { Operation::Delete } else { Operation::Set });
         let changes =
             vec![SettingChange { name: name.into(), operation, value: Some(value.into()) }];
-        let alterations =
-            vec![Alteration { resource_type, resource: resource.into(), changes, replaces: false }];
+        let alterations = vec![Alteration {
+            resource_type,
+            resource: resource.into(),
+            changes,
+            replaces: false,
+            author: None,
+        }];
         let command = Command::AlterSettings { alterations, validate_only: false };
         let Answer::Altered(mut all) = self.controller.command(&self.settings, &command) else {
             panic!()
