@@ -17,7 +17,7 @@ use crate::protocol::messages::sasl_authenticate::{
 use crate::protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::protocol::{ApiKey, ErrorCode, Message, Request, Writer, write_request};
 use crate::sasl::{ClientLogin, SaslClient, shown};
-use crate::tls::{self, TlsClient};
+use crate::tls::{self, TlsClient, TlsServer};
 
 const CLIENT_ID: &str = "millstream";
 /// Limit on a response before the login is complete.
@@ -112,6 +112,17 @@ impl Connector {
     /// # Errors
     /// A setting is invalid, or a store cannot be read.
     pub fn new(options: &SecurityOptions) -> Result<Self, SecurityError> {
+        Self::trusting(options, None)
+    }
+
+    /// Like [`Self::new`], and also trusts the certificates of a listener of this process.
+    ///
+    /// # Errors
+    /// A setting is invalid, or a store cannot be read.
+    pub fn trusting(
+        options: &SecurityOptions,
+        own: Option<&TlsServer>,
+    ) -> Result<Self, SecurityError> {
         let name = options.get("security.protocol").unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             SecurityError(format!(
@@ -120,7 +131,7 @@ impl Connector {
                 options.written("security.protocol")
             ))
         })?;
-        let tls = protocol.has_tls().then(|| TlsClient::load(options)).transpose()?;
+        let tls = protocol.has_tls().then(|| TlsClient::trusting(options, own)).transpose()?;
         let sasl = protocol.has_sasl().then(|| SaslClient::load(options)).transpose()?;
         Ok(Self { protocol, tls, sasl })
     }

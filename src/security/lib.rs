@@ -3,6 +3,7 @@
 
 mod agent;
 pub mod connector;
+pub mod files;
 pub mod http;
 pub mod sasl;
 pub mod tls;

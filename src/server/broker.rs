@@ -108,8 +108,9 @@ impl Broker {
     pub fn start(configs: Vec<ShardConfig>, claim: Claim) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
-        let security =
-            Security::start(&configs[0].settings).map_err(|it| StartError::Security(it.0))?;
+        let root = Some(configs[0].root.to_string().into());
+        let security = Security::start_in(&configs[0].settings, root)
+            .map_err(|it| StartError::Security(it.0))?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
         let (closer, closing) = Closer::new();
@@ -235,7 +236,7 @@ impl Broker {
                 Err(_) => return Err(StartError::Data("a core panicked".to_owned())),
             }
         }
-        self.observer.security.audit.finish();
+        self.observer.security.finish();
         drop(self.lock);
         Ok(())
     }

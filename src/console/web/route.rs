@@ -31,6 +31,8 @@ const TRUST_SETTINGS: [&str; 6] = [
     "ssl.enabled.protocols",
 ];
 const NEEDS_USER: &str = "this needs the login of a user, so that ACLs apply";
+const NO_OWN_LOGIN: &str = "the broker has no usable credentials for its own listener: log in as a \
+    user, or check the listener's key store and the username and password of its JAAS entry";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -61,6 +63,15 @@ impl ClientRoute {
         let settings = security.settings();
         let (listener, connector) = match &self.own_login {
             Some((listener, connector)) => (Some(listener), Some(Arc::clone(connector))),
+            None if settings.cluster.is_none() => {
+                let listener = standalone_listener(&settings);
+                let connector = listener.map_or(Ok(None), |it| security.standalone_connector(it));
+                // The cause tells of the node's settings, which this viewer may not see.
+                (
+                    listener,
+                    connector.map_err(|_| ApiError::unavailable(NO_OWN_LOGIN))?.map(Arc::new),
+                )
+            }
             None => (
                 settings.security.to_brokers.as_ref().map(|it| &it.listener),
                 security.connector(false),
@@ -95,6 +106,14 @@ impl ClientRoute {
             .map(|it| (it.epoch.get(), it.is_fenced))
             .collect()
     }
+}
+
+/// The inter-broker listener, or else the listener that needs the fewest credentials.
+fn standalone_listener(settings: &BrokerSettings) -> Option<&String> {
+    let advertised = settings.listeners.iter().filter(|it| it.advertised.is_some());
+    let simplest = advertised.min_by_key(|it| (it.protocol.has_sasl(), it.protocol.has_tls()));
+    let named = settings.security.to_brokers.as_ref().map(|it| &it.listener);
+    named.or(simplest.map(|it| &it.endpoint.name))
 }
 
 fn registered(observer: &Observer) -> Result<Vec<Broker>, ApiError> {
@@ -282,7 +301,8 @@ impl<'a> ClusterAccess<'a> {
         for name in TRUST_SETTINGS {
             of_listener.given(name).into_iter().for_each(|value| options.set(name, value));
         }
-        let connector = Connector::new(&options).map_err(|error| match mechanisms[rank] {
+        let connector = self.observer.security().connector_to(listener, &options);
+        let connector = connector.map_err(|error| match mechanisms[rank] {
             OAUTHBEARER => wrong_login(),
             _ => ApiError::unavailable(error.0),
         })?;

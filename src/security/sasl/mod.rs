@@ -46,6 +46,11 @@ pub struct ScramCredential {
 pub trait Credentials {
     /// `mechanism` is Kafka's code: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
     fn scram(&self, mechanism: i8, user: &str) -> Option<ScramCredential>;
+    /// Whether one of the node's [own accounts](SaslServer::own_accounts) has ever had a stored
+    /// credential. Its JAAS password is then invalid.
+    fn had_scram(&self, _mechanism: i8, _user: &str) -> bool {
+        false
+    }
     /// The owner of a delegation token, and when the token expires.
     fn token(&self, id: &str) -> Option<(Principal, Timestamp)>;
     /// The key for the salts of unknown users: all nodes know it, and no client does before its
@@ -114,15 +119,10 @@ impl SaslServer {
         self.mechanisms.iter().find(|(name, _)| *name == mechanism).map(|(_, it)| it.begin())
     }
 
-    /// Whether the node's JAAS entry has a password that is valid while `user` has no stored
-    /// credential for the SCRAM mechanism with this code.
-    pub fn is_own_account(&self, mechanism: i8, user: &str) -> bool {
-        self.scram.iter().any(|it| it.is_own_account(mechanism, user))
-    }
-
-    /// Call when the stored credentials change. A JAAS password that they replace stays invalid.
-    pub fn note_credentials(&self, credentials: &dyn Credentials) {
-        self.scram.iter().for_each(|it| it.note_credentials(credentials));
+    /// The SCRAM mechanism codes and users for which the password in the node's JAAS entry is valid
+    /// until a credential is stored.
+    pub fn own_accounts(&self) -> impl Iterator<Item = (i8, &str)> {
+        self.scram.iter().filter_map(ScramServer::own_account)
     }
 
     /// Checks a password by PLAIN's users and the SCRAM credentials, for the admin port. It blocks

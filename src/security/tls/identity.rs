@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -70,6 +71,11 @@ impl Identities {
 
     pub(super) fn leaf(&self) -> &CertificateFacts {
         &self.all[0].chain[0]
+    }
+
+    /// The certificate of each key.
+    pub(super) fn leaves(&self) -> Vec<CertificateDer<'static>> {
+        self.all.iter().map(|it| it.certified.cert[0].clone()).collect()
     }
 
     /// The first key that can sign and `fits`, or else the first that can sign.

@@ -54,6 +54,8 @@ pub struct TlsServer {
     pub warnings: Vec<String>,
     /// The certificate of the preferred key.
     leaf: CertificateFacts,
+    /// The certificates of all keys.
+    leaves: Vec<CertificateDer<'static>>,
     rules: MappingRules,
     rules_setting: String,
 }
@@ -97,6 +99,7 @@ impl TlsServer {
             _ => return Err(refuse(options, CLIENT_AUTH, "expected required, requested or none")),
         };
         let (expires, leaf) = (identities.expires, identities.leaf().clone());
+        let leaves = identities.leaves();
         let mut config = builder.with_cert_resolver(Arc::new(identities));
         config.ignore_client_order = true;
         // A ticket carries the client's chain, so the server stores nothing for a session. Each
@@ -105,7 +108,7 @@ impl TlsServer {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 1;
         let rules_setting = options.written(MAPPING_RULES).to_owned();
-        Ok(Self { config: Arc::new(config), expires, warnings, leaf, rules, rules_setting })
+        Ok(Self { config: Arc::new(config), expires, warnings, leaf, leaves, rules, rules_setting })
     }
 
     /// Whether the listener's certificate is for the DNS name `host`.
@@ -153,6 +156,14 @@ impl TlsClient {
     /// # Errors
     /// A store cannot be read, or the key does not fit its certificate.
     pub fn load(options: &SecurityOptions) -> Result<Self, SecurityError> {
+        Self::trusting(options, None)
+    }
+
+    pub(crate) fn trusting(
+        options: &SecurityOptions,
+        own: Option<&TlsServer>,
+    ) -> Result<Self, SecurityError> {
+        let own = own.map(|it| it.leaves.clone()).unwrap_or_default();
         let mut warnings = Vec::new();
         let Suites { provider, versions } = Suites::read(options, &mut warnings)?;
         let checks_host = match options.get(HOST_CHECK).map(str::to_lowercase).as_deref() {
@@ -167,7 +178,7 @@ impl TlsClient {
             .with_protocol_versions(&versions)
             .map_err(|error| SecurityError(error.to_string()))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerCheck { trust, checks_host }));
+            .with_custom_certificate_verifier(Arc::new(ServerCheck { trust, checks_host, own }));
         let config = match identities {
             Some(identities) => builder.with_client_cert_resolver(Arc::new(identities)),
             None => builder.with_no_client_auth(),

@@ -180,6 +180,8 @@ macro_rules! handshake_signatures {
 pub(super) struct ServerCheck {
     pub(super) trust: Trust,
     pub(super) checks_host: bool,
+    /// The certificates of this process's own listener, which need neither a chain nor a host name.
+    pub(super) own: Vec<CertificateDer<'static>>,
 }
 
 impl ServerCertVerifier for ServerCheck {
@@ -192,6 +194,9 @@ impl ServerCertVerifier for ServerCheck {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(leaf)?;
+        if self.own.iter().any(|it| it == leaf) {
+            return Ok(ServerCertVerified::assertion());
+        }
         self.trust.verify(&PeerChain { role: PeerRole::Server, leaf, intermediates }, now)?;
         if self.checks_host && verify_server_name(&parsed, host).is_err() {
             let facts = CertificateFacts::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;

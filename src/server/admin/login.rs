@@ -102,6 +102,12 @@ impl AdminLogins {
     ) -> Result<(), AdminRefusal> {
         let (host, (settings, carried)) = (client.host, self.security.latest());
         let (mechanism, user, cause) = match authorization.map(HttpLogin::parse) {
+            None if client.is_early && client.certified.is_some() => {
+                return Err(AdminRefusal::Starting);
+            }
+            Some(Some(HttpLogin::Basic { .. })) if client.is_early => {
+                return Err(AdminRefusal::Starting);
+            }
             None => {
                 let principal = client.certified.clone().ok_or(AdminRefusal::NoLogin)?;
                 return self.authorize(&Requester { principal, host }, CERTIFICATE);

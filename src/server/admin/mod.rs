@@ -129,6 +129,8 @@ struct AdminClient {
     host: IpAddr,
     /// The principal of the client's certificate.
     certified: Option<Principal>,
+    /// Set if the client connected before the node had loaded its altered users and trust stores.
+    is_early: bool,
     phase: SharedPhase,
 }
 
@@ -157,7 +159,8 @@ async fn accept(listener: TcpListener, port: Arc<AdminService>) -> io::Error {
         };
         places::make_room(&mut open).await;
         let (host, phase) = (peer.ip().to_canonical(), SharedPhase::default());
-        let client = AdminClient { host, certified: None, phase: phase.clone() };
+        let is_early = !port.observer.security.has_loaded_alterations();
+        let client = AdminClient { host, certified: None, is_early, phase: phase.clone() };
         let task = tokio::spawn(Arc::clone(&port).serve(stream, client));
         open.push(AdminConnection { host, phase, task });
     }

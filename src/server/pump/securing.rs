@@ -11,7 +11,7 @@ use millstream_security::tls::{self, TlsServer};
 use super::Pump;
 use crate::config::BrokerSettings;
 use crate::metadata::{Image, resource_type};
-use crate::security::LoginCredentials;
+use crate::security::{LoginCredentials, Security};
 use crate::shard::{Input, LoginCheck, SecurityTrial};
 use crate::socket::{Socket, Transport};
 use crate::tls_stream::{HandshakeState, TlsStream};
@@ -52,7 +52,7 @@ pub(crate) enum LoginPool {
 #[derive(Debug)]
 enum LoginTask {
     Tls(Handshake),
-    Sasl(Box<dyn ServerExchange>, Box<LoginCheck>),
+    Sasl(Box<dyn ServerExchange>, Box<LoginCheck>, Arc<Security>),
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl LoginWork {
     pub(crate) fn pool(&self) -> LoginPool {
         match &self.task {
             _ if self.is_for_nodes => LoginPool::Nodes,
-            LoginTask::Sasl(_, it) if matches!(it.mechanism, "OAUTHBEARER" | "GSSAPI") => {
+            LoginTask::Sasl(_, it, _) if matches!(it.mechanism, "OAUTHBEARER" | "GSSAPI") => {
                 LoginPool::Blocking
             }
             _ => LoginPool::Computing,
@@ -77,9 +77,9 @@ impl LoginWork {
     pub(crate) fn run(self) -> Option<(u64, LoginDone)> {
         let socket = self.socket.upgrade()?;
         let done = match self.task {
-            LoginTask::Sasl(mut exchange, check) => {
+            LoginTask::Sasl(mut exchange, check, security) => {
                 drop(socket);
-                let step = exchange.step(&check.token.0, &LoginCredentials(&check));
+                let step = exchange.step(&check.token.0, &LoginCredentials(&check, &security));
                 LoginDone::Checked(exchange, step)
             }
             LoginTask::Tls(mut handshake) => match handshake.stream.shake_hands(socket.as_fd()) {
@@ -107,12 +107,12 @@ impl Handshake {
     }
 }
 
-/// The metadata that the first core has last given to [`Security`](crate::security::Security).
+/// The metadata that the first core has last given to [`Security`].
 #[derive(Debug, Default)]
 pub(super) struct Published {
     settings: Weak<BrokerSettings>,
-    /// The images with the ACLs and with the alterations.
-    images: [Option<Weak<Image>>; 2],
+    /// The images with the ACLs and with the alterations, and the journal's image.
+    images: [Option<Weak<Image>>; 3],
     /// The last settings that were built from an image, since most images alter none.
     altered: Option<(Alterations, Arc<BrokerSettings>)>,
 }
@@ -148,7 +148,8 @@ impl Pump {
         let exchange = socket.exchange.take().filter(|_| !check.is_first).or_else(begin);
         match exchange.filter(|_| !self.core.security.is_closed(&check.listener)) {
             Some(exchange) => {
-                self.core.door.order(work(token, socket, LoginTask::Sasl(exchange, check)))
+                let task = LoginTask::Sasl(exchange, check, Arc::clone(&self.core.security));
+                self.core.door.order(work(token, socket, task));
             }
             None => {
                 let cause =
@@ -257,7 +258,7 @@ impl Pump {
             return;
         }
         let (settings, known) = (shard.settings(), &mut self.published);
-        let images = [shard.image_with_acls(), shard.image_with_alterations()];
+        let images = [shard.image_with_acls(), shard.image_with_alterations(), Some(shard.image())];
         let known_images = known.images.each_ref().map(|it| it.as_ref().map(Weak::as_ptr));
         if known.settings.as_ptr() == Arc::as_ptr(settings)
             && known_images == images.map(|it| it.map(Arc::as_ptr))
@@ -266,10 +267,14 @@ impl Pump {
         }
         known.settings = Arc::downgrade(settings);
         known.images = images.map(|it| it.map(Arc::downgrade));
+        self.core.security.note_credentials(&shard.image().carried);
         crate::log_level::publish(&settings.operation.log_level);
         let settings = self.altered_settings();
         let carried = self.core.shard.image_with_acls().map(|it| &it.carried);
         self.core.security.publish(&settings, carried);
+        if self.core.shard.image().at.index > 0 {
+            self.core.security.note_alterations_read();
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use millstream_security::sasl::{Credentials, ScramCredential};
 
+use super::Security;
 use crate::metadata::CarriedRecords;
 use crate::protocol::messages::metadata_records::{
     DelegationTokenRecord, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord,
@@ -33,11 +34,15 @@ impl Credentials for StoredCredentials<'_> {
 }
 
 /// The credentials of a SASL login, which also has a key for the salts of unknown users.
-pub(crate) struct LoginCredentials<'a>(pub(crate) &'a LoginCheck);
+pub(crate) struct LoginCredentials<'a>(pub(crate) &'a LoginCheck, pub(crate) &'a Security);
 
 impl Credentials for LoginCredentials<'_> {
     fn scram(&self, mechanism: i8, name: &str) -> Option<ScramCredential> {
         StoredCredentials(&self.0.credentials).scram(mechanism, name)
+    }
+
+    fn had_scram(&self, mechanism: i8, user: &str) -> bool {
+        self.1.replaced.contains(mechanism, user)
     }
 
     fn token(&self, id: &str) -> Option<(Principal, Timestamp)> {

@@ -2,12 +2,15 @@
 
 mod audit_log;
 mod credentials;
+mod own_listener;
 mod renewable;
+mod replaced;
 mod trial;
 mod variables;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -21,6 +24,7 @@ use millstream_security::tls::TlsServer;
 pub(crate) use self::audit_log::AuditLog;
 pub(crate) use self::credentials::{LoginCredentials, StoredCredentials};
 use self::renewable::{Demanded, Renew, Renewable};
+use self::replaced::ReplacedPasswords;
 use crate::config::{BrokerSettings, Outgoing, Place, SecurityOptions};
 use crate::metadata::CarriedRecords;
 use crate::types::Timestamp;
@@ -52,8 +56,13 @@ pub struct Security {
     /// The settings of the start.
     of_file: Arc<BrokerSettings>,
     ignores_alterations: bool,
+    replaced: ReplacedPasswords,
     /// The first shard's settings, and its ACLs and credentials once it serves.
     latest: Mutex<(Arc<BrokerSettings>, Option<CarriedRecords>)>,
+    /// Set once `latest` has the stored alterations.
+    has_read_alterations: AtomicBool,
+    /// Set once a renewal has loaded the stored alterations.
+    has_loaded_alterations: AtomicBool,
     wake_watcher: SyncSender<()>,
     /// Held during a renewal, so that older settings never replace newer ones.
     renewing: Mutex<()>,
@@ -204,6 +213,15 @@ impl Security {
     /// # Errors
     /// A setting is incomplete, or a file cannot be used.
     pub fn start(settings: &Arc<BrokerSettings>) -> Result<Arc<Self>, SecurityError> {
+        Self::start_in(settings, None)
+    }
+
+    /// [`Self::start`] for a node that serves. `root` is its first log directory.
+    pub(crate) fn start_in(
+        settings: &Arc<BrokerSettings>,
+        root: Option<PathBuf>,
+    ) -> Result<Arc<Self>, SecurityError> {
+        millstream_security::files::require_regular();
         let (wake_watcher, woken) = sync_channel(1);
         let ignores_alterations = std::env::var_os(IGNORE_ALTERED).is_some_and(|it| it == "true");
         if ignores_alterations {
@@ -212,13 +230,17 @@ impl Security {
         let security = Arc::new(Self {
             of_file: Arc::clone(settings),
             ignores_alterations,
+            replaced: ReplacedPasswords::new(root),
             configurations: Configurations::load(settings)?,
             latest: Mutex::new((Arc::clone(settings), None)),
+            has_read_alterations: AtomicBool::new(false),
+            has_loaded_alterations: AtomicBool::new(false),
             wake_watcher,
             renewing: Mutex::new(()),
             audit: AuditLog::start(&settings.security)?,
             failed_renewals: AtomicU64::new(0),
         });
+        security.all_sasl().for_each(|it| security.replaced.watch(&it));
         let all = &security.configurations;
         let has_connectors = all.to_brokers.is_some() || all.to_controllers.is_some();
         if security.has_logins() || has_connectors || all.admin_port.is_some() {
@@ -303,7 +325,20 @@ impl Security {
     /// meets the file's settings instead.
     pub(crate) fn apply(&self, settings: &Arc<BrokerSettings>) {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner).0 = Arc::clone(settings);
+        self.note_alterations_read();
         self.renew();
+    }
+
+    /// Call after publishing settings that include the stored alterations.
+    pub(crate) fn note_alterations_read(&self) {
+        if !self.has_read_alterations.swap(true, Ordering::SeqCst) {
+            let _ = self.wake_watcher.try_send(());
+        }
+    }
+
+    /// False while the users and trust stores are those of the file, which may be outdated.
+    pub(crate) fn has_loaded_alterations(&self) -> bool {
+        self.has_loaded_alterations.load(Ordering::SeqCst)
     }
 
     /// Logs the stored alterations that no listener reads.
@@ -316,16 +351,30 @@ impl Security {
 
     fn renew(&self) {
         let _alone = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_alterations = self.has_read_alterations.load(Ordering::SeqCst);
         let latest = self.settings();
         let settings = if self.ignores_alterations { &self.of_file } else { &latest };
         let failed = self.configurations.all().filter(|it| !it.renew(settings)).count();
         self.failed_renewals.fetch_add(failed as u64, Ordering::Relaxed);
+        self.all_sasl().for_each(|it| self.replaced.watch(&it));
+        self.has_loaded_alterations.store(has_alterations, Ordering::SeqCst);
+    }
+
+    /// Takes the credentials that are durable in the journal. A mark must not be ahead of them, or
+    /// controllers that crash together would accept neither password from each other.
+    pub(crate) fn note_credentials(&self, durable: &CarriedRecords) {
+        if self.replaced.note(durable) {
+            let _ = self.wake_watcher.try_send(());
+        }
+    }
+
+    /// Completes pending writes before the process exits.
+    pub(crate) fn finish(&self) {
+        self.replaced.write_marks();
+        self.audit.finish();
     }
 
     pub(crate) fn publish(&self, settings: &Arc<BrokerSettings>, carried: Option<&CarriedRecords>) {
-        if let Some(carried) = carried {
-            self.all_sasl().for_each(|it| it.note_credentials(&StoredCredentials(carried)));
-        }
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let is_altered = !Arc::ptr_eq(&latest.0, settings);
         *latest = (Arc::clone(settings), carried.cloned());
@@ -340,5 +389,6 @@ fn watch(security: &Weak<Security>, woken: &Receiver<()>) {
     while woken.recv_timeout(WATCH_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
         let Some(security) = security.upgrade() else { return };
         security.renew();
+        security.replaced.write_marks();
     }
 }

@@ -55,12 +55,11 @@ impl Security {
         for (listener, server) in &self.configurations.sasl {
             let server = server.get();
             if let Some((_, user)) =
-                credentials.iter().find(|it| server.is_own_account(it.0, &it.1))
+                credentials.iter().find(|it| server.own_accounts().any(|own| own == (it.0, &it.1)))
             {
                 return Err(format!(
-                    "node {} logs in as {user} at the listener {listener}, and without a stored \
-                     credential the password in its JAAS entry would be valid: first give that \
-                     entry another user on all nodes",
+                    "node {} logs in as {user} at the listener {listener}, and could not do so without \
+                     this credential: first give the JAAS entry another user on all nodes",
                     self.of_file.node_id
                 ));
             }

@@ -194,7 +194,7 @@ impl JaasContext {
         let path = path.trim_start_matches('=');
         let path = path.strip_prefix("file:").unwrap_or(path);
         let refuse = |problem: String| SecurityError(format!("JAAS file {path}: {problem}"));
-        let bytes = std::fs::read(path).map_err(|error| refuse(error.to_string()))?;
+        let bytes = crate::files::read(path).map_err(|error| refuse(error.to_string()))?;
         let mut sections = parse_file(&String::from_utf8_lossy(&bytes)).map_err(refuse)?;
         let Some((name, mut modules)) = names.iter().find_map(|it| sections.remove_entry(it))
         else {

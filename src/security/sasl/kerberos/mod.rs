@@ -22,6 +22,8 @@ fn keytab(module: &LoginModule) -> Option<&str> {
 /// The library's name for a file.
 fn store_file(path: &str) -> Result<CString, SecurityError> {
     let path = ["file:", "FILE:"].iter().find_map(|it| path.strip_prefix(it)).unwrap_or(path);
+    crate::files::check(path.as_ref())
+        .map_err(|error| SecurityError(format!("Kerberos cannot use {path}: {error}")))?;
     c_text(format!("FILE:{path}"))
 }
 

@@ -64,7 +64,7 @@ fn missing_module(options: &SecurityOptions, jaas: &JaasContext) -> SecurityErro
 /// The default realm that Java would use with `KAFKA_OPTS`, if that differs from the library's.
 fn java_realm() -> Option<String> {
     java_property("java.security.krb5.realm").or_else(|| {
-        let text = std::fs::read_to_string(java_configuration()?).ok()?;
+        let text = crate::files::read_text(java_configuration()?).ok()?;
         let mut settings = text.lines().filter_map(|line| line.split_once('='));
         let (_, realm) = settings.find(|(name, _)| name.trim() == "default_realm")?;
         Some(realm.trim().trim_matches('"').to_owned())

@@ -26,7 +26,7 @@ pub(super) fn is_configured(options: &SecurityOptions) -> bool {
 
 fn read(options: &SecurityOptions, setting: &str) -> Result<Option<String>, SecurityError> {
     let Some(path) = options.get(setting) else { return Ok(None) };
-    let text = std::fs::read_to_string(path).map(Some);
+    let text = crate::files::read_text(path).map(Some);
     text.map_err(|error| refuse(options, setting, &format!("cannot read {path}: {error}")))
 }
 

@@ -86,7 +86,7 @@ impl ProviderEndpoint {
 
     pub(super) fn get(&self) -> Result<Vec<u8>, String> {
         match self {
-            Self::File(path) => std::fs::read(path).map_err(|error| error.to_string()),
+            Self::File(path) => crate::files::read(path).map_err(|error| error.to_string()),
             Self::Http(agent, uri) => body(agent.get(uri).call()),
         }
     }

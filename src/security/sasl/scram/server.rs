@@ -1,7 +1,6 @@
 //! The server's side of SCRAM, for users and for delegation tokens.
 
 use core::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -17,13 +16,15 @@ use crate::sasl::{
 };
 use crate::types::{LoginStep, Principal, SaslToken, Timestamp};
 
+const REPLACED: &str = "the user has no credential, and an earlier one has replaced the password in \
+    this node's JAAS entry: create the credential again, or remove the files scram-replaced.* from \
+    the log directory and restart";
+
 /// The account with which the node itself logs in at this listener. It is valid until the metadata
 /// has a credential for the user, so that a new cluster needs no format step.
 pub(in crate::sasl) struct OwnAccount {
     user: String,
     password: String,
-    /// Set once the user has had a stored credential, whose deletion must not revive `password`.
-    is_replaced: AtomicBool,
     /// Cached, so that the time of a login does not reveal the user.
     credential: Mutex<Option<ScramCredential>>,
 }
@@ -31,7 +32,7 @@ pub(in crate::sasl) struct OwnAccount {
 impl OwnAccount {
     pub(in crate::sasl) fn new(user: &str, password: &str) -> Self {
         let (user, password) = (user.to_owned(), password.to_owned());
-        Self { user, password, is_replaced: AtomicBool::new(false), credential: Mutex::default() }
+        Self { user, password, credential: Mutex::default() }
     }
 
     fn credential(&self, hash: ScramHash, salt: &[u8]) -> ScramCredential {
@@ -165,16 +166,8 @@ impl ScramExchange {
 }
 
 impl ScramServer {
-    pub(in crate::sasl) fn is_own_account(&self, mechanism: i8, user: &str) -> bool {
-        self.hash.code() == mechanism && self.own.as_ref().is_some_and(|own| own.user == user)
-    }
-
-    pub(in crate::sasl) fn note_credentials(&self, credentials: &dyn Credentials) {
-        if let Some(own) = &self.own
-            && credentials.scram(self.hash.code(), &own.user).is_some()
-        {
-            own.is_replaced.store(true, Ordering::Relaxed);
-        }
+    pub(in crate::sasl) fn own_account(&self) -> Option<(i8, &str)> {
+        Some((self.hash.code(), &self.own.as_ref()?.user))
     }
 
     /// Returns the cause of a failure.
@@ -219,10 +212,11 @@ impl ScramServer {
         credentials: &dyn Credentials,
     ) -> Result<ScramAccount, &'static str> {
         let stored = credentials.scram(self.hash.code(), user);
-        let is_deleted = |own: &OwnAccount| {
-            stored.is_none() && (*is_stored || own.is_replaced.load(Ordering::Relaxed))
-        };
-        let own = self.own.as_ref().filter(|own| own.user == *user && !is_deleted(own));
+        let own = self.own.as_ref().filter(|own| own.user == *user);
+        let was_stored = || *is_stored || credentials.had_scram(self.hash.code(), user);
+        if own.is_some() && stored.is_none() && was_stored() {
+            return Err(REPLACED);
+        }
         // A credential that has arrived since the first message has another salt than the proof.
         let credential = stored.filter(|_| *is_stored);
         let credential = credential.or_else(|| Some(own?.credential(self.hash, salt)));

@@ -5,8 +5,6 @@ mod jks;
 mod pem;
 mod pkcs12;
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{env, fmt};
 
@@ -17,7 +15,6 @@ use crate::SecurityError;
 use crate::config::SecurityOptions;
 use crate::sasl::jaas::java_property;
 
-const FILE_BYTES_MAX: u64 = 16 << 20;
 const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 const KEY_STORE: &str = "ssl.keystore.location";
@@ -139,14 +136,8 @@ pub fn parse(
 /// # Errors
 /// The file cannot be read, or is larger.
 pub fn read_file(path: &Path) -> Result<Vec<u8>, SecurityError> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| SecurityError(format!("the file cannot be read: {error}")))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(SecurityError("the file is too large for a store".to_owned()));
-    }
-    Ok(bytes)
+    crate::files::read(path)
+        .map_err(|error| SecurityError(format!("the file cannot be read: {error}")))
 }
 
 fn within(origin: &str) -> impl Fn(SecurityError) -> SecurityError {

@@ -1,6 +1,7 @@
 //! Altered logins of the nodes of a cluster.
 
-use std::net::SocketAddr;
+use std::io::{self, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 
 use millstream::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -9,6 +10,7 @@ use millstream::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use millstream::protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::Client;
+use millstream_testing::ports::free_address;
 use millstream_testing::waiting::eventually;
 
 use super::cluster::{BOTH_ROLES, Cluster, NODES_ARE_SUPER_USERS, login};
@@ -53,4 +55,23 @@ fn the_controller_listener_opens_with_the_alterations_of_the_previous_run() {
     cluster.0[0].process.take().unwrap().stop().unwrap();
     cluster.launch(0, &[NODES_ARE_SUPER_USERS]);
     assert!(!admits_bob(cluster.0[0].controller));
+}
+
+#[test]
+fn the_admin_port_takes_no_password_before_the_alterations_are_known() {
+    let (mut cluster, address) = (Cluster::stopped(&["controller", "broker"]), free_address());
+    let status = || -> io::Result<String> {
+        let (mut stream, mut text) = (TcpStream::connect(address)?, String::new());
+        // The login is admin:admin.
+        stream
+            .write_all(b"GET /status HTTP/1.1\r\nauthorization: Basic YWRtaW46YWRtaW4=\r\n\r\n")?;
+        stream.read_to_string(&mut text)?;
+        Ok(text[9..12].to_owned())
+    };
+    let listen = format!("admin.listen={address}");
+    cluster.launch(1, &[NODES_ARE_SUPER_USERS, "admin.login.enable=true", &listen]);
+    assert_eq!(eventually(status, Result::is_ok).unwrap(), "503");
+    cluster.launch(0, &[NODES_ARE_SUPER_USERS]);
+    cluster.await_serving();
+    assert_eq!(status().unwrap(), "200");
 }

@@ -203,6 +203,46 @@ fn the_console_does_not_lend_the_nodes_certificate() {
 }
 
 #[test]
+fn the_console_reaches_a_standalone_broker_that_has_only_tls() {
+    for (store, client_auth, shows_settings) in [
+        ("self-signed.pem", "none", true),
+        ("server-only.pem", "requested", true),
+        ("bag-attributes.pem", "required", false),
+    ] {
+        let (folder, address) = (Folder::temporary(), free_address());
+        let settings = [
+            format!("listeners=SSL://{}", free_address()),
+            format!("admin.listen={address}"),
+            format!("ssl.keystore.location={}", fixture(store)),
+            format!("ssl.truststore.location={}", fixture("ca.pem")),
+            format!("ssl.client.auth={client_auth}"),
+        ];
+        let _broker = start(&folder, &settings);
+        let page = |path| get(address, None, path, VISITOR).unwrap().1;
+        eventually(|| page("/api/nodes"), |it| it.contains(r#""down_count":0"#));
+        assert_eq!(page("/api/node?name=1").contains("log.dirs"), shows_settings, "{store}");
+        assert_eq!(send(address, None, &post("records", r#"{"topic":"a"}"#)).unwrap().0, 403);
+    }
+}
+
+#[test]
+fn a_user_logs_in_to_the_console_of_a_standalone_broker_without_a_trust_store() {
+    let (folder, address) = (Folder::temporary(), free_address());
+    let settings = [
+        format!("listeners=SASL_SSL://{}", free_address()),
+        format!("admin.listen={address}"),
+        format!("ssl.keystore.location={}", fixture("sec1.pem")),
+        "sasl.enabled.mechanisms=PLAIN".to_owned(),
+        "sasl.jaas.config=PlainLoginModule required user_ann=\"right\";".to_owned(),
+    ];
+    let _broker = start(&folder, &settings);
+    for (password, status) in [("right", 200), ("wrong", 401)] {
+        let login = post("login", &format!(r#"{{"user":"ann","password":"{password}"}}"#));
+        assert_eq!(send(address, None, &login).unwrap().0, status);
+    }
+}
+
+#[test]
 fn health_checks_are_answered_beside_connections_that_make_no_progress() {
     let folder = Folder::temporary();
     let settings = ["admin.login.enable=true", "connection.failed.authentication.delay.ms=20000"];

@@ -134,28 +134,3 @@ fn settings_that_cannot_work_stop_the_start() {
         "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
     ));
 }
-
-#[test]
-fn the_nodes_own_password_stays_replaced_without_the_stored_credential() {
-    let lines = "sasl.enabled.mechanisms=SCRAM-SHA-256
-        sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256
-        sasl.jaas.config=ScramLoginModule required username=\"node\" password=\"first\";";
-    let server = SaslServer::load(&super::settings(lines), "INNER").unwrap();
-    server.note_credentials(&Metadata);
-    assert!(log_in(&server, &user(SHA_256, "node", "first")).is_ok());
-    server.note_credentials(&AllUsers);
-    assert!(log_in(&server, &user(SHA_256, "node", "first")).is_err());
-}
-
-/// Metadata in which every user has a credential.
-struct AllUsers;
-
-impl super::Credentials for AllUsers {
-    fn scram(&self, mechanism: i8, _: &str) -> Option<super::ScramCredential> {
-        Metadata.scram(mechanism, "a,b=c")
-    }
-
-    fn token(&self, _: &str) -> Option<(Principal, super::Timestamp)> {
-        None
-    }
-}

@@ -1,6 +1,6 @@
 //! Changes of TLS and SASL: they are tried first, and never fall back to the file's settings.
 
-use std::process::Output;
+use std::process::{Command, Output};
 
 use millstream::security::tls::authority::Validity;
 use millstream_testing::admin::page;
@@ -22,9 +22,18 @@ fn outcome(output: Output) -> Result<(), String> {
 }
 
 impl Secured {
-    fn run(&self, (user, password): (&str, &str), arguments: &[&str]) -> Result<(), String> {
+    fn run(&self, login: (&str, &str), arguments: &[&str]) -> Result<(), String> {
+        self.run_by("PLAIN", login, arguments)
+    }
+
+    fn run_by(
+        &self,
+        mechanism: &str,
+        (user, password): (&str, &str),
+        arguments: &[&str],
+    ) -> Result<(), String> {
         let mut command = millstream(arguments);
-        command.args(["-b", &self.sasl.to_string(), "--sasl-mechanism", "PLAIN"]);
+        command.args(["-b", &self.sasl.to_string(), "--sasl-mechanism", mechanism]);
         command.args(["--sasl-user", user, "--password", password]);
         outcome(finish(command, b""))
     }
@@ -95,19 +104,67 @@ fn a_variable_gives_a_password_and_reveals_nothing() {
 }
 
 #[test]
-fn the_credential_that_replaces_the_nodes_own_password_is_not_deleted() {
+fn the_first_stored_credential_ends_the_nodes_own_password_for_good() {
+    const ENTRY: &str = "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config";
+    let entry = |user| format!("ScramLoginModule required username=\"{user}\" password=\"first\";");
+    let logs_in = |secured: &Secured, user| {
+        secured.run_by("SCRAM-SHA-256", (user, "first"), &["topics", "list"]).is_ok()
+    };
     let settings = [
         "inter.broker.listener.name=SASL_PLAINTEXT",
         "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256",
-        "sasl.jaas.config=ScramLoginModule required username=\"node\" password=\"first\";",
+        &format!("{ENTRY}={}", entry("node")),
     ];
-    let secured = Secured::start("1", &settings);
+    let mut secured = Secured::start("1", &settings);
+    assert!(logs_in(&secured, "node"));
     let [own, other] = ["node", "other"].map(|user| {
         secured.run(ALICE, &["users", "create", user, "--generate"]).unwrap();
         secured.run(ALICE, &["users", "delete", user, "--yes"])
     });
     assert!(own.unwrap_err().contains("JAAS entry"));
     other.unwrap();
+
+    secured.alter(ENTRY, &entry("next")).unwrap();
+    eventually(|| logs_in(&secured, "next"), |it| *it);
+    secured.run(ALICE, &["users", "delete", "node", "--yes"]).unwrap();
+    secured.run(ALICE, &["configs", "delete", "--broker", "1", ENTRY]).unwrap();
+    eventually(|| logs_in(&secured, "next"), |it| !it);
+    assert!(!logs_in(&secured, "node"), "after the entry is loaded again");
+    secured.restart();
+    assert!(!logs_in(&secured, "node"), "after a restart");
+
+    eventually(|| secured.folder.read("audit.log"), |it| it.contains("files scram-replaced.*"));
+    for file in std::fs::read_dir(secured.path("data")).unwrap().map(Result::unwrap) {
+        if file.file_name().to_string_lossy().starts_with("scram-replaced.") {
+            std::fs::remove_file(file.path()).unwrap();
+        }
+    }
+    secured.restart();
+    assert!(logs_in(&secured, "node"), "after the printed remedy");
+}
+
+#[test]
+fn a_node_reads_no_pipe_or_device_but_a_command_does() {
+    let mut secured = Secured::start("1", &[]);
+    let path = secured.path("store").display().to_string();
+    std::fs::copy(secured.path("own.pem"), &path).unwrap();
+    let mut command = millstream(&["topics", "list", "-b", &secured.tls.to_string()]);
+    command.args(["--tls-cert", &path, "-X", "ssl.truststore.location=/dev/stdin"]);
+    outcome(finish(command, secured.folder.read("ca.pem").as_bytes())).unwrap();
+
+    secured.alter(KEY_STORE, &path).unwrap();
+    let pipe = secured.path("pipe").display().to_string();
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    for name in [KEY_STORE, "listener.name.ssl.ssl.truststore.location"] {
+        for file in [&pipe, "/dev/null"] {
+            let refusal = secured.alter(name, file).unwrap_err();
+            assert!(refusal.contains("not a regular file"), "{refusal}");
+        }
+    }
+    std::fs::rename(&pipe, &path).unwrap();
+    secured.await_metric("millstream_security_renewals_failed_total", |it| it > 0.0);
+    secured.restart();
+    assert_eq!(Client::connect(secured.tls).hear(), Heard::Closed);
 }
 
 #[test]
