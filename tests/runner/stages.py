@@ -82,7 +82,8 @@ LONG = [
         # The last release without clusters, and the first one with them.
         MILLSTREAM_RELEASED=$(tests/released/build 9e93ce5)
         MILLSTREAM_PREVIOUS=$(tests/released/build 074560c)
-        export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS
+        MILLSTREAM_FORMAT_10=$(tests/released/build 64d6b5e)
+        export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS MILLSTREAM_FORMAT_10
         for release in 3.7.2 3.8.1 3.9.1 4.0.1 4.1.1; do tests/chaos/earlier-kafka $release; done
         tests/chaos/object-stores seaweedfs kafka
         tests/chaos/run long --jobs 2
