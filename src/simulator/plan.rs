@@ -85,6 +85,12 @@ features! {
     Tiering "tiering" [0, 0, 30],
     /// The name server fails or misleads, and nodes change their addresses.
     NameTroubles "name-troubles" [0, 0, 35],
+    /// Earlier versions of manifests are put back.
+    OldManifests "old-manifests" [0, 0, 35],
+    /// A cluster starts from a backup of all disks that is behind the bucket.
+    OldDisks "old-disks" [0, 0, 30],
+    /// A fresh copy of the cluster, or an empty cluster with its id, uses the same prefix.
+    SecondCluster "second-cluster" [0, 0, 45],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -114,6 +120,9 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[ProducerExpiry], "the retries of a forgotten plain producer are duplicates")
         .unless(Transactions),
     never(&[Tiering, Compaction], "the broker refuses to tier a compacted topic, as Kafka does"),
+    never(&[OldManifests], "the mistake needs a bucket").unless(Tiering),
+    never(&[OldDisks], "the mistake needs a bucket").unless(Tiering),
+    never(&[SecondCluster], "the mistake needs a bucket").unless(Tiering),
     never(&[Retention, Deletion], "the model has one cause for the moves of a log's start"),
     never(&[Retention, Compaction], "the model does not tell expired from compacted records"),
     never(&[TombstoneExpiry, Deletion], "the model does not tell expired from deleted tombstones"),

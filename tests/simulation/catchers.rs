@@ -71,6 +71,8 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
 fn tier_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::DeleteBeforeUpload | Bug::LeaveOrphans | Bug::TrustFailedManifestWrite => &["tiered"],
+        Bug::IgnoreBucketOwner | Bug::TakeLivePrefix => &["stranger"],
+        Bug::TrustOldManifest => &["acknowledged", "contents", "shown", "answers"],
         Bug::UploadWithoutAborted => &["isolated", "atomic", "delivered"],
         _ => &[],
     }

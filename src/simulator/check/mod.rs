@@ -44,8 +44,10 @@ pub(super) mod settled;
 pub(super) mod share_start;
 pub(super) mod shown;
 pub(super) mod stable;
+pub(super) mod stranger;
 pub(super) mod tiered;
 pub(super) mod truncated;
+pub(super) mod uploading;
 
 use std::collections::BTreeMap;
 

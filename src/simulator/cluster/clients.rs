@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::layout::{CLIENT_PORT, CONTROLLER_PORT, endpoint, node_id, node_index};
+use super::layout::{CLIENT_PORT, CONTROLLER_PORT, ClusterLayout, endpoint, node_id, node_index};
 use super::network::{SocketId, SocketUser, source_address};
 use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
@@ -84,6 +84,15 @@ impl RoutedClient {
     }
 }
 
+fn operator(layout: &ClusterLayout) -> Client {
+    let voters = layout.controllers().filter(|_| layout.changes_voters);
+    Client::scripted(Operator::new(OperatorRules {
+        brokers: layout.brokers().map(|node| node_id(node).get()).collect(),
+        replicas_min: layout.replicas_min,
+        voters: voters.map(|it| (node_id(it).get(), endpoint(it, CONTROLLER_PORT))).collect(),
+    }))
+}
+
 impl ClusterWorld<'_> {
     pub(super) fn make_clients(&mut self) {
         let layout = self.layout.clone();
@@ -107,12 +116,7 @@ impl ClusterWorld<'_> {
             }
             all.push(Client::Producer(Box::new(producer)));
         }
-        let voters = layout.controllers().filter(|_| layout.changes_voters);
-        all.push(Client::scripted(Operator::new(OperatorRules {
-            brokers: layout.brokers().map(|node| node_id(node).get()).collect(),
-            replicas_min: layout.replicas_min,
-            voters: voters.map(|it| (node_id(it).get(), endpoint(it, CONTROLLER_PORT))).collect(),
-        })));
+        all.push(operator(&layout));
         if is_clean {
             all.push(Client::Consumer(Box::new(Consumer::new(view))));
             all.push(Client::scripted(Prober::default()));
@@ -155,11 +159,21 @@ impl ClusterWorld<'_> {
         }
         self.model.groups.clear();
         if lacks_producer {
-            let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
-            let (mut view, clients) = self.view();
-            let producer = Producer::new(clients.len() as u32, false, segment_bytes, &mut view);
-            self.add_client(Client::Producer(Box::new(producer)));
+            self.add_plain_producer();
         }
+    }
+
+    /// Adds only the clients that give a cluster reasons to upload and to delete.
+    pub(super) fn make_writing_clients(&mut self) {
+        self.add_plain_producer();
+        self.add_client(operator(&self.layout));
+    }
+
+    fn add_plain_producer(&mut self) {
+        let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
+        let (mut view, clients) = self.view();
+        let producer = Producer::new(clients.len() as u32, false, segment_bytes, &mut view);
+        self.add_client(Client::Producer(Box::new(producer)));
     }
 
     fn add_client(&mut self, client: Client) {

@@ -184,6 +184,10 @@ impl ClusterWorld<'_> {
         shards.try_for_each(check::ends::check).map_err(Violation::of("ends"))?;
         drop(shards);
         self.check_caught_up(&image).map_err(Violation::of("healed"))?;
+        self.check_uploading(&image).map_err(Violation::of("uploading"))?;
+        if !self.strangers.are_gone() {
+            return Err(Violation::of("finish")("a stranger has not run".to_owned()));
+        }
         check::tiered::check_end(&self.bucket.store, &image).map_err(Violation::of("tiered"))?;
         let mut clients = self.clients.iter();
         let known = &mut self.model.transactions;

@@ -8,10 +8,12 @@ mod losses;
 mod names;
 mod network;
 mod nodes;
+mod old_manifests;
 mod rot;
 mod routes;
 mod security;
 mod story;
+mod strangers;
 mod tiering;
 mod watch;
 
@@ -24,10 +26,13 @@ use self::layout::ClusterLayout;
 use self::names::{NameEvent, SimNames};
 use self::network::{SimNetwork, SocketId};
 use self::nodes::SimNode;
+use self::old_manifests::OldManifests;
+use self::strangers::Strangers;
 use self::tiering::{BucketEvent, FaultyBucket};
 use self::watch::Observations;
 use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
+use crate::check::stranger::LocalStarts;
 use crate::partitions::Job;
 use crate::plan::Plan;
 use crate::prng::Prng;
@@ -65,6 +70,8 @@ enum ClusterEvent {
     Packet(SocketId),
     Name(NameEvent),
     Bucket(BucketEvent),
+    OldManifests,
+    Stranger,
     WakeClient(usize),
     /// A client connects, sends its requests, or gives up on their responses.
     RouteClient(usize),
@@ -85,6 +92,10 @@ struct ClusterWorld<'a> {
     network: SimNetwork,
     names: SimNames,
     bucket: FaultyBucket,
+    old_manifests: OldManifests,
+    strangers: Strangers<'a>,
+    /// Set if this world is itself a stranger.
+    as_stranger: Option<LocalStarts>,
     clients: Vec<RoutedClient>,
     model: Model,
     seen: Observations,
@@ -130,6 +141,9 @@ impl<'a> ClusterWorld<'a> {
             network: SimNetwork::new(&mut prng),
             names: SimNames::new(plan, layout.nodes()),
             bucket: FaultyBucket::default(),
+            old_manifests: OldManifests::new(plan),
+            strangers: Strangers::new(plan),
+            as_stranger: None,
             model: Model {
                 cleanup: layout.cleanup,
                 shares: ShareModel::new(&layout.shares),
@@ -166,6 +180,8 @@ impl<'a> ClusterWorld<'a> {
         }
         self.make_clients();
         self.plan_name_trouble();
+        self.plan_old_manifests();
+        self.plan_stranger();
         // Most runs wait for a healthy cluster. In the rest, the first faults hit while it is still
         // forming.
         if self.prng.percent(70) {
@@ -219,6 +235,8 @@ impl<'a> ClusterWorld<'a> {
             ClusterEvent::Packet(from) => self.packet_arrives(from),
             ClusterEvent::Name(event) => self.name_event(event),
             ClusterEvent::Bucket(event) => self.bucket_event(event),
+            ClusterEvent::OldManifests => self.visit_manifests(),
+            ClusterEvent::Stranger => self.step_stranger(),
             ClusterEvent::WakeClient(client) => self.wake_client(client),
             ClusterEvent::RouteClient(client) => self.route_client(client),
             ClusterEvent::Start(node) => self.start(node),

@@ -7,6 +7,7 @@ use super::faults::ClusterFaultKind;
 use super::layout::node_id;
 use super::network::{Obstacle, SocketId, SocketUser};
 use super::routes::{FramedRequest, frames};
+use super::strangers::StrangerKind;
 use super::{ClusterWorld, ShardPlace};
 use crate::check::partitions_in;
 use crate::metadata::{Broker, Image, NO_LEADER, PartitionState};
@@ -42,6 +43,9 @@ pub struct ClusterCounts {
     pub(super) even: u64,
     pub(super) uploads: u64,
     pub(super) remote_reads: u64,
+    pub(super) old_manifests: u64,
+    /// The strangers that have read the owner's object, by kind.
+    pub(super) strangers: [u64; StrangerKind::ALL.len()],
     pub(crate) voter_changes: u64,
 }
 
@@ -62,11 +66,13 @@ impl ClusterCounts {
             ("runs that ended within 10 %", self.even),
             ("segments uploaded", self.uploads),
             ("reads from the bucket", self.remote_reads),
+            ("manifests put back", self.old_manifests),
             ("voter changes", self.voter_changes),
         ];
         let kinds = ClusterFaultKind::ALL.iter().map(|(kind, _)| format!("clusters: {kind:?}"));
         let counts = counts.into_iter().map(|(name, count)| (format!("clusters: {name}"), count));
-        counts.chain(kinds.zip(self.faults))
+        let strangers = StrangerKind::ALL.iter().map(|kind| format!("clusters: stranger {kind:?}"));
+        counts.chain(kinds.zip(self.faults)).chain(strangers.zip(self.strangers))
     }
 
     pub(super) fn count_change(&mut self, old: &PartitionState, new: &PartitionState) {
@@ -162,7 +168,8 @@ fn describe_message(api: ApiKey, version: i16, body: &[u8], is_request: bool) ->
 impl ClusterWorld<'_> {
     pub(super) fn tell(&mut self, line: impl FnOnce(&Self) -> String) {
         if let Some(narrator) = self.narrator.take() {
-            (narrator.write)(format!("{:9.4} {}", self.now as f64 / 1e9, line(self)));
+            let whose = if self.as_stranger.is_some() { "STRANGER " } else { "" };
+            (narrator.write)(format!("{:9.4} {whose}{}", self.now as f64 / 1e9, line(self)));
             self.narrator = Some(narrator);
         }
     }

@@ -55,6 +55,9 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn watch(&mut self, place: ShardPlace) {
+        if self.as_stranger.is_some() {
+            return self.watch_stranger(place);
+        }
         let broker = self.nodes[place.node].process.as_mut().map(|process| &mut process.broker);
         self.model.judge("memory", memory::check(broker));
         if place.shard == 0 {
@@ -169,7 +172,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    fn publish_unless_older(&mut self, image: Arc<Image>) {
+    pub(super) fn publish_unless_older(&mut self, image: Arc<Image>) {
         if self.model.image().is_none_or(|known| known.at.index <= image.at.index) {
             self.publish(image);
         }

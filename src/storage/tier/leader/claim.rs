@@ -7,6 +7,7 @@ use super::{
 use crate::tier::repair::NO_WRITER;
 use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
 use crate::types::Offset;
+use crate::planted::{Bug, planted};
 
 impl TierLeader {
     pub(super) fn manifest_read(
@@ -181,6 +182,9 @@ fn reach_local_log(
         let later = unnamed.iter().filter(|it| it.end_offset > next.end);
         let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
         next.restart(first, false);
+    }
+    if planted(Bug::TrustOldManifest) {
+        next.end = start;
     }
     let count = next.adopt(unnamed, Some(start));
     if count > 0 {

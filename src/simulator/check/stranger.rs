@@ -1,0 +1,34 @@
+//! A cluster that does not own the prefix changes nothing in the bucket, and deletes no local segment.
+
+use std::collections::BTreeMap;
+
+use crate::bucket::SimBucket;
+use crate::model::Key;
+use crate::partition::Partition;
+use crate::tier::ObjectVersion;
+
+/// The highest local log start of each partition's replicas when their disks were copied.
+pub(crate) type LocalStarts = BTreeMap<Key, i64>;
+
+pub(crate) type ObjectVersions = BTreeMap<String, ObjectVersion>;
+
+pub(crate) fn versions(bucket: &SimBucket) -> ObjectVersions {
+    bucket.objects.borrow().iter().map(|(key, it)| (key.clone(), it.1.clone())).collect()
+}
+
+pub(crate) fn check_unchanged(bucket: &SimBucket, before: &ObjectVersions) -> Result<(), String> {
+    let after = versions(bucket);
+    let changed = before.keys().chain(after.keys()).find(|key| before.get(*key) != after.get(*key));
+    changed.map_or(Ok(()), |key| Err(format!("a broker writes or deletes {key}")))
+}
+
+/// A follower may still take the start that its leader had before the copy.
+pub(crate) fn check_replica(copied: &LocalStarts, replica: &Partition) -> Result<(), String> {
+    let from = copied.get(&(replica.id.topic, replica.id.partition.get())).copied().unwrap_or(0);
+    match replica.log.start_offset().get() {
+        start if start > from && replica.settings.tiering.is_on() => {
+            Err(format!("deletes the offsets from {from} to {start}"))
+        }
+        _ => Ok(()),
+    }
+}
