@@ -4,10 +4,10 @@ use super::{
     BACKOFF_MIN, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict, TierFacts, TierLeader,
     TierStep,
 };
+use crate::planted::{Bug, planted};
 use crate::tier::repair::NO_WRITER;
 use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
 use crate::types::Offset;
-use crate::planted::{Bug, planted};
 
 impl TierLeader {
     pub(super) fn manifest_read(
