@@ -8,9 +8,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use millstream::formats::VERSION;
 use millstream::protocol::ErrorCode;
 use millstream_testing::client::Client;
-use millstream_testing::command::failure;
+use millstream_testing::command::{failure, millstream};
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::node::Node;
 use millstream_testing::requests::with_fetch;
@@ -417,23 +418,64 @@ fn settings_that_would_lose_records_are_refused() {
     assert!(said.contains("got 40: ") && said.contains("which is off"), "{said}");
 }
 
-/// `tests/released/make-tiered` keeps a data directory and its bucket.
+/// The first format with tiered storage.
+const FIRST_FORMAT: u32 = 9;
+
+/// Unpacks the data directory and the bucket that `tests/released/make-tiered` has kept.
+fn released(format: u32) -> (Folder, PathBuf) {
+    let kept = fs::File::open(format!("tests/released/format-{format}/tiered.tar.zst")).unwrap();
+    let folder = Folder::temporary();
+    fs::write(folder.path().join("tiered.tar"), zstd::decode_all(kept).unwrap()).unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["-S", "-xf", "tiered.tar"]).current_dir(folder.path());
+    assert!(tar.status().unwrap().success());
+    let bucket = folder.path().join("bucket");
+    (folder, bucket)
+}
+
+#[track_caller]
+fn assert_has_numbers(node: &Node, last: u32, format: u32) {
+    let numbers: String = (1..=last).map(|it| format!("{it}\n")).collect();
+    let read = node.run(&["consume", "old", "--isolation", "read_committed"]);
+    assert!(read == numbers.as_bytes(), "format {format}");
+    assert!(node.metrics()["millstream_tiered_read_bytes_total"] > 0.0, "format {format}");
+}
+
 #[test]
-fn the_bucket_of_format_9_is_read() {
-    let (folder, kept) = (Folder::temporary(), "tests/released/format-9/tiered.tar.zst");
-    let (archive, bucket) = (folder.path().join("tiered.tar"), folder.path().join("bucket"));
-    fs::write(&archive, zstd::decode_all(fs::File::open(kept).unwrap()).unwrap()).unwrap();
-    assert!(
-        Command::new("tar")
-            .args(["-S", "-xf"])
-            .arg(archive)
-            .current_dir(folder.path())
-            .status()
-            .unwrap()
-            .success()
-    );
-    let node = start_in(folder, &bucket);
-    let numbers: String = (1..=5000).map(|it| format!("{it}\n")).collect();
-    assert!(node.run(&["consume", "old", "--isolation", "read_committed"]) == numbers.as_bytes());
-    assert!(node.metrics()["millstream_tiered_read_bytes_total"] > 0.0);
+fn the_bucket_of_each_released_format_is_read_and_continued() {
+    for format in FIRST_FORMAT..=VERSION {
+        let (folder, bucket) = released(format);
+        let node = start_in(folder, &bucket);
+        assert_has_numbers(&node, 5000, format);
+        node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+        node.produce(&["old"], b"5001\n");
+        let partition = || {
+            let described = node.run(&["topics", "describe", "old", "--json"]);
+            serde_json::from_slice::<Value>(&described).unwrap()["partitions"][0].take()
+        };
+        eventually(partition, |it| it["local_start_offset"] == it["end_offset"].as_i64().unwrap());
+        assert_has_numbers(&node, 5001, format);
+    }
+}
+
+#[test]
+fn the_bucket_of_each_released_format_is_restored() {
+    for format in FIRST_FORMAT..=VERSION {
+        let ((_kept, bucket), folder) = (released(format), Folder::temporary());
+        let mut restore = millstream(&["restore", "--execute", "--json", "--data"]);
+        let output =
+            restore.arg(folder.path().join("data")).args(options(&bucket)).output().unwrap();
+        assert!(output.status.success(), "format {format}: {output:?}");
+        let node = start_in(folder, &bucket);
+        assert_has_numbers(&node, 5000, format);
+        // Earlier archives have no group, and no versions of the offsets.
+        if format >= 11 {
+            let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+            assert!(report["moment"]["time"].is_string(), "{report}");
+            assert_eq!(
+                node.run(&["consume", "old", "--group", "readers", "--max", "1"]),
+                b"1235\n"
+            );
+        }
+    }
 }
