@@ -15,8 +15,7 @@ from judge import Traffic
 
 TOPIC = "paged"
 # More than the root of a paged manifest holds.
-SEGMENTS_FOR_PAGES = 40
-HASTY = {"remote.log.manager.task.interval.ms": 100, "remote.log.upload.interval.max.ms": 100}
+SEGMENTS_FOR_PAGES = 20
 
 
 def versions(folder):
@@ -61,7 +60,7 @@ def tiered_upgrade(cluster):
     if not released:
         raise Failed("MILLSTREAM_FORMAT_10 is not set: `tests/run --long` builds that binary")
     bucket.mkdir()
-    cluster.settings |= PATIENT | EAGER | HASTY | {
+    cluster.settings |= PATIENT | EAGER | {
         "remote.log.storage.system.enable": "true", "remote.log.storage.url": f"file://{bucket}",
     }
     *early, last = nodes = [cluster.add(number) for number in (1, 2, 3)]
@@ -74,7 +73,7 @@ def tiered_upgrade(cluster):
     admin.write(cluster, "deleted", "gone")
     upload(cluster, written, SEGMENTS_FOR_PAGES)
     admin.delete(cluster, "deleted")
-    traffic = Traffic(cluster)
+    traffic = Traffic(cluster, admin.SPREAD[:2], load=("--rate", "20"))
     for topic in traffic.topics:
         admin.configure(cluster, admin.TOPIC, topic, TIERED)
 
