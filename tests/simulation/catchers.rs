@@ -72,6 +72,8 @@ fn tier_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::SweepPagedSegments => &["tiered"],
         Bug::DeleteBeforeUpload | Bug::LeaveOrphans | Bug::TrustFailedManifestWrite => &["tiered"],
+        Bug::IgnoreBucketOwner | Bug::TakeLivePrefix => &["stranger"],
+        Bug::TrustOldManifest => &["acknowledged", "contents", "shown", "answers"],
         Bug::UploadWithoutAborted => &["isolated", "atomic", "delivered"],
         _ => &[],
     }

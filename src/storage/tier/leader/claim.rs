@@ -4,6 +4,7 @@ use super::{
     BACKOFF_MIN, DoomedObjects, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict,
     TierFacts, TierLeader, TierStep,
 };
+use crate::planted::{Bug, planted};
 use crate::tier::pages::ManifestTask;
 use crate::tier::repair::NO_WRITER;
 use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
@@ -184,6 +185,9 @@ fn reach_local_log(
         let later = unnamed.iter().filter(|it| it.end_offset > next.end);
         let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
         next.restart(first, false);
+    }
+    if planted(Bug::TrustOldManifest) {
+        next.end = start;
     }
     let count = next.adopt(unnamed, Some(start));
     if count > 0 {
