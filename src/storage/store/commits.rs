@@ -131,8 +131,7 @@ impl Store {
         self.has_urgent_room(LaneIndex::FIRST, bytes)
     }
 
-    /// Whether a log directory is full.
-    pub fn is_full(&self) -> bool {
+    pub fn has_full_directory(&self) -> bool {
         !self.directories.all_have_room(u64::MAX, None)
     }
 

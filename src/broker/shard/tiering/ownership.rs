@@ -202,7 +202,7 @@ impl TieringHost<'_> {
         let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
         let step = keeper.completed(result, &facts, is_known);
         self.take_keeper_step(step);
-        let (node, has_no_room) = (self.parts.identity.node, self.parts.store.is_full());
+        let (node, has_no_room) = (self.parts.identity.node, self.parts.store.has_full_directory());
         if has_no_room != is_full(&self.parts.image, node) {
             self.swap(format!("{BUCKET_FULL}{node}"), has_no_room.to_string());
         }
