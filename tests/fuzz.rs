@@ -287,6 +287,9 @@ fn objects_in_the_bucket() {
         Manifest { end, segments: vec![bucket::SEGMENT], ..Manifest::default() }.encode(),
         ClusterBackup { cluster_id: "c".into(), entry: vec![1], shapes: vec![(3, 1)] }.encode(),
         RestoreFence::beyond(ProducerId::new(0)).encode(),
+        millstream::tier::EndMarks::default().encode(),
+        millstream::tier::OffsetsVersion(vec![(millstream::types::Uuid::ZERO, offsets.clone())])
+            .encode(),
         BackedUpOffsets::encode_all([offsets].into_iter()),
     ];
     run_parser("bucket_objects", 1, &seeds.each_ref().map(Vec::as_slice), bucket::objects);

@@ -5,9 +5,9 @@ use millstream::log::{Read, ReadEnd, ReadLimits, TimestampSearch, TimestampTarge
 use millstream::record::crc32c;
 use millstream::store::LogQuery;
 use millstream::tier::{
-    BackedUpOffsets, BucketDone, BucketError, BucketOp, ClusterBackup, ClusterKeys, Heartbeat,
-    Manifest, ObjectVersion, Page, ReaderOutput, RemoteRead, RemoteReader, RemoteSegment,
-    RestoreFence, SegmentMeta, SegmentName,
+    BackedUpOffsets, BucketDone, BucketError, BucketOp, ClusterBackup, ClusterKeys, EndMarks,
+    Heartbeat, Manifest, ObjectVersion, OffsetsVersion, Page, ReaderOutput, RemoteRead,
+    RemoteReader, RemoteSegment, RestoreFence, SegmentMeta, SegmentName,
 };
 use millstream::types::{LeaderEpoch, Offset, Timestamp, TopicPartition, Uuid};
 
@@ -40,6 +40,8 @@ pub fn objects(data: &[u8]) -> bool {
         || Heartbeat::decode(&object).is_ok()
         || RestoreFence::decode(&object).map(|it| RestoreFence::beyond(it.0)).is_ok()
         || ClusterBackup::decode(&object).is_ok()
+        || EndMarks::decode(&object).is_ok()
+        || OffsetsVersion::decode(&object).is_ok()
         || BackedUpOffsets::decode_all(&object).is_ok()
 }
 
