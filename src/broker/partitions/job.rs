@@ -224,35 +224,64 @@ fn recompressed_bytes_max(rules: &Rules) -> usize {
 
 fn find_record(found: &FoundBatch) -> Result<Option<FoundRecord>, AskError> {
     let header = &found.header;
-    let record = |offset, timestamp| {
-        Ok(Some(FoundRecord { offset, timestamp, leader_epoch: header.leader_epoch }))
-    };
-    if header.attributes.timestamp_type() == TimestampType::LogAppendTime {
-        return record(header.base_offset.max(found.log_start), header.max_timestamp);
+    let record =
+        |offset, timestamp| FoundRecord { offset, timestamp, leader_epoch: header.leader_epoch };
+    let first = header.base_offset.max(found.log_start);
+    let is_append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
+    let append_time = is_append_time.then_some(header.max_timestamp);
+    let has_gaps = header.record_count <= header.last_offset_delta;
+    if is_append_time && !has_gaps {
+        return Ok(Some(record(first, header.max_timestamp)));
     }
     let bytes = joined(&found.bytes);
     let batch = Batch::first(&bytes).map_err(|_| AskError::Storage)?;
     let records = Skimmer::new(header, batch.stored_section(), SECTION_BYTES_MAX);
+    let mut best: Option<FoundRecord> = None;
     for candidate in records.map_err(|_| AskError::Storage)? {
-        match candidate {
-            Ok(candidate)
-                if candidate.timestamp >= found.timestamp
-                    && candidate.offset >= found.log_start =>
-            {
-                return record(candidate.offset, candidate.timestamp);
-            }
-            Ok(_) => {}
+        let (offset, timestamp) = match candidate {
+            Ok(it) => (it.offset, append_time.unwrap_or(it.timestamp)),
             // The batch is too large to decompress. Return its first offset: that may be too early,
             // but it skips no matching record.
             Err(SkimError::Decompress(DecompressError::TooLarge)) => {
-                return record(header.base_offset.max(found.log_start), header.base_timestamp);
+                return Ok(Some(record(first, append_time.unwrap_or(header.base_timestamp))));
             }
             Err(_) => return Err(AskError::Storage),
+        };
+        let is_match = timestamp >= found.timestamp && offset >= first;
+        if is_match && best.is_none_or(|it| timestamp > it.timestamp) {
+            best = Some(record(offset, timestamp));
+            if !found.wants_largest || timestamp >= header.max_timestamp {
+                break;
+            }
         }
     }
-    Ok(None)
+    Ok(best)
 }
 
 fn joined(ranges: &Ranges) -> Vec<u8> {
     ranges.iter().flat_map(|range| range.iter().copied()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{BatchBuilder, BatchOptions, NewRecord};
+    use crate::types::Offset;
+
+    #[test]
+    fn an_append_time_does_not_match_offsets_that_compaction_has_removed() {
+        let (mut builder, timestamp) =
+            (BatchBuilder::new(BatchOptions::default()), Timestamp::new(5));
+        builder.append(&NewRecord { timestamp, key: None, value: None, headers: &[] }).unwrap();
+        builder.extend_to(Offset::new(3)).unwrap();
+        let mut bytes = Vec::new();
+        let mut header = builder.finish(&mut bytes).unwrap();
+        header.attributes = header.attributes.with_timestamp_type(TimestampType::LogAppendTime);
+        let offsets = [0, 1].map(Offset::new).map(|log_start| {
+            let bytes = [MemoryRange::copy_of(&bytes)].into_iter().collect();
+            let found = FoundBatch { header, bytes, timestamp, wants_largest: false, log_start };
+            find_record(&found).unwrap().map(|record| record.offset.get())
+        });
+        assert_eq!(offsets, [Some(0), None]);
+    }
 }

@@ -1,5 +1,6 @@
 //! Finding a batch by timestamp.
 
+use super::largest::LargestSearch;
 use super::read::{Cursor, Landing, Load, ReadError, Step, done};
 use super::segment::SealedSegment;
 use super::tail::Ranges;
@@ -15,6 +16,8 @@ pub enum TimestampTarget {
     AtOrAfter(Timestamp, Offset),
     /// The first record with the largest timestamp of all.
     Largest,
+    /// Like `Largest`, among the records with this timestamp or a later one.
+    LargestSince(Timestamp),
 }
 
 impl TimestampTarget {
@@ -26,8 +29,19 @@ impl TimestampTarget {
     fn first_offset(self, log: &Log) -> Offset {
         match self {
             Self::AtOrAfter(_, offset) => offset.max(log.start_offset()),
-            Self::Largest => log.start_offset(),
+            Self::Largest | Self::LargestSince(_) => log.start_offset(),
         }
+    }
+
+    fn floor(self) -> Timestamp {
+        match self {
+            Self::AtOrAfter(timestamp, _) | Self::LargestSince(timestamp) => timestamp,
+            Self::Largest => Timestamp::new(0),
+        }
+    }
+
+    fn wants_largest(self) -> bool {
+        !matches!(self, Self::AtOrAfter(..))
     }
 }
 
@@ -37,8 +51,10 @@ impl TimestampTarget {
 pub struct FoundBatch {
     pub header: BatchHeader,
     pub bytes: Ranges,
-    /// The record searched for is the batch's first one with this timestamp or a later one.
+    /// The records with this timestamp or a later one match.
     pub timestamp: Timestamp,
+    /// Set if the search is for the match with the largest timestamp, instead of the first match.
+    pub wants_largest: bool,
     /// Records before this offset are deleted.
     pub log_start: Offset,
 }
@@ -58,20 +74,67 @@ pub struct TimestampSearch {
     layout: Option<u64>,
     /// No segment before this base offset has a match.
     from: Offset,
+    timestamp: Timestamp,
+    /// Raises `timestamp` before the search begins. Only the batch that contains the log start
+    /// offset can then have a larger one, and the search comes to that batch first.
+    largest: Option<Box<LargestSearch>>,
     walk: Option<Walk>,
 }
 
 /// State of a batch-by-batch scan of one segment.
 #[derive(Debug)]
-struct Walk {
+pub(super) struct Walk {
     cursor: Cursor,
-    timestamp: Timestamp,
     landing: Landing,
+}
+
+impl Walk {
+    /// A scan of the segment `base` that begins at or before `offset`.
+    pub(super) fn at(log: &Log, base: Offset, offset: Offset) -> Step<Self> {
+        let Some(index) = log.offset_index(base) else { return Step::Load(Load::Offsets(base)) };
+        let (position, landing) = index.floor(base, offset);
+        let place = Place { segment_base_offset: base, position };
+        Step::Done(Self { cursor: Cursor::at(place), landing: Landing(landing) })
+    }
+
+    /// Advances to the next matching batch, and stays there. `None` is the end of the segment.
+    pub(super) fn next_match(
+        &mut self,
+        log: &Log,
+        is_match: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<Step<Option<BatchHeader>>, ReadError> {
+        let Self { cursor, landing } = self;
+        let size = log.segment_size(cursor.place.segment_base_offset).unwrap_or(Position::ZERO);
+        loop {
+            let result = match (cursor.place.position < size).then(|| cursor.header(log)) {
+                None => Ok(None),
+                Some(Ok(Step::Load(load))) => return Ok(Step::Load(load)),
+                Some(Ok(Step::Done(header))) if landing.is_missed_by(&header) => {
+                    cursor.place.position = Position::ZERO;
+                    continue;
+                }
+                Some(Ok(Step::Done(header))) if !is_match(&header) => {
+                    cursor.advance(header.total_bytes());
+                    continue;
+                }
+                Some(Ok(Step::Done(header))) => Ok(Some(header)),
+                Some(Err(error @ ReadError::Corrupt(_))) => Err(error),
+                Some(Err(error)) => return Err(error),
+            };
+            if !landing.give_up() {
+                return result.map(Step::Done);
+            }
+            // The index may not match this segment: scan from the start.
+            cursor.place.position = Position::ZERO;
+        }
+    }
 }
 
 impl TimestampSearch {
     pub fn new(target: TimestampTarget) -> Self {
-        Self { target, layout: None, from: Offset::ZERO, walk: None }
+        let timestamp = target.floor();
+        let largest = target.wants_largest().then(|| Box::new(LargestSearch::new(timestamp)));
+        Self { target, layout: None, from: Offset::ZERO, timestamp, largest, walk: None }
     }
 
     /// Advances the search as far as possible without I/O. The result is `None` if no record
@@ -81,81 +144,32 @@ impl TimestampSearch {
     ///
     /// A segment is corrupt.
     pub fn step(&mut self, log: &Log) -> Result<Step<Option<FoundBatch>>, ReadError> {
-        if self.layout.replace(log.layout) != Some(log.layout) {
-            (self.walk, self.from) = (None, Offset::ZERO);
+        if *self.layout.get_or_insert(log.layout) != log.layout {
+            *self = Self { layout: Some(log.layout), ..Self::new(self.target) };
         }
+        if let Some(largest) = &mut self.largest {
+            self.timestamp = done!(largest.step(log, &mut self.walk)?);
+            self.largest = None;
+        }
+        let (timestamp, first) = (self.timestamp, self.target.first_offset(log));
+        // A batch that compaction has emptied keeps its timestamp.
+        let is_match = |it: &BatchHeader| {
+            it.max_timestamp >= timestamp && it.record_count > 0 && it.next_offset() > first
+        };
         loop {
-            if let Step::Load(load) = self.begin_walk(log) {
-                return Ok(Step::Load(load));
+            if self.walk.is_none() {
+                self.walk = done!(self.next_walk(log)?);
             }
-            let Some(Walk { cursor, timestamp, landing }) = &mut self.walk else {
-                return Ok(Step::Done(None));
-            };
-            let base = cursor.place.segment_base_offset;
-            let size = log.segment_size(base).unwrap_or(Position::ZERO);
-            if cursor.place.position >= size {
-                if landing.give_up() {
-                    cursor.place.position = Position::ZERO;
-                    continue;
-                }
-                // The scan reached the segment's end, so its matching records are deleted.
-                // Try the next segment.
-                let next = log.segment_after(base);
-                let next = next.filter(|_| self.target != TimestampTarget::Largest);
-                let Some(next) = next else { return Ok(Step::Done(None)) };
-                (self.walk, self.from) = (None, next);
-                continue;
-            }
-            let timestamp = *timestamp;
-            let header = match cursor.header(log) {
-                Ok(step) => done!(step),
-                Err(ReadError::Corrupt(_)) if landing.give_up() => {
-                    // The index does not match this segment: scan from the start.
-                    cursor.place.position = Position::ZERO;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            if landing.is_missed_by(&header) {
-                cursor.place.position = Position::ZERO;
-                continue;
-            }
-            // A batch that compaction has emptied keeps its timestamp.
-            let is_match = header.max_timestamp >= timestamp
-                && header.record_count > 0
-                && header.next_offset() > self.target.first_offset(log);
-            if is_match && landing.give_up() {
-                cursor.place.position = Position::ZERO;
-                continue;
-            }
-            if is_match {
-                let bytes = done!(cursor.bytes(log, header.total_bytes() as u64)?);
-                let log_start = log.start_offset();
-                let found = FoundBatch { header, bytes, timestamp, log_start };
+            let Some(walk) = &mut self.walk else { return Ok(Step::Done(None)) };
+            if let Some(header) = done!(walk.next_match(log, is_match)?) {
+                let bytes = done!(walk.cursor.bytes(log, header.total_bytes() as u64)?);
+                let (wants_largest, log_start) = (self.target.wants_largest(), log.start_offset());
+                let found = FoundBatch { header, bytes, timestamp, wants_largest, log_start };
                 return Ok(Step::Done(Some(found)));
             }
-            cursor.advance(header.total_bytes());
+            // The segment's matching records are deleted.
+            (self.from, self.walk) = (walk.cursor.place.segment_base_offset.plus(1), None);
         }
-    }
-
-    /// Chooses where to start walking, if not yet chosen. Leaves `walk` unset if no segment
-    /// matches.
-    fn begin_walk(&mut self, log: &Log) -> Step<()> {
-        if self.walk.is_none() {
-            let candidate = match self.candidate(log) {
-                Step::Done(candidate) => candidate,
-                Step::Load(load) => return Step::Load(load),
-            };
-            let Some((base, offset, timestamp)) = candidate else { return Step::Done(()) };
-            let Some(index) = log.offset_index(base) else {
-                return Step::Load(Load::Offsets(base));
-            };
-            let (position, landing) = index.floor(base, offset);
-            let place = Place { segment_base_offset: base, position };
-            self.walk =
-                Some(Walk { cursor: Cursor::at(place), timestamp, landing: Landing(landing) });
-        }
-        Step::Done(())
     }
 
     /// Supplies the bytes read for a [`Load::Bytes`].
@@ -165,50 +179,37 @@ impl TimestampSearch {
         }
     }
 
-    /// Returns the segment to walk, the offset to start at, and the timestamp to look for.
-    fn candidate(&self, log: &Log) -> Step<Option<(Offset, Offset, Timestamp)>> {
-        let mut best: Option<(Offset, Offset, Timestamp)> = None;
-        let (mut bases, first) = (log.segment_bases().peekable(), self.target.first_offset(log));
-        while let Some(base) = bases.next() {
-            let deleted = bases.peek().is_some_and(|next| *next <= first);
-            if base < self.from || deleted {
-                continue;
-            }
-            let largest = match log.largest_of(base) {
-                Step::Done(largest) => largest,
-                Step::Load(load) => return Step::Load(load),
+    /// Begins the scan of the next segment that may have a match.
+    fn next_walk(&self, log: &Log) -> Result<Step<Option<Walk>>, ReadError> {
+        let first = self.target.first_offset(log);
+        for base in log.bases_from(first).filter(|base| *base >= self.from) {
+            let offset = match done!(log.largest_of(base)) {
+                None if log.is_unverified(base) => base,
+                Some((largest, _)) if largest >= self.timestamp => {
+                    done!(log.time_floor(base, self.timestamp)).max(first)
+                }
+                _ => continue,
             };
-            let Some((largest, offset)) = largest else {
-                // The time index is empty: either no record has a timestamp, or the index file is
-                // missing. Unless a scan has already verified the segment, search it.
-                let is_unknown = log.sealed_segment(base).is_some_and(|it| !it.is_verified);
-                match self.target {
-                    TimestampTarget::AtOrAfter(wanted, _) if is_unknown => {
-                        return Step::Done(Some((base, base, wanted)));
-                    }
-                    _ => continue,
-                }
-            };
-            match self.target {
-                TimestampTarget::AtOrAfter(wanted, _) if largest >= wanted => {
-                    return match log.time_floor(base, wanted) {
-                        Step::Done(offset) => Step::Done(Some((base, offset.max(first), wanted))),
-                        Step::Load(load) => Step::Load(load),
-                    };
-                }
-                TimestampTarget::Largest if best.is_none_or(|(_, _, best)| largest > best) => {
-                    best = Some((base, offset, largest));
-                }
-                _ => {}
-            }
+            return Ok(Step::Done(Some(done!(Walk::at(log, base, offset)))));
         }
-        Step::Done(best)
+        Ok(Step::Done(None))
     }
 }
 
 impl Log {
+    /// The base offsets of the segments that may have `first` or a later offset.
+    pub(super) fn bases_from(&self, first: Offset) -> impl Iterator<Item = Offset> {
+        let before = self.segment_bases().skip(1).take_while(|next| *next <= first).count();
+        self.segment_bases().skip(before)
+    }
+
+    /// Whether an empty time index may mean a missing file, instead of records without timestamps.
+    pub(super) fn is_unverified(&self, base: Offset) -> bool {
+        self.sealed_segment(base).is_some_and(|it| !it.is_verified)
+    }
+
     /// The largest timestamp of a segment, and an offset in the batch that contains it.
-    fn largest_of(&self, base: Offset) -> Step<Option<(Timestamp, Offset)>> {
+    pub(super) fn largest_of(&self, base: Offset) -> Step<Option<(Timestamp, Offset)>> {
         if let Some(active) = self.active.as_ref().filter(|active| active.base() == base) {
             return Step::Done(active.largest());
         }
@@ -308,6 +309,22 @@ mod tests {
         };
         assert_eq!([(0, 0), (500, 0), (600, 0)].map(at), [Some(3), Some(4), None]);
         assert_eq!([(0, 4), (0, 5), (0, 6), (0, 7)].map(at), [Some(4), Some(5), None, None]);
+    }
+
+    /// Tries all logs of five batches with three timestamps, and each log start offset.
+    #[test]
+    fn the_largest_timestamp_is_that_of_a_record_that_is_still_there() {
+        let choices = [-3, -2, 1, 2, 3];
+        for number in 0..5_usize.pow(5) {
+            let times = [0, 1, 2, 3, 4].map(|at| choices[number / 5_usize.pow(at) % 5]);
+            let mut log = log(&times);
+            for start in 0..5 {
+                log.advance_start(Offset::new(start));
+                let left = (start..5).rev().filter(|at| times[*at as usize] > 0);
+                let expected = left.max_by_key(|at| times[*at as usize]);
+                assert_eq!(find(&log, TimestampTarget::Largest), expected, "{times:?}, {start}");
+            }
+        }
     }
 
     #[test]

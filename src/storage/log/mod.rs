@@ -10,6 +10,7 @@ mod compaction;
 mod directory;
 mod find;
 mod indexer;
+mod largest;
 mod leader_epochs;
 mod offset_index;
 mod patch;

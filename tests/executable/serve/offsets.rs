@@ -35,6 +35,7 @@ const ONE_CORE: [&str; 2] = ["--cores", "1"];
 const TOPIC: &str = "t";
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 /// The timestamp of the first record; each further record is one second later.
 const START: i64 = 1_700_000_000_000;
@@ -124,6 +125,52 @@ fn delete_before(address: SocketAddr, offset: i64) -> i64 {
     topic.partitions.iter().next().unwrap().low_watermark
 }
 
+/// Creates the topic with one batch for each pair of times.
+fn create_with_times(address: SocketAddr, (bytes, tiered): (usize, &str), batches: &[[i64; 2]]) {
+    let settings = [
+        ("retention.ms", "-1"),
+        ("segment.bytes", "1048576"),
+        ("remote.storage.enable", tiered),
+        ("local.retention.bytes", "1"),
+    ];
+    create_new_topic(address, TOPIC, 1, &settings).unwrap();
+    let mut client = Client::open(address).unwrap();
+    for times in batches {
+        let (mut builder, value) = (BatchBuilder::new(BatchOptions::default()), vec![7; bytes]);
+        for timestamp in times.map(|time| Timestamp::new(START + time)) {
+            let record = NewRecord { timestamp, key: None, value: Some(&value), headers: &[] };
+            builder.append(&record).unwrap();
+        }
+        let mut batch = Vec::new();
+        builder.finish(&mut batch).unwrap();
+        client.produce(TOPIC, Some(&batch));
+    }
+    if tiered == "true" {
+        let last = 2 * batches.len() as i64 - 2;
+        eventually(|| list(address, EARLIEST_LOCAL, 0, -1).unwrap().0, |start| *start >= last);
+    }
+}
+
+#[test]
+fn the_largest_timestamp_is_found_after_any_deletion() {
+    let (folder, bucket) = (Folder::on_disk(), Folder::on_disk());
+    let options = super::tiering::options(bucket.path());
+    let options: Vec<_> = options.iter().map(String::as_str).chain(ONE_CORE).collect();
+    let broker = started(&folder, &options);
+    let address = broker.address;
+    // Two large batches fill a segment.
+    for kind in [(10, "false"), (200_000, "false")] {
+        create_with_times(address, kind, &[[99, 10], [90, 20], [80, 70], [60, 30], [40, 35]]);
+        for (start, expected) in (0..).zip([0, 2, 2, 4, 4, 5, 6, 8, 8, 9, -1]) {
+            assert_eq!(delete_before(address, start), start);
+            let (found, _) = list(address, MAX_TIMESTAMP, 0, -1).unwrap();
+            assert_eq!(found, expected, "{kind:?} from {start}");
+        }
+        assert_eq!(delete_topics(address, &[TOPIC]).unwrap(), [0]);
+    }
+    broker.stop_cleanly();
+}
+
 #[test]
 fn a_lookup_by_time_passes_a_batch_whose_matching_records_are_deleted() {
     let (folder, bucket) = (Folder::on_disk(), Folder::on_disk());
@@ -133,27 +180,7 @@ fn a_lookup_by_time_passes_a_batch_whose_matching_records_are_deleted() {
     let address = broker.address;
     // A small batch is searched by the shard, a large one by a worker.
     for (bytes, tiered) in [(10, "false"), (300_000, "false"), (300_000, "true")] {
-        let settings = [
-            ("retention.ms", "-1"),
-            ("segment.bytes", "1048576"),
-            ("remote.storage.enable", tiered),
-            ("local.retention.bytes", "1"),
-        ];
-        create_new_topic(address, TOPIC, 1, &settings).unwrap();
-        let mut client = Client::open(address).unwrap();
-        for times in [[900, 100], [200, 600], [300, 800]] {
-            let (mut builder, value) = (BatchBuilder::new(BatchOptions::default()), vec![7; bytes]);
-            for timestamp in times.map(|time| Timestamp::new(START + time)) {
-                let record = NewRecord { timestamp, key: None, value: Some(&value), headers: &[] };
-                builder.append(&record).unwrap();
-            }
-            let mut batch = Vec::new();
-            builder.finish(&mut batch).unwrap();
-            client.produce(TOPIC, Some(&batch));
-        }
-        if tiered == "true" {
-            eventually(|| list(address, EARLIEST_LOCAL, 0, -1).unwrap().0, |start| *start >= 4);
-        }
+        create_with_times(address, (bytes, tiered), &[[900, 100], [200, 600], [300, 800]]);
         assert_eq!(delete_before(address, 1), 1);
         let offsets = [0, 500, 700, 850].map(|time| list(address, START + time, 0, -1).unwrap().0);
         assert_eq!(offsets, [1, 3, 5, -1], "{bytes} bytes, tiered: {tiered}");
