@@ -175,7 +175,14 @@ fn interrupted(obstacle: Obstacle) -> CliError {
 }
 
 fn report(summary: ImportSummary, begun: Instant) {
-    let ImportSummary { replicas, segment_bytes, was_clean, torn_bytes } = summary;
+    let ImportSummary { replicas, segment_bytes, was_clean, torn_bytes, unsearched_bytes } =
+        summary;
+    if unsearched_bytes > 0 {
+        tracing::warn!(
+            size = %units::bytes(unsearched_bytes),
+            "segments without a .txnindex were not read: as in Kafka, they count as free of aborts"
+        );
+    }
     tracing::info!(
         replicas,
         size = %units::bytes(segment_bytes),

@@ -3,11 +3,13 @@
 
 mod directories;
 mod inventory;
+mod lost_aborts;
 mod replica;
 mod segments;
 
 use self::directories::{KafkaDirectory, check_ensemble, previous_epoch, read_properties};
 use self::inventory::Inventory;
+use self::replica::{ImportedReplica, KafkaReplica};
 use crate::consensus::{COMMITTED_FILE, METADATA_DIRECTORY, SurvivingLog};
 use crate::disk::{Change, apply_all};
 use crate::handover::handover_file;
@@ -41,6 +43,8 @@ pub struct ImportSummary {
     pub was_clean: bool,
     /// The bytes that a crash of Kafka has left after the last valid batches.
     pub torn_bytes: u64,
+    /// The size of the segments that may have lost their transaction index, and were not read.
+    pub unsearched_bytes: u64,
 }
 
 /// An import that no file stands in the way of.
@@ -67,7 +71,7 @@ impl ImportPlan {
         node: &NodeDirectories,
         options: ImportOptions,
     ) -> Result<Self, Vec<Obstacle>> {
-        let ImportOptions { now, seed, compacts_by_default, reads_all } = options;
+        let ImportOptions { seed, compacts_by_default, .. } = options;
         let (disk, mut prng, mut handover) = (Disk(files), Prng::new(seed), Vec::new());
         let mut directories = Vec::new();
         for path in node.log_directories() {
@@ -86,8 +90,10 @@ impl ImportPlan {
         let replicas = inventory.replicas(files)?;
         let mut obstacles = features_beyond_millstream(&cluster.features);
         obstacles.extend(inventory.obstacles(&replicas));
-        let imported = files.map(&replicas, |disk, it| replica::examine(disk, it, reads_all, now));
-        let imported = all_or_obstacles(imported, obstacles)?;
+        let imported =
+            files.map(&replicas, |disk, it| replica::examine(disk, it, Vec::new(), options));
+        let mut imported = all_or_obstacles(imported, obstacles)?;
+        let unsearched_bytes = restore_aborts(files, &replicas, &mut imported, options)?;
 
         let state = |it: &KafkaDirectory| DirectoryState {
             id: it.id(),
@@ -110,6 +116,7 @@ impl ImportPlan {
             segment_bytes: imported.iter().map(|replica| replica.segment_bytes).sum(),
             was_clean: directories.iter().all(|it| it.stopped_epoch.is_some()),
             torn_bytes: imported.iter().map(|replica| replica.torn_bytes).sum(),
+            unsearched_bytes,
         };
         let repairs = imported.into_iter().map(|replica| replica.changes).collect();
         Ok(Self { summary, cluster: cluster.clone(), directories: node.clone(), repairs, handover })
@@ -143,6 +150,31 @@ impl ImportPlan {
         finish_handover(Disk(files), &self.directories)?;
         Ok(self.summary)
     }
+}
+
+/// Plans the replicas again that have lost a transaction index. Returns the bytes left unsearched.
+fn restore_aborts(
+    files: &impl BlockingFiles,
+    replicas: &[KafkaReplica],
+    imported: &mut [ImportedReplica],
+    options: ImportOptions,
+) -> Result<u64, Vec<Obstacle>> {
+    let mut segments = Vec::new();
+    for (index, replica) in imported.iter_mut().enumerate() {
+        segments.extend(replica.unindexed.drain(..).map(|segment| (index, segment)));
+    }
+    let unsearched =
+        lost_aborts::limit(&mut segments, |(_, it)| it.bytes, lost_aborts::SEARCH_BYTES_MAX);
+    let lost = files.map(&segments, |disk, (index, segment)| {
+        Ok(lost_aborts::has_abort_marker(disk, segment)?.then_some((*index, segment.base)))
+    });
+    let mut lost: Vec<_> = all_or_obstacles(lost, Vec::new())?.into_iter().flatten().collect();
+    lost.sort_unstable();
+    for of_replica in lost.chunk_by(|one, other| one.0 == other.0) {
+        let (index, bases) = (of_replica[0].0, of_replica.iter().map(|it| it.1).collect());
+        imported[index] = replica::examine(Disk(files), &replicas[index], bases, options)?;
+    }
+    Ok(unsearched)
 }
 
 fn read_metadata_log(

@@ -20,7 +20,7 @@ use crate::store::{PartitionRecord, partition_metadata};
 use crate::types::{
     LeaderEpoch, Now, Offset, PartitionSequence, Position, Timestamp, TopicPartition, Uuid,
 };
-use crate::{Disk, Obstacle, ObstacleKind};
+use crate::{Disk, ImportOptions, Obstacle, ObstacleKind};
 
 /// The rebuilt indexes of all replicas are in memory until the import is known to be possible. This
 /// limit keeps those of one segment below 200 KiB.
@@ -65,6 +65,8 @@ pub(super) struct ImportedReplica {
     pub(super) segment_bytes: u64,
     /// The bytes after the last valid batch that Kafka had not synced.
     pub(super) torn_bytes: u64,
+    /// The unread segments without a transaction index, if the replica has had transactions.
+    pub(super) unindexed: Vec<Segment>,
 }
 
 /// The state at the end of a log.
@@ -109,17 +111,20 @@ struct Examination<'a> {
     files: PartitionFiles,
     now: Now,
     torn_bytes: u64,
+    unindexed: Vec<Segment>,
 }
 
 /// Examines a replica, and changes nothing. With `reads_all`, every batch is checked.
 pub(super) fn examine(
     disk: Disk<'_>,
     replica: &KafkaReplica,
-    reads_all: bool,
-    now: Now,
+    with_lost_aborts: Vec<Offset>,
+    ImportOptions { reads_all, now, .. }: ImportOptions,
 ) -> Result<ImportedReplica, Obstacle> {
-    let files = PartitionFiles::read(disk, &replica.directory)?;
-    let mut examination = Examination { disk, replica, files, now, torn_bytes: 0 };
+    let mut files = PartitionFiles::read(disk, &replica.directory)?;
+    files.with_lost_aborts = with_lost_aborts;
+    let mut examination =
+        Examination { disk, replica, files, now, torn_bytes: 0, unindexed: Vec::new() };
     let mut end = examination.find_end(reads_all)?;
     let first = examination.files.segments.first().map_or(Offset::ZERO, |segment| segment.base);
     let start_offset = replica.start_offset.max(first);
@@ -131,7 +136,7 @@ pub(super) fn examine(
     if end.place.position == Position::ZERO && start_offset < end.offset {
         examination.close_last_gap(&end)?;
     }
-    let Examination { files, torn_bytes, .. } = examination;
+    let Examination { files, torn_bytes, unindexed, .. } = examination;
     let mut changes = files.changes;
     if !replica.has_id {
         let path = replica.directory.join(METADATA_FILE);
@@ -166,7 +171,7 @@ pub(super) fn examine(
             .unwrap_or(Offset::ZERO),
     };
     let segment_bytes = files.segments.iter().map(|segment| segment.bytes).sum();
-    Ok(ImportedReplica { record, changes, segment_bytes, torn_bytes })
+    Ok(ImportedReplica { record, changes, segment_bytes, torn_bytes, unindexed })
 }
 
 impl Examination<'_> {
@@ -178,13 +183,22 @@ impl Examination<'_> {
         let live = self.files.floor(self.replica.start_offset);
         let synced = self.files.segments.iter().take(unsynced.unwrap_or(last + 1)).skip(live);
         let (mut producers, mut verdict) = (Producers::default(), Ok(()));
-        for segment in synced {
-            // The newest obstacle counts, so that one cure covers all segments of old messages.
-            if let Err(obstacle) = self.check_synced(segment, reads_all.then_some(&mut producers)) {
-                (producers, verdict) = (Producers::default(), Err(obstacle));
+        let mut has_transactions = false;
+        for segment in synced.clone() {
+            match self.check_synced(segment, reads_all.then_some(&mut producers)) {
+                Ok(is_transactional) => has_transactions |= is_transactional,
+                // The newest obstacle counts, so that one cure covers all segments of old messages.
+                Err(obstacle) => (producers, verdict) = (Producers::default(), Err(obstacle)),
             }
         }
         verdict?;
+        if !reads_all && (has_transactions || self.files_suggest_transactions()?) {
+            for segment in synced.filter(|it| !self.files.lacks_index(it)) {
+                if self.aborted_in(segment)?.is_none_or(|entries| entries.is_empty()) {
+                    self.unindexed.push(segment.clone());
+                }
+            }
+        }
         self.rebuild_indexes(live..unsynced.unwrap_or(last))?;
         let epochs = self.disk.read_file(&self.files.directory.join(LEADER_EPOCHS_FILE))?;
         let epochs = epochs.and_then(|bytes| LeaderEpochs::parse(&bytes));
@@ -197,6 +211,24 @@ impl Examination<'_> {
         self.recover_from(unsynced.unwrap_or(last), epochs)
     }
 
+    /// Whether a transaction index or a producer snapshot shows a transaction, or the snapshots
+    /// are missing or damaged.
+    fn files_suggest_transactions(&self) -> Result<bool, Obstacle> {
+        let files = &self.files;
+        let has_index = |it| files.index_of(it, FileKind::TransactionIndex).is_some();
+        if files.snapshots.is_empty() || files.segments.iter().any(has_index) {
+            return Ok(true);
+        }
+        for offset in files.snapshots.iter().rev() {
+            let Some(producers) = self.snapshot(*offset)? else { return Ok(true) };
+            let has_marker = producers.sorted().iter().any(|(_, it)| it.coordinator_epoch >= 0);
+            if has_marker || producers.open_transaction_count() > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn old_format(&self, segment: &Segment, format: u8) -> Obstacle {
         let (KafkaReplica { topic, id, .. }, place) =
             (self.replica, format!("in {}", segment.path()));
@@ -207,15 +239,17 @@ impl Examination<'_> {
     /// Checks a segment that needs no recovery. Damage refuses only a full check: after the import,
     /// the scrubber finds it and repairs it from another replica. A full check passes the
     /// `producers` of the earlier segments, and compares the abort markers with the index.
+    /// Returns whether the first batch is transactional.
     fn check_synced(
         &self,
         segment: &Segment,
         producers: Option<&mut Producers>,
-    ) -> Result<(), Obstacle> {
-        if let Err(WalkEnd::OldFormat(format)) = segment.first_header(self.disk)? {
-            return Err(self.old_format(segment, format));
-        }
-        let Some(producers) = producers else { return Ok(()) };
+    ) -> Result<bool, Obstacle> {
+        let is_transactional = match segment.first_header(self.disk)? {
+            Err(WalkEnd::OldFormat(format)) => return Err(self.old_format(segment, format)),
+            first => first.is_ok_and(|it| it.attributes.is_transactional()),
+        };
+        let Some(producers) = producers else { return Ok(is_transactional) };
         let indexed = self.aborted_in(segment)?;
         let (mut is_complete, indexed) = (indexed.is_some(), indexed.unwrap_or_default());
         let walked = segment.walk(self.disk, 0, |batch| {
@@ -233,7 +267,7 @@ impl Examination<'_> {
         self.check_whole(segment, walked)?;
         let offsets = self.files.index_of(segment, FileKind::OffsetIndex);
         match offsets.filter(|_| !is_complete && !self.files.lacks_index(segment)) {
-            None => Ok(()),
+            None => Ok(is_transactional),
             Some(offsets) => Err(Obstacle::new(
                 ObstacleKind::Damage,
                 format!(

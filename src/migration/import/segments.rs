@@ -49,6 +49,8 @@ pub(super) struct PartitionFiles {
     pub(super) snapshots: Vec<Offset>,
     /// The offset from which `.swap` files are incomplete.
     unfinished: Option<Offset>,
+    /// The segments that have abort markers, but no usable transaction index.
+    pub(super) with_lost_aborts: Vec<Offset>,
     /// The changes that finish the compaction.
     pub(super) changes: Vec<Change>,
 }
@@ -116,6 +118,7 @@ impl PartitionFiles {
             segments: segments.into_values().collect(),
             snapshots: snapshots.map(|it| it.0).collect(),
             unfinished,
+            with_lost_aborts: Vec::new(),
             changes: steps.concat(),
         })
     }
@@ -134,11 +137,12 @@ impl PartitionFiles {
         Some(self.directory.join(&found))
     }
 
-    /// Whether an index is missing that each segment has. A missing transaction index then proves
-    /// nothing about aborted transactions.
+    /// Whether an index is missing that the segment must have. A missing transaction index then
+    /// proves nothing about aborted transactions.
     pub(super) fn lacks_index(&self, segment: &Segment) -> bool {
         let kinds = [FileKind::OffsetIndex, FileKind::TimeIndex];
-        segment.bytes > 0 && kinds.into_iter().any(|kind| self.index_of(segment, kind).is_none())
+        let lacks_one = kinds.into_iter().any(|kind| self.index_of(segment, kind).is_none());
+        (segment.bytes > 0 && lacks_one) || self.with_lost_aborts.contains(&segment.base)
     }
 
     /// The index of the last segment that begins at or before `offset`, or else 0.

@@ -213,6 +213,21 @@ fn the_check_finds_an_abort_that_the_index_lacks() {
 }
 
 #[test]
+fn a_start_rebuilds_a_transaction_index_that_is_lost_alone() {
+    for (lost, left) in [(0..1, None), (1..2, None), (0..2, None), (0..2, Some(0)), (0..1, Some(9))]
+    {
+        let sample = Sample::unpack(NEWEST, "clean");
+        for path in &sample.files("exact-0", "txnindex")[lost] {
+            match left {
+                Some(bytes) => change(path, |index| index.truncate(bytes)),
+                None => fs::remove_file(path).unwrap(),
+            }
+        }
+        sample.assert_serves_all(&sample.serve());
+    }
+}
+
+#[test]
 fn a_broker_that_once_ran_with_zookeeper_moves_both_ways() {
     let sample = Sample::unpack(NEWEST, "clean");
     for name in ["a", "b", "meta"].map(|it| format!("{it}/meta.properties")) {

@@ -104,7 +104,7 @@ fn plan_import(
     }
     let compacts = settings.resolved.as_ref().is_none_or(|it| it.topic_defaults.cleanup.compact);
     let plan = ImportPlan::read(&Files::ReadOnly, directories, import_options(compacts, true))?;
-    let ImportSummary { replicas, segment_bytes, was_clean, torn_bytes } = plan.summary;
+    let ImportSummary { replicas, segment_bytes, was_clean, torn_bytes, .. } = plan.summary;
     let stop = match was_clean {
         true => "after a clean stop".to_owned(),
         false => format!("after a crash, with {} of torn writes", units::bytes(torn_bytes)),
