@@ -85,6 +85,16 @@ impl QuorumRecovery {
             let (end, committed) = (last.end, self.committed);
             return Some(format!("it is intact up to offset {end}, but {committed} was committed"));
         }
+        // Kafka writes a producer snapshot at the end of its log when it stops.
+        let closed = self.names.iter().filter_map(|it| it.strip_suffix(".snapshot")?.parse().ok());
+        if let Some(closed) = closed.max().filter(|closed: &i64| last.end < *closed)
+            && self.scan == SegmentScan::Ended
+        {
+            let end = last.end;
+            return Some(format!(
+                "it is intact up to offset {end}, but Kafka closed it at {closed}"
+            ));
+        }
         self.damaged_segment.clone()
     }
 

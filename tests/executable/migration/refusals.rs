@@ -119,6 +119,18 @@ fn damage_in_synced_bytes_is_not_cut_off() {
 }
 
 #[test]
+fn damage_in_a_metadata_log_that_kafka_has_closed_is_not_cut_off() {
+    for release in super::RELEASES {
+        let sample = Sample::unpack(release, "clean");
+        change(&sample.path("meta/__cluster_metadata-0/00000000000000000000.log"), |log| {
+            let middle = log.len() / 2;
+            log[middle] ^= 0xff;
+        });
+        assert_refused(&sample, "but Kafka closed it at");
+    }
+}
+
+#[test]
 fn a_running_kafka_keeps_its_directories() {
     let sample = Sample::unpack(NEWEST, "killed");
     for name in ["a", "b", "meta"] {
