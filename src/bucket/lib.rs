@@ -16,6 +16,7 @@ mod proxy;
 mod read_ahead;
 mod service;
 mod transport;
+mod trial;
 
 use millstream_base::{config, io, record};
 use millstream_storage::{log, tier};
@@ -23,6 +24,7 @@ use millstream_storage::{log, tier};
 pub use self::cache::CacheFiles;
 pub use self::failures::BucketFailure;
 pub use self::service::{Bucket, open_store};
+pub use self::trial::try_store;
 
 #[cfg(test)]
 mod tests;

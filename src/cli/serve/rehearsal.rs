@@ -10,13 +10,19 @@ use super::start::Start;
 use super::{ServeArgs, data, listeners, machine, shards};
 use crate::cli::migrate::{fixed_values, ownership};
 use crate::cli::units;
-use crate::config::BrokerSettings;
+use crate::config::{BrokerSettings, Properties};
+use crate::membership::EnforcementGap;
 use crate::metadata::Image;
 use crate::migration::{NodeDirectories, NodeLayers, Objections, Obstacle, ObstacleKind};
 use crate::runtime::{Refusal, Ring, Security};
+use crate::store::{META_PROPERTIES, WAL_DIRECTORY};
+use crate::tier::ClusterKeys;
+use crate::types::ClusterId;
 
 /// The threads that a node needs besides two for each core.
 const SHARED_THREADS: usize = 16;
+/// The threads of the pools and the client in `millstream_bucket`.
+const BUCKET_THREADS: usize = 88;
 /// The descriptors that a node needs before any client connects.
 const SHARED_DESCRIPTORS: usize = 32;
 const DESCRIPTORS_PER_CORE: usize = 8;
@@ -65,13 +71,15 @@ pub(super) fn rehearse(
     }
     let altered = || settings.altered_fitting(&layers.for_all, &layers.for_this);
     let secured = load_security(settings.clone()).and_then(|()| load_security(altered()));
-    let bucket = settings.tiering.as_ref().map(|it| millstream_bucket::open_store(&it.location));
-    let problems = secured.err().into_iter().chain(bucket.and_then(Result::err));
-    found.obstacles.extend(problems.map(of_setting));
-    if let Err(error) = try_kernel(start.cores.into()) {
+    found.obstacles.extend(secured.err().map(of_setting));
+    found.obstacles.extend(cluster.and_then(|it| unknown_acls(settings, it)));
+    found.obstacles.extend(try_bucket(start).err());
+    let threads = SHARED_THREADS + settings.tiering.as_ref().map_or(0, |_| BUCKET_THREADS);
+    if let Err(error) = try_kernel(start.cores.into(), threads) {
         let Refusal { cause, remedy } = Refusal::of(&error);
         found.obstacles.push(Obstacle::new(ObstacleKind::Machine, cause, remedy));
     }
+    found.obstacles.extend(low_file_size_limit(settings));
     if let Some(directories) = directories {
         found.obstacles.extend(ownership::unwritable(directories));
         found.obstacles.extend(lack_of_space(start));
@@ -81,6 +89,38 @@ pub(super) fn rehearse(
 
 fn of_setting(problem: String) -> Obstacle {
     Obstacle::new(ObstacleKind::Setting, problem, "correct that setting, or the file that it names")
+}
+
+fn unknown_acls(settings: &BrokerSettings, cluster: &Image) -> Option<Obstacle> {
+    let gap = EnforcementGap::of(cluster, settings.security.authorizer.as_ref())?;
+    let is_broker = settings.cluster.as_ref().is_none_or(|it| it.is_broker);
+    (gap == EnforcementGap::UnknownRestrictions && is_broker).then(|| {
+        let problem = "the cluster has ACLs with codes that this release does not know";
+        Obstacle::new(ObstacleKind::Release, problem, "use a later release of Millstream")
+    })
+}
+
+fn try_bucket(start: &Start) -> Result<(), Obstacle> {
+    let (settings, root) = (&*start.settings, Path::new(&start.root));
+    let Some(tiering) = &settings.tiering else { return Ok(()) };
+    millstream_bucket::open_store(&tiering.location).map_err(of_setting)?;
+    // A node that Millstream has run needs no probe, and may have no right to write to its bucket.
+    if root.join(WAL_DIRECTORY).exists() {
+        return Ok(());
+    }
+    // Kafka before 3.7 writes no directory.id. The import reports a file that cannot be used.
+    let bytes = std::fs::read(root.join(META_PROPERTIES)).unwrap_or_default();
+    let file = Properties::parse_bytes(META_PROPERTIES, &bytes);
+    let id = file.iter().flat_map(Properties::counting).find(|it| it.name == "cluster.id");
+    let Some(id) = id.and_then(|it| ClusterId::parse(it.value.trim())) else { return Ok(()) };
+    let (folder, node) = (ClusterKeys(id.digest()).folder(), settings.node_id.get());
+    millstream_bucket::try_store(&tiering.location, folder, node).map_err(|problem| {
+        Obstacle::new(
+            ObstacleKind::Setting,
+            format!("remote.log.storage.url cannot be used: {problem}"),
+            "correct the store or its settings, or set remote.log.storage.system.enable=false",
+        )
+    })
 }
 
 fn load_security(mut settings: BrokerSettings) -> Result<(), String> {
@@ -95,7 +135,7 @@ fn load_security(mut settings: BrokerSettings) -> Result<(), String> {
 }
 
 /// Holds the rings, descriptors and threads of a node at the same time.
-fn try_kernel(cores: usize) -> io::Result<()> {
+fn try_kernel(cores: usize, shared_threads: usize) -> io::Result<()> {
     let _rings = (0..cores).map(|_| Ring::<()>::one_of(cores)).collect::<io::Result<Vec<_>>>()?;
     let descriptors = 0..SHARED_DESCRIPTORS + DESCRIPTORS_PER_CORE * cores;
     let descriptors = descriptors.map(|_| rustix::io::fcntl_dupfd_cloexec(io::stderr(), 0));
@@ -103,9 +143,22 @@ fn try_kernel(cores: usize) -> io::Result<()> {
     let gate = RwLock::new(());
     thread::scope(|scope| {
         let _closed = gate.write();
-        (0..SHARED_THREADS + 2 * cores).try_for_each(|_| {
+        (0..shared_threads + 2 * cores).try_for_each(|_| {
             thread::Builder::new().spawn_scoped(scope, || drop(gate.read())).map(drop)
         })
+    })
+}
+
+/// The kernel kills a process that writes beyond this limit.
+fn low_file_size_limit(settings: &BrokerSettings) -> Option<Obstacle> {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Fsize).current?;
+    (limit < settings.storage.wal_file_bytes_max).then(|| {
+        let problem = format!("files are limited to {}, below wal.file.bytes", units::bytes(limit));
+        Obstacle::new(
+            ObstacleKind::Machine,
+            problem,
+            "raise ulimit -f, or LimitFSIZE under systemd",
+        )
     })
 }
 

@@ -3,13 +3,16 @@
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::atomic::Ordering::SeqCst;
 
 use millstream::metadata::resource_type::{BROKER, GROUP, TOPIC};
 use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::command::{finish, millstream};
+use millstream_testing::folder::content;
 
 use super::refusals::{append_metadata, assert_refused};
 use super::{NEWEST, SETTINGS, Sample, commands, run};
+use crate::serve::unfit_store::CarelessStore;
 
 /// Appends a `ConfigRecord` to the metadata log.
 fn store(sample: &Sample, (kind, resource): (i8, &str), setting: &str) {
@@ -47,16 +50,43 @@ fn a_start_that_would_fail_takes_nothing_over() {
     }
     sample.folder.write(SETTINGS, &format!("{file}audit.log.file=audit.log\n"));
     assert!(sample.migrate("check").0 == 0 && !sample.folder.has("audit.log"));
-    let mut command = serve_command(Some("ulimit -n 40"), &["--config", SETTINGS]);
-    let started = Broker::launch(command.current_dir(sample.folder.path()), None).unwrap();
-    let errors = started.greeted().err().unwrap().errors;
-    assert!(errors.contains("`ulimit -n` is 40") && !sample.folder.has("a/wal"), "{errors}");
+    for (limit, words) in [("ulimit -n 40", "`ulimit -n` is 40"), ("ulimit -f 2000", "ulimit -f")] {
+        let mut command = serve_command(Some(limit), &["--config", SETTINGS]);
+        let started = Broker::launch(command.current_dir(sample.folder.path()), None).unwrap();
+        let errors = started.greeted().err().unwrap().errors;
+        assert!(errors.contains(words) && !sample.folder.has("a/wal"), "{errors}");
+    }
 
     store(&sample, (BROKER, "7"), "principal.builder.class=a.B");
     assert_refused(&sample, "principal.builder.class=a.B is stored for node 7");
     fs::write(log.join("quorum-state"), "{").unwrap();
     assert_refused(&sample, "quorum-state is corrupt");
     assert_eq!(log.metadata().unwrap().permissions().mode() & 0o777, 0o755);
+}
+
+#[test]
+fn a_store_that_is_unfit_or_cannot_be_judged_stops_the_takeover() {
+    let (sample, (store, endpoint)) = (Sample::unpack(NEWEST, "clean"), CarelessStore::start());
+    sample.set(&endpoint);
+    for setting in
+        ["system.enable=true", "url=s3://b", "proxy=none", "access.key.id=a", "secret.access.key=b"]
+    {
+        sample.set(&format!("remote.log.storage.{setting}"));
+    }
+    assert_refused(&sample, "does not enforce conditional writes");
+    store.is_throttling.store(true, SeqCst);
+    assert_refused(&sample, "SlowDown");
+    sample.set(sample.refusal().rsplit_once("or set ").unwrap().1);
+    sample.assert_serves_all(&sample.serve());
+}
+
+#[test]
+fn an_acl_that_would_halt_the_broker_stops_the_takeover() {
+    let sample = Sample::unpack(NEWEST, "clean");
+    // An `AccessControlEntryRecord` that denies operation 99 on a topic.
+    let fields = b"\x02\x06plain\x03\x07User:a\x02*\x63\x02\x00";
+    append_metadata(&sample, &[&[1, 18, 0][..], &[7; 16], fields].concat());
+    assert_refused(&sample, "ACLs with codes that this release does not know");
 }
 
 #[test]
@@ -116,4 +146,27 @@ fn a_setting_that_kafka_rejects_stops_both_checks_and_the_export() {
     typed(&broker, cure);
     broker.stop().unwrap();
     assert_eq!(sample.migrate("export").0, 0);
+}
+
+/// Kafka 4 cannot make these states, so the test edits its files.
+#[test]
+fn cures_of_edited_files_keep_all_records() {
+    let sample = Sample::unpack(NEWEST, "clean");
+    fs::rename(sample.path("meta"), sample.path("a/metadata")).unwrap();
+    sample.set("metadata.log.dir=a/metadata");
+    assert_refused(&sample, "rename it, and change the setting");
+    fs::rename(sample.path("a/metadata"), sample.path("meta")).unwrap();
+    sample.set("metadata.log.dir=meta");
+
+    store(&sample, (TOPIC, "plain"), "retention.ms=-5");
+    assert_refused(&sample, "replace it by a valid setting");
+    store(&sample, (TOPIC, "plain"), "retention.ms=-1");
+    sample.serve().stop().unwrap();
+
+    // The state of an export that was interrupted before its commit.
+    let (_, copy) = content(&sample.path("a/metadata")).pop().unwrap();
+    fs::write(sample.path("a/wal/handover"), &copy[1..]).unwrap();
+    assert!(sample.refusal().contains("restore it from a copy"));
+    fs::write(sample.path("a/wal/handover"), copy).unwrap();
+    sample.assert_serves_all(&sample.serve());
 }

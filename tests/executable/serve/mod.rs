@@ -27,7 +27,7 @@ mod starting;
 mod streams_groups;
 mod tiering;
 mod transactions;
-mod unfit_store;
+pub(crate) mod unfit_store;
 mod versions;
 mod watched;
 

@@ -19,13 +19,21 @@ use super::tiering::{MEBIBYTE, Tiered};
 
 /// A server that stores nothing, and accepts every write.
 #[derive(Default)]
-struct CarelessStore {
+pub(crate) struct CarelessStore {
     writes: AtomicUsize,
     segments: AtomicUsize,
-    is_throttling: AtomicBool,
+    pub(crate) is_throttling: AtomicBool,
 }
 
 impl CarelessStore {
+    /// Also returns the setting with the server's address.
+    pub(crate) fn start() -> (Arc<Self>, String) {
+        let (listener, store) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<Self>::default());
+        let (address, server) = (listener.local_addr().unwrap(), Arc::clone(&store));
+        thread::spawn(move || listener.incoming().for_each(|it| _ = server.answer(&it.unwrap())));
+        (store, format!("remote.log.storage.endpoint=http://{address}"))
+    }
+
     fn answer(&self, mut stream: &TcpStream) -> io::Result<()> {
         let mut reader = BufReader::new(stream);
         let lines = reader.by_ref().lines().map_while(Result::ok);
@@ -49,11 +57,8 @@ impl CarelessStore {
 
 #[test]
 fn a_start_writes_nothing_and_an_unfit_store_gets_no_segment() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = format!("remote.log.storage.endpoint=http://{}", listener.local_addr().unwrap());
-    let store = Arc::new(CarelessStore { is_throttling: true.into(), ..Default::default() });
-    let server = Arc::clone(&store);
-    thread::spawn(move || listener.incoming().for_each(|it| _ = server.answer(&it.unwrap())));
+    let (store, endpoint) = CarelessStore::start();
+    store.is_throttling.store(true, SeqCst);
     let options = |interval| {
         let settings = [
             "remote.log.storage.system.enable=true",
