@@ -76,9 +76,10 @@ impl Obstacle {
                 "topic {topic} uses tiered storage, and Kafka and Millstream cannot read each other's"
             ),
             format!(
-                "copy its records to a topic without tiered storage, unless you can do without the \
-                 remote ones; then delete those for good with `millstream configs set --topic \
-                 {topic} remote.storage.enable=false remote.log.delete.on.disable=true`"
+                "copy its records to a topic with the same retention and without tiered storage, \
+                 unless you can do without the remote ones; then, while the cluster runs, delete \
+                 those for good with `millstream configs set --topic {topic} \
+                 remote.storage.enable=false remote.log.delete.on.disable=true`"
             ),
         )
     }
@@ -118,9 +119,16 @@ impl Obstacle {
 /// So retention is off for as long as a compacted topic has that policy.
 fn old_messages_cure(topic: &str, partition: i32, end: Option<Offset>) -> String {
     if topic == OFFSETS_TOPIC {
-        return "while Kafka runs, let each group commit its offsets again, delete the groups that \
-                are no longer used, and wait until Kafka has compacted this partition"
-            .to_owned();
+        // Without step 1, the new commits may stay in the active segment for a week. A rebalance
+        // replaces the record with a group's members.
+        return format!(
+            "while Kafka runs: (1) note the topic's settings, and run `millstream configs set \
+             --topic {topic} segment.ms=10000 min.cleanable.dirty.ratio=0`; (2) delete the groups \
+             that are no longer used, restart a member of each other group, and let those groups \
+             commit all their offsets until Kafka has compacted this partition; (3) run \
+             `millstream configs delete --topic {topic} segment.ms min.cleanable.dirty.ratio`, and \
+             set these two again if the topic had them"
+        );
     }
     let unknown = " (where the segments with old messages end; the check of a stopped node names \
                    it, unless it is the partition's present end)";

@@ -2,6 +2,7 @@
 //! There are no exception lists: code that breaks a rule is changed, or the rule is.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod cures;
 mod figures;
 mod layers;
 mod manual;
@@ -55,6 +56,24 @@ fn a_module_with_a_folder_is_its_mod_rs() {
 #[test]
 fn nothing_is_left_over() {
     check(text::left_overs);
+}
+
+#[test]
+fn a_test_follows_each_cure() {
+    let path = "tests/tidy/cures.txt";
+    let faults = cures::faults(cures::printed(&source::all()), &source::read(path));
+    assert!(faults.is_empty(), "{path}:\n{}", faults.join("\n"));
+}
+
+#[test]
+fn the_rule_for_cures_finds_a_new_cure_a_changed_one_and_a_missing_test() {
+    let code = r#"fn f() { Obstacle::directory("it is bad", format!("delete {it}")) }"#;
+    let sources = [Source::from_text("src/migration/example.rs", code)];
+    let count = |table: &str| cures::faults(cures::printed(&sources), table).len();
+    assert_eq!(count("tidy/main.rs files_are_short\n  delete {it}"), 0);
+    assert_eq!(count(""), 1);
+    assert_eq!(count("tidy/main.rs files_are_short\n  delete it"), 2);
+    assert_eq!(count("tidy/main.rs check\n  delete {it}"), 1);
 }
 
 #[test]

@@ -70,8 +70,9 @@ fn unsupported(name: &str, value: &str) -> Option<&'static str> {
     match broker_setting(name).map(|definition| definition.effect) {
         Some(Effect::Refused { harmless, way_out }) if !harmless.contains(&value) => Some(way_out),
         _ if name == "remote.log.storage.manager.class.name" => Some(
-            "Kafka's plugins cannot be loaded: once no topic is tiered, remove this setting; after \
-             the move, set remote.log.storage.url (docs/tiered-storage.md)",
+            "Kafka's plugins cannot be loaded: once no topic is tiered, remove this setting and \
+             remote.log.storage.system.enable; after the move, turn Millstream's tiered storage on \
+             (docs/tiered-storage.md)",
         ),
         _ => is_plugin
             .then_some("Java classes cannot be loaded: use a mechanism of docs/authentication.md"),
