@@ -178,6 +178,7 @@ impl<'a> From<&'a MemberLists<'_>> for Member<'a> {
         Self {
             member_id: &member.member_id,
             member_epoch: member.epoch,
+            instance_id: member.instance_id.as_deref(),
             rack_id: member.rack_id.as_deref(),
             client_id: &member.client_id,
             client_host: &member.client_host,

@@ -22,6 +22,7 @@ impl StreamsGroup {
             DescribedStreamsMember {
                 member_id: id.as_ref().to_owned(),
                 epoch: ownership.epoch,
+                instance_id: member.instance_id.clone(),
                 rack_id: member.rack_id.clone(),
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),

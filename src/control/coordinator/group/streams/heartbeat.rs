@@ -26,20 +26,15 @@ impl StreamsHeartbeatRequest {
         let roles = [&self.active, &self.standby, &self.warmup];
         let said = roles.iter().filter(|tasks| tasks.is_some()).count();
         let may_join = |place: usize| roles[place].as_ref().is_some_and(Vec::is_empty);
-        let has_warmups = self.warmup.as_ref().is_some_and(|tasks| !tasks.is_empty());
         let out_of_range = format!("MemberEpoch {} is not possible: -2 is the least.", self.epoch);
         let faults = [
-            (
-                self.instance_id.is_some(),
-                "There are no static members of streams groups yet: leave InstanceId out.",
-            ),
-            (has_warmups, "WarmupTasks are not supported yet."),
             (
                 subtopologies.any(|it| !it.source_expressions.is_empty()),
                 "Source topics cannot be chosen by patterns yet: name them.",
             ),
             (is_blank(&self.member_id), "MemberId can't be empty."),
             (is_blank(&self.group), "GroupId can't be empty."),
+            (self.instance_id.as_deref().is_some_and(is_blank), "InstanceId can't be empty."),
             (self.rack_id.as_deref().is_some_and(is_blank), "RackId can't be empty."),
             (
                 joins && self.rebalance_timeout.is_none(),
@@ -49,7 +44,7 @@ impl StreamsHeartbeatRequest {
             (joins && !may_join(1), "StandbyTasks must be empty when (re-)joining."),
             (joins && !may_join(2), "WarmupTasks must be empty when (re-)joining."),
             (joins && topology.is_none(), "Topology must be non-null when (re-)joining."),
-            (self.epoch == -2, "InstanceId can't be null."),
+            (self.epoch == -2 && self.instance_id.is_none(), "InstanceId can't be null."),
             (self.epoch < -2, &out_of_range),
             (!matches!(said, 0 | 3), "If one task-type is non-null, all must be non-null."),
             (!joins && topology.is_some(), "Topology can only be provided when (re-)joining."),
@@ -83,12 +78,19 @@ impl StreamsGroup {
         request: &StreamsHeartbeatRequest,
     ) -> Result<StreamsHeartbeat, Refused> {
         let id: Arc<str> = request.member_id.as_str().into();
-        self.admit(turn, &id, request)?;
+        let replaced = self.check_instance(request)?;
+        self.admit(turn, replaced.as_ref().unwrap_or(&id), request)?;
+        if let Some(old) = &replaced {
+            self.replace(draft, old, &id);
+        }
         let (was_empty, before) = (self.roster.is_empty(), self.roster.ownership(&id));
         let is_changed = self.take_profile(draft, &id, request);
         let mut statuses = self.take_topology(draft, &id, request);
         let configuration = self.configure(turn)?;
         check_tasks(&configuration, request)?;
+        if let Some(old) = &replaced {
+            turn.forget_member(&self.id, old);
+        }
         self.follow(turn, draft, &configuration, is_changed);
         let settings = turn.settings.of(&self.id).streams;
         if was_empty
@@ -165,7 +167,7 @@ impl StreamsGroup {
     }
 
     /// Updates the member's metadata from a heartbeat; omitted fields keep their previous values.
-    /// Returns true if anything changed.
+    /// Returns true if the change needs a new assignment.
     fn take_profile(
         &mut self,
         draft: &mut Draft,
@@ -176,20 +178,22 @@ impl StreamsGroup {
         let before = known.map(|before| (**before).clone()).unwrap_or_default();
         let topology = request.topology.as_ref();
         let after = Profile {
+            instance_id: request.instance_id.clone().or(before.instance_id),
             rack_id: request.rack_id.clone().or(before.rack_id),
             client_id: request.client_id.clone(),
             client_host: request.client_host.clone(),
             rebalance_timeout: request.rebalance_timeout.unwrap_or(before.rebalance_timeout),
             topology_epoch: topology.map_or(before.topology_epoch, |topology| topology.epoch),
             process_id: request.process_id.clone().unwrap_or(before.process_id),
-            endpoint: request.endpoint.clone().or(before.endpoint),
+            endpoint: request.endpoint.clone().or(before.endpoint.filter(|_| request.epoch != 0)),
             client_tags: request.client_tags.clone().unwrap_or(before.client_tags),
         };
         if known.is_some_and(|known| **known == after) {
             return false;
         }
+        let rebalances = known.is_none_or(|known| after.rebalances_after(known));
         self.change(draft, Change::Profile(Arc::clone(id), Some(Arc::new(after))));
-        true
+        rebalances
     }
 
     /// Adopts the request's topology if the group has none. Returns a `StaleTopology` status if the

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Change, GroupEpoch, StreamsGroup, StreamsHeartbeat, StreamsHeartbeatRequest};
 use crate::coordinator::group::Refused;
+use crate::coordinator::group::consumer::AWAY_EPOCH;
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::turn::Turn;
 
@@ -15,6 +16,7 @@ impl StreamsGroup {
         draft: &mut Draft,
         request: &StreamsHeartbeatRequest,
     ) -> Result<StreamsHeartbeat, Refused> {
+        self.check_instance(request)?;
         let member = self.roster.members.get_key_value(request.member_id.as_str());
         let Some((id, _)) = member else {
             return Err(Refused::unknown_member(&self.id, &request.member_id));
@@ -23,7 +25,10 @@ impl StreamsGroup {
         if request.shutdown {
             self.shutdown_by.get_or_insert_with(|| Arc::clone(&id));
         }
-        self.expel(turn, draft, &id);
+        match request.epoch {
+            AWAY_EPOCH => self.go_away(turn, draft, &id),
+            _ => self.expel(turn, draft, &id),
+        }
         Ok(StreamsHeartbeat {
             member_id: request.member_id.clone(),
             epoch: request.epoch,
@@ -36,15 +41,19 @@ impl StreamsGroup {
         })
     }
 
-    /// Deletes a member's records in the order that Kafka's coordinator expects, and bumps the
-    /// group epoch so that its tasks are reassigned.
-    pub(crate) fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
-        turn.forget_member(&self.id, id);
+    /// Deletes a member's records in the order that Kafka's coordinator expects.
+    pub(super) fn remove(&mut self, draft: &mut Draft, id: &Arc<str>) {
         let member = self.roster.member(id).expect("timers end with their member");
         self.endpoint_epoch += i32::from(member.endpoint.is_some());
         self.change(draft, Change::Ownership(Arc::clone(id), None));
         self.change(draft, Change::Target(Arc::clone(id), None));
         self.change(draft, Change::Profile(Arc::clone(id), None));
+    }
+
+    /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
+    pub(crate) fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
+        turn.forget_member(&self.id, id);
+        self.remove(draft, id);
         let unknown =
             GroupEpoch { epoch: 0, metadata_hash: 0, ready_epoch: -1, standby_replicas: None };
         let epoch = self.epoch() + 1;

@@ -15,6 +15,7 @@ mod leaving;
 mod offsets;
 mod records;
 mod request;
+mod static_members;
 mod tasks;
 mod topology;
 
@@ -45,6 +46,7 @@ type Ownership = ownership::Ownership<Task>;
 /// A member's metadata, as the member reported it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Profile {
+    instance_id: Option<String>,
     rack_id: Option<String>,
     client_id: String,
     client_host: String,

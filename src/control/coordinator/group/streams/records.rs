@@ -31,6 +31,9 @@ use crate::types::{CollectTree as _, Timestamp};
 /// record.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
+/// Kafka numbers the states of these members from 1, and those of consumers from 0.
+const FIRST_STATE: i8 = 1;
+
 change_records! {
     Epoch => StreamsGroupMetadataKey, group_epoch, read_group_epoch;
     TargetEpoch => StreamsGroupTargetAssignmentMetadataKey, target_epoch, read_target_epoch;
@@ -72,7 +75,7 @@ fn profile(member: &Profile) -> Vec<u8> {
     let tags = member.client_tags.iter();
     let tags: Vec<KeyValue<'_>> = tags.map(|(key, value)| KeyValue { key, value }).collect();
     let value = StreamsGroupMemberMetadataValue {
-        instance_id: None,
+        instance_id: member.instance_id.as_deref(),
         rack_id: member.rack_id.as_deref(),
         client_id: &member.client_id,
         client_host: &member.client_host,
@@ -89,6 +92,7 @@ fn read_profile(bytes: &[u8], version: i16) -> Result<Profile, DecodeError> {
     let value = StreamsGroupMemberMetadataValue::decode(bytes, version)?;
     let tags = value.client_tags.iter();
     Ok(Profile {
+        instance_id: value.instance_id.map(str::to_owned),
         rack_id: value.rack_id.map(str::to_owned),
         client_id: value.client_id.to_owned(),
         client_host: value.client_host.to_owned(),
@@ -154,7 +158,7 @@ fn ownership(member: &Ownership) -> Vec<u8> {
     let value = StreamsGroupCurrentMemberAssignmentValue {
         member_epoch: member.epoch,
         previous_member_epoch: member.previous_epoch,
-        state: member.state.number(),
+        state: member.state.number() + FIRST_STATE,
         active_tasks: assigned[0],
         standby_tasks: assigned[1],
         warmup_tasks: assigned[2],
@@ -179,16 +183,23 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
         });
         tasks.collect_tree()
     };
+    let revoking: Owned<Task> = owned(
+        value.active_tasks_pending_revocation,
+        value.standby_tasks_pending_revocation,
+        value.warmup_tasks_pending_revocation,
+    );
+    // Earlier releases numbered the states from 0. The pending revocations decide in both cases.
+    let state = match value.state {
+        _ if !revoking.is_empty() => MemberState::Revoking,
+        0 | FIRST_STATE => MemberState::Stable,
+        _ => MemberState::Waiting,
+    };
     Ok(Ownership {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
-        state: MemberState::numbered(value.state),
+        state,
         assigned: owned(value.active_tasks, value.standby_tasks, value.warmup_tasks),
-        revoking: owned(
-            value.active_tasks_pending_revocation,
-            value.standby_tasks_pending_revocation,
-            value.warmup_tasks_pending_revocation,
-        ),
+        revoking,
     })
 }
 
@@ -322,5 +333,31 @@ mod tests {
             Change::Ownership("m".into(), Some(Arc::new(ownership))),
         ];
         changes.into_iter().for_each(assert_read_back);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_states_have_kafkas_numbers_and_the_earlier_ones_are_read() {
+        use MemberState::{Revoking, Stable, Waiting};
+        for (state, number) in [(Stable, 1), (Revoking, 2), (Waiting, 3)] {
+            let task = (state == Revoking).then(|| (Task::new(Role::Active, &"0".into(), 0), 0));
+            let member = Ownership {
+                state,
+                revoking: task.into_iter().collect_tree(),
+                ..Ownership::default()
+            };
+            let bytes = ownership(&member);
+            let mut value =
+                StreamsGroupCurrentMemberAssignmentValue::decode(&bytes[2..], 0).unwrap();
+            assert_eq!(value.state, number);
+            for stored in [number, number - 1] {
+                value.state = stored;
+                assert_eq!(read_ownership(&encode(0, &value, 0)[2..], 0).unwrap(), member);
+            }
+        }
     }
 }
