@@ -15,6 +15,7 @@ const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 const RULES: Rules = Rules {
     bytes_max: 2 * KIB * KIB,
     section_bytes_max: 16 * KIB * KIB,
+    record_bytes_max: usize::MAX,
     zstd_allowed: true,
     transactional_allowed: false,
     keys_required: false,

@@ -136,6 +136,7 @@ fn client_requests() -> Vec<Vec<u8>> {
         frame(2, &with!(m::elect_leaders::ElectLeadersRequest)),
         frame(0, &with!(m::list_partition_reassignments::ListPartitionReassignmentsRequest)),
         frame(0, &with!(m::unregister_broker::UnregisterBrokerRequest)),
+        frame(0, &with!(m::unregister_controller::UnregisterControllerRequest)),
     ]
 }
 

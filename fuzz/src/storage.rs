@@ -210,6 +210,7 @@ fn restart(id: TopicPartition, source: PartitionSource, now: Now) -> bool {
     let (settings, leader_epoch) = (
         PartitionSettings {
             tiering: Default::default(),
+            copy_lag: None,
             log: LOG_SETTINGS,
             durability: Durability::Disk,
             cleanup: CLEANUP,

@@ -113,6 +113,7 @@ fn batch(bytes: &[u8]) {
         let rules = Rules {
             bytes_max: FRAME_BYTES_MAX,
             section_bytes_max: SECTION_BYTES_MAX,
+            record_bytes_max: usize::MAX,
             zstd_allowed: true,
             transactional_allowed: keys_required,
             keys_required,

@@ -9,7 +9,7 @@ use crate::metadata::{
 use crate::{Obstacle, ObstacleKind};
 
 /// Each release of Kafka with the highest `metadata.version` that it supports.
-const RELEASES: [(i16, &str); 11] = [
+const RELEASES: [(i16, &str); 12] = [
     (7, "3.3"),
     (8, "3.4"),
     (11, "3.5"),
@@ -21,28 +21,32 @@ const RELEASES: [(i16, &str); 11] = [
     (27, "4.1"),
     (29, "4.2"),
     (30, "4.3"),
+    (33, "4.4"),
 ];
 
-/// The release of Kafka that introduced each other feature.
-const FEATURE_RELEASES: [(&str, &str); 6] = [
-    (KRAFT_VERSION, "3.9"),
-    (GROUP_VERSION, "4.0"),
-    (TRANSACTION_VERSION, "4.0"),
-    (ELIGIBLE_LEADERS_VERSION, "4.0"),
-    (SHARE_VERSION, "4.1"),
-    (STREAMS_VERSION, "4.2"),
+/// The levels of the other features, each with the release of Kafka that introduced it.
+const FEATURE_RELEASES: [(&str, i16, &str); 7] = [
+    (KRAFT_VERSION, 1, "3.9"),
+    (GROUP_VERSION, 1, "4.0"),
+    (TRANSACTION_VERSION, 1, "4.0"),
+    (ELIGIBLE_LEADERS_VERSION, 1, "4.0"),
+    (SHARE_VERSION, SHARE_GROUPS_LEVEL, "4.1"),
+    (STREAMS_VERSION, 1, "4.2"),
+    (SHARE_VERSION, DEAD_LETTERS_LEVEL, "4.4"),
 ];
 const OLDEST_SUPPORTED: &str = "3.7";
+/// The export of a standalone broker has at least the `metadata.version` of this release.
+const OLDEST_FOR_STANDALONE: &str = "4.3";
 const NEWEST: &str = RELEASES[RELEASES.len() - 1].1;
 
-/// The oldest release of Kafka that can run in a cluster with these feature levels. `None` stands
-/// for a standalone broker, whose export has the highest levels.
-pub fn oldest_kafka_for(levels: Option<&BTreeMap<String, i16>>) -> &'static str {
-    let Some(levels) = levels else { return NEWEST };
+/// The oldest release of Kafka that can run with these feature levels. They are a cluster's if
+/// `is_member` is set, and otherwise a standalone broker's.
+pub fn oldest_kafka_for(levels: &BTreeMap<String, i16>, is_member: bool) -> &'static str {
     let level = |name: &str| levels.get(name).copied().unwrap_or(0);
-    let enabled = FEATURE_RELEASES.into_iter().filter(|(name, _)| level(name) > 0);
+    let enabled = FEATURE_RELEASES.into_iter().filter(|(name, from, _)| level(name) >= *from);
     let of_metadata = first_release_with(level(METADATA_VERSION)).unwrap_or(NEWEST);
-    enabled.map(|(_, release)| release).fold(of_metadata.max(OLDEST_SUPPORTED), Ord::max)
+    let oldest = if is_member { OLDEST_SUPPORTED } else { OLDEST_FOR_STANDALONE };
+    enabled.map(|(.., release)| release).fold(of_metadata.max(oldest), Ord::max)
 }
 
 /// The first release of Kafka that supports this `metadata.version`; `None` for a later release
@@ -72,22 +76,27 @@ pub fn features_beyond_millstream(levels: &BTreeMap<String, i16>) -> Vec<Obstacl
     levels.iter().filter_map(obstacle).collect()
 }
 
-/// The obstacles among a cluster's finalized feature levels for a move to Kafka.
-pub fn features_beyond_kafka(levels: &BTreeMap<String, i16>) -> Option<Obstacle> {
-    let level = levels.get(SHARE_VERSION).filter(|level| **level >= DEAD_LETTERS_LEVEL)?;
-    Some(Obstacle::new(
-        ObstacleKind::Feature,
-        format!("{SHARE_VERSION} has level {level}, which Kafka 4.3 does not support"),
-        format!(
-            "while the cluster runs, give up dead letters with `millstream cluster set-feature \
-             {SHARE_VERSION}={SHARE_GROUPS_LEVEL} --downgrade`"
-        ),
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kafka_4_4_is_needed_only_for_its_own_levels() {
+        for (metadata, share, is_member, release) in [
+            (27, 1, true, "4.1"),
+            (27, 1, false, "4.3"),
+            (30, 1, true, "4.3"),
+            (30, 2, true, "4.4"),
+            (30, 2, false, "4.4"),
+            (31, 1, true, "4.4"),
+            (33, 1, false, "4.4"),
+        ] {
+            let levels =
+                [(METADATA_VERSION.into(), metadata), (SHARE_VERSION.into(), share)].into();
+            assert_eq!(oldest_kafka_for(&levels, is_member), release, "{levels:?}");
+            assert_eq!(features_beyond_millstream(&levels), []);
+        }
+    }
 
     #[test]
     fn a_downgrade_is_offered_only_if_kafka_can_make_it() {

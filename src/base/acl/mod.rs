@@ -1,16 +1,17 @@
 //! Access control lists, and the decisions of Kafka's `StandardAuthorizer`.
 
+mod host;
 mod permission;
 #[cfg(test)]
 mod tests;
 
-use core::net::IpAddr;
 use core::ops::Bound;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 
+pub use self::host::host_range;
 pub use self::permission::{AclEffect, AclOperation, AclPattern, AclResource, Permission};
 use crate::planted::{Bug, planted};
 use crate::types::{Requester, Uuid};
@@ -36,8 +37,9 @@ pub struct Acl {
 }
 
 impl Acl {
-    fn applies_at(&self, host: IpAddr) -> bool {
-        self.host == WILDCARD || self.host.parse().is_ok_and(|it: IpAddr| it.to_canonical() == host)
+    /// Whether the host is written as a range, which may be an invalid one.
+    pub fn has_host_range(&self) -> bool {
+        self.host.contains('/')
     }
 
     fn covers(&self, asked: AclOperation) -> bool {
@@ -131,7 +133,7 @@ fn rules_of<'a>(
 fn rules_for<'a>(rules: &'a Rules, who: &Requester) -> impl Iterator<Item = &'a Acl> + use<'a> {
     let named = rules_of(rules, who.principal.as_str()).chain(rules_of(rules, ANY_USER));
     let host = who.host;
-    named.map(|(_, acl)| acl).filter(move |acl| acl.applies_at(host))
+    named.map(|(_, acl)| acl).filter(move |acl| host::includes(&acl.host, host))
 }
 
 /// The entries whose names are prefixes of `name`, longest first. Each step skips all names that

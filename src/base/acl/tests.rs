@@ -54,6 +54,41 @@ fn a_host_matches_in_any_notation() {
     assert!(!allows(&at("10.0.0.2"), Read, "a"));
 }
 
+/// The verdicts are those of Kafka 4.4.0's `CidrUtils`.
+#[test]
+fn a_range_allows_and_denies_exactly_its_addresses() {
+    for (range, client, is_inside) in [
+        ("10.0.0.0/24", "10.0.0.0", true),
+        ("10.0.0.0/24", "10.0.0.255", true),
+        ("10.0.0.0/24", "10.0.1.0", false),
+        ("10.0.0.77/24", "10.0.0.1", true),
+        ("10.0.0.1/32", "10.0.0.1", true),
+        ("010.000.0.0/08", "10.9.0.1", true),
+        ("0010.0.0.0/8", "10.0.0.1", false),
+        ("10.0.0.0/+8", "10.0.0.1", false),
+        ("10.0.0.1/33", "10.0.0.1", false),
+        ("0.0.0.0/0", "10.0.0.1", true),
+        ("0.0.0.0/0", "::1", false),
+        ("::/0", "10.0.0.1", false),
+        ("::ffff:10.0.0.0/104", "10.0.0.1", false),
+        ("2001:DB8::/32", "2001:db8:1::1", true),
+        ("2001:db8::/32", "2001:db9::", false),
+        ("[2001:00db8::]/+032", "2001:db8::1", true),
+        ("fe80::%1/10", "fe80::1", true),
+    ] {
+        let who = Requester { host: client.parse().unwrap(), ..alice() };
+        let verdicts = |all: &[Acl]| {
+            let (acls, policy) = (set(all), AclPolicy::default());
+            let decision = acls.decide(&policy, &who, Write, (Topic, "a"));
+            [decision.is_allowed(), acls.allows_any(&policy, &who, Write, Topic)]
+        };
+        let ranged = |effect| Acl { host: range.into(), ..acl(effect, Write, Literal, "a") };
+        assert_eq!(verdicts(&[ranged(Allow)]), [is_inside; 2], "{client} in {range}");
+        let denied = [acl(Allow, Write, Literal, "a"), ranged(Deny)];
+        assert_eq!(verdicts(&denied), [!is_inside; 2], "{client} in {range}");
+    }
+}
+
 #[test]
 fn a_denied_prefix_hides_the_grants_below_it() {
     let any = |all: &[Acl]| set(all).allows_any(&AclPolicy::default(), &alice(), Write, Topic);

@@ -66,5 +66,5 @@ pub use topic::{
     CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,
     TopicSettings,
 };
-pub use topic_tiering::{TIERED_TOPIC, TierMode, TopicTiering, asks_for_tiering};
+pub use topic_tiering::{CopyLag, TIERED_TOPIC, TierMode, TopicTiering, asks_for_tiering};
 pub use value::Value;

@@ -129,6 +129,8 @@ pub struct TopicSettings {
     pub durability: Durability,
     /// Maximum size of a record batch, including its header.
     pub message_bytes_max: usize,
+    /// Maximum size of one record of a compressed batch, without its length field.
+    pub record_bytes_max: usize,
     pub compression: Compression,
     pub timestamps: Timestamps,
     /// Minimum number of in-sync replicas for a write with `acks=all`.
@@ -189,6 +191,7 @@ impl TopicSettings {
         Ok(Self {
             durability: durability(&reader, overrides)?,
             message_bytes_max: reader.whole("max.message.bytes")?,
+            record_bytes_max: reader.whole("max.decompressed.message.bytes")?,
             compression: compression(&reader)?,
             timestamps: timestamps(&reader)?,
             in_sync_replicas_min: reader.whole("min.insync.replicas")?,

@@ -37,6 +37,17 @@ pub struct TopicTiering {
     /// As configured: -1 is no limit, and -2 the total limit.
     local_millis: i64,
     local_bytes: i64,
+    /// As configured: `None` is the local limit.
+    lag: CopyLag,
+}
+
+/// The delay of uploads. A segment is due once it reaches either limit; `None` is never reached.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CopyLag {
+    /// The age of the segment's newest record.
+    pub age: Option<Duration>,
+    /// The size of the log after the segment.
+    pub bytes: Option<u64>,
 }
 
 /// Whether a topic's own settings turn tiering on.
@@ -53,7 +64,34 @@ impl TopicTiering {
             false => TierMode::Off,
         };
         let local_millis = reader.whole("local.retention.ms")?;
-        Ok(Self { mode, local_millis, local_bytes: reader.whole("local.retention.bytes")? })
+        let lag = CopyLag {
+            age: reader.millis_or_none("remote.copy.lag.ms")?,
+            bytes: reader.whole_or_none("remote.copy.lag.bytes")?,
+        };
+        Ok(Self { mode, local_millis, local_bytes: reader.whole("local.retention.bytes")?, lag })
+    }
+
+    /// The delay of uploads, if there is one. A segment cannot expire before its upload, so the
+    /// local retention caps a broker's larger default.
+    pub fn copy_lag(&self, total: CleanupSettings) -> Option<CopyLag> {
+        let local = self.local_cleanup(CleanupSettings { delete: true, ..total });
+        let age = self.lag.age.into_iter().chain(local.retention).min();
+        let bytes = self.lag.bytes.into_iter().chain(local.retention_bytes).min();
+        let delays = age != Some(Duration::ZERO) && bytes != Some(0);
+        (delays && self.mode == TierMode::Uploading).then_some(CopyLag { age, bytes })
+    }
+
+    fn check_lag(&self, total: CleanupSettings) -> Result<(), String> {
+        let local = self.local_cleanup(CleanupSettings { delete: true, ..total });
+        let ages = [self.lag.age, local.retention].map(|age| age.map(|it| it.as_millis()));
+        let sizes = [self.lag.bytes, local.retention_bytes].map(|bytes| bytes.map(u128::from));
+        [("ms", ages), ("bytes", sizes)].into_iter().try_for_each(|(unit, pair)| match pair {
+            [Some(lag), Some(kept)] if lag > kept => Err(format!(
+                "remote.copy.lag.{unit} is {lag}, and must not be more than \
+                 local.retention.{unit}, which comes to {kept}"
+            )),
+            _ => Ok(()),
+        })
     }
 
     /// The cleanup of a tiered topic's local segments. A broker's default policy never makes such a
@@ -115,7 +153,8 @@ impl TopicSettings {
                 let age = cleanup.retention.map(|age| age.as_millis());
                 tiering.check_limit("ms", tiering.local_millis, age)?;
                 let bytes = cleanup.retention_bytes.map(u128::from);
-                tiering.check_limit("bytes", tiering.local_bytes, bytes)
+                tiering.check_limit("bytes", tiering.local_bytes, bytes)?;
+                tiering.check_lag(*cleanup)
             }
         }
     }

@@ -4,7 +4,7 @@
 use super::compression::Decompressor;
 use super::varint::{I32_BYTES_MAX, I64_BYTES_MAX, from_bits_32, from_bits_64};
 use super::walk::Walk;
-use super::{BatchHeader, Codec, DecompressError, Invalid, RecordError};
+use super::{BatchHeader, Codec, DecompressError, Invalid, RecordError, Rules};
 use crate::types::{Offset, Timestamp};
 
 /// The metadata of a record that was read without its key and value.
@@ -59,6 +59,8 @@ pub struct Skimmer<'a> {
     turns: u32,
     /// Unread bytes of the current record.
     left: usize,
+    /// The announced size of the current record.
+    length: usize,
 }
 
 impl<'a> Skimmer<'a> {
@@ -80,6 +82,7 @@ impl<'a> Skimmer<'a> {
             base_timestamp: header.base_timestamp.get(),
             turns: header.record_count.max(0).unsigned_abs() + 1,
             left: 0,
+            length: 0,
         })
     }
 
@@ -91,6 +94,7 @@ impl<'a> Skimmer<'a> {
         self.left = usize::MAX;
         let length = self.read_i32(RecordError::Length)?;
         self.left = usize::try_from(length).map_err(|_| RecordError::Length)?;
+        self.length = self.left;
         // Skip the unused attributes byte.
         self.byte(RecordError::Field)?;
         let timestamp_delta = from_bits_64(self.bits(I64_BYTES_MAX, RecordError::Field)?);
@@ -197,14 +201,17 @@ impl Iterator for Skimmer<'_> {
 pub(super) fn walk(
     header: &BatchHeader,
     stored_section: &[u8],
-    bytes_max: usize,
-) -> Result<Walk, SkimError> {
+    rules: &Rules,
+) -> Result<Walk, Invalid> {
     let mut walk = Walk::EMPTY;
-    let records = Skimmer::new(header, stored_section, bytes_max)?;
-    for (offset, record) in (header.base_offset.get()..).zip(records) {
-        let record = record?;
+    let mut records = Skimmer::new(header, stored_section, rules.section_bytes_max)?;
+    for offset in header.base_offset.get().. {
+        let Some(record) = records.next().transpose()? else { break };
+        if records.length > rules.record_bytes_max {
+            return Err(Invalid::RecordTooLarge);
+        }
         if record.offset.get() != offset {
-            return Err(RecordError::OffsetDelta.into());
+            return Err(Invalid::Record(RecordError::OffsetDelta));
         }
         walk.see(record.timestamp.get());
         walk.keyless |= !record.has_key;

@@ -12,6 +12,7 @@ fn rules() -> Rules {
     Rules {
         bytes_max: 1 << 20,
         section_bytes_max: 1 << 20,
+        record_bytes_max: usize::MAX,
         zstd_allowed: true,
         transactional_allowed: true,
         keys_required: false,
@@ -712,4 +713,23 @@ fn markers_are_kafkas() {
         assert_eq!(matches!(kind, ControlKind::Unknown(_)), !(0..7).contains(&id));
     }
     assert_eq!(ControlKind::from_key(&[0, 0, 0]), None);
+}
+
+#[test]
+fn the_limit_of_a_decompressed_record_holds_without_full_validation() {
+    let records = [keyed(NOW), keyed(NOW)];
+    let plain = build(BatchOptions::default(), &records);
+    let size = (plain.len() - HEADER_BYTES) / 2 - 1;
+    let limited = |record_bytes_max| Rules {
+        record_bytes_max,
+        validation: Validation::HeaderOnly,
+        ..rules()
+    };
+    assert!(check(&plain, &limited(1)).is_ok());
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let compression = Compression::new(codec);
+        let batch = build(BatchOptions { compression, ..BatchOptions::default() }, &records);
+        assert!(check(&batch, &limited(size)).is_ok());
+        assert_eq!(check(&batch, &limited(size - 1)), Err(Invalid::RecordTooLarge));
+    }
 }

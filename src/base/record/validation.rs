@@ -33,6 +33,9 @@ pub struct Rules {
     /// Maximum decompressed size of the records; checked only if validation decompresses the batch.
     /// Decompression is streamed, so this is not the amount of memory used.
     pub section_bytes_max: usize,
+    /// `max.decompressed.message.bytes`: the largest record of a compressed batch. As in Kafka, it
+    /// does not limit uncompressed batches.
+    pub record_bytes_max: usize,
     /// Whether zstd may be used: Produce version 7 and later (KIP-110).
     pub zstd_allowed: bool,
     /// Whether the batch may be transactional: the request has a transactional id that it may write
@@ -48,9 +51,11 @@ pub struct Rules {
 
 impl Rules {
     /// Whether validation decompresses compressed batches: for full validation, or to check that
-    /// every record has a key.
+    /// every record has a key or is small enough.
     pub fn looks_into_compressed(&self) -> bool {
-        self.validation == Validation::Full || self.keys_required
+        self.validation == Validation::Full
+            || self.keys_required
+            || self.record_bytes_max < SECTION_BYTES_MAX
     }
 }
 
@@ -82,7 +87,7 @@ impl TimestampRule {
 /// by record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Validation {
-    /// Checks only the header, unless keys are required.
+    /// Checks only the header, unless the topic has rules for single records.
     HeaderOnly,
     /// Decompresses the batch and checks every record.
     Full,
@@ -113,6 +118,8 @@ pub enum Invalid {
     TooLarge,
     /// The decompressed records exceed the size limit. `MESSAGE_TOO_LARGE`.
     SectionTooLarge,
+    /// A decompressed record exceeds the size limit. `INVALID_RECORD`.
+    RecordTooLarge,
     /// The checksum does not match. `CORRUPT_MESSAGE`, which makes producers retry.
     Checksum,
     /// An attribute bit is set that is undefined or reserved for compaction. `INVALID_RECORD`.
@@ -197,9 +204,7 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
     let walk = match codec {
         Codec::None => walk::walk(stored_section, header.record_count, header.base_timestamp)
             .map_err(Invalid::Record)?,
-        _ if rules.looks_into_compressed() => {
-            skimming::walk(header, stored_section, rules.section_bytes_max)?
-        }
+        _ if rules.looks_into_compressed() => skimming::walk(header, stored_section, rules)?,
         _ if rules.timestamps.allows(header.max_timestamp.get(), rules.now) => {
             return Ok(Validated { header: *header, stored_section });
         }

@@ -27,8 +27,8 @@ use crate::handlers::{
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
     offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_delivery,
     share_groups, share_state, streams_group_describe, streams_group_heartbeat, sync_group,
-    telemetry, topology_description, txn_offset_commit, unregister_broker, update_features,
-    write_txn_markers,
+    telemetry, topology_description, txn_offset_commit, unregister_broker, unregister_controller,
+    update_features, write_txn_markers,
 };
 use crate::peers::ServedVersions;
 use crate::protocol::ApiKey;
@@ -449,6 +449,10 @@ static TABLE: &[Row] = &[
         .guarded(Alter)
         .forwarded(0..=0, unregister_broker::handle)
         .and_controller(control::unregister_broker),
+    row(ApiKey::UnregisterController, Changes, Audited)
+        .guarded(Alter)
+        .forwarded(0..=0, unregister_controller::handle)
+        .and_controller(control::unregister_controller),
     row(ApiKey::DescribeTransactions, Reads(Records), Unaudited)
         .needs(Describe, TransactionalId)
         .local(0..=0, describe_transactions::handle),

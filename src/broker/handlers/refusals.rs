@@ -16,7 +16,7 @@ use crate::protocol::messages::{
     describe_log_dirs, describe_quorum, elect_leaders, end_quorum_epoch, envelope,
     expire_delegation_token, fetch, fetch_snapshot, incremental_alter_configs,
     list_config_resources, list_partition_reassignments, remove_raft_voter, renew_delegation_token,
-    unregister_broker, update_features, update_raft_voter, vote,
+    unregister_broker, unregister_controller, update_features, update_raft_voter, vote,
 };
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
@@ -83,6 +83,9 @@ pub(crate) fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) 
             respond!(coded, assign_replicas_to_dirs::AssignReplicasToDirsResponse)
         }
         Api::UnregisterBroker => respond!(refused, unregister_broker::UnregisterBrokerResponse),
+        Api::UnregisterController => {
+            respond!(refused, unregister_controller::UnregisterControllerResponse)
+        }
         Api::UpdateFeatures => respond!(refused, update_features::UpdateFeaturesResponse),
         Api::DescribeLogDirs => respond!(coded, describe_log_dirs::DescribeLogDirsResponse),
         Api::ListConfigResources => {

@@ -41,6 +41,7 @@ impl TopicEntry {
         Rules {
             bytes_max: self.settings.message_bytes_max,
             section_bytes_max: SECTION_BYTES_MAX,
+            record_bytes_max: self.settings.record_bytes_max,
             zstd_allowed,
             transactional_allowed: false,
             keys_required: self.settings.cleanup.compact,
@@ -117,6 +118,7 @@ impl TopicEntry {
             durability: if memory { Durability::Memory } else { Durability::Disk },
             cleanup,
             tiering: self.tiering,
+            copy_lag: self.settings.tiering.copy_lag(self.settings.cleanup),
             is_internal: self.is_internal(),
         }
     }

@@ -12,6 +12,7 @@ pub(crate) fn error_code<T>(result: &Result<T, ControlError>) -> i16 {
         ControlError::InvalidRegistration(_) => ErrorCode::InvalidRegistration,
         ControlError::Unsupported(_) => ErrorCode::UnsupportedVersion,
         ControlError::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
+        ControlError::UnknownController => ErrorCode::ControllerIdNotRegistered,
         ControlError::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
         ControlError::UnknownTopicId => ErrorCode::UnknownTopicId,
         ControlError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,

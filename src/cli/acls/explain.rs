@@ -8,7 +8,9 @@ use clap::Args;
 use super::row;
 use super::rules::{ALLOW_EVERYONE, ClusterRules, SUPER_USERS};
 use super::selection::{applies, operation, operations_of, principal, typed};
-use crate::acl::{Acl, AclDecision, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD};
+use crate::acl::{
+    Acl, AclDecision, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD, host_range,
+};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{Bootstrap, CliError};
@@ -68,12 +70,19 @@ impl ExplainArgs {
     /// The circumstances under which the broker decides otherwise.
     fn notes(&self, rules: &ClusterRules, decision: AclDecision<'_>) -> Vec<String> {
         let mut notes = Vec::new();
-        let hosts = rules.acls.iter().filter_map(|(_, acl)| acl.host.parse::<IpAddr>().ok());
-        let hosts: BTreeSet<IpAddr> = hosts.filter(|_| self.host.is_none()).collect_tree();
+        let hosts = rules.acls.iter().map(|(_, acl)| acl.host.as_str());
+        let hosts: BTreeSet<&str> = hosts.filter(|_| self.host.is_none()).collect_tree();
         let differs =
             |host: &IpAddr| self.decide(rules, Some(*host)).is_allowed() != decision.is_allowed();
-        let others: Vec<String> =
-            hosts.into_iter().filter(differs).map(|it| it.to_string()).collect();
+        let exception = |host: &str| match host_range(host) {
+            Some(range) => [range.network(), range.broadcast()]
+                .iter()
+                .any(differs)
+                .then(|| format!("addresses in {range}")),
+            None => host.parse().ok().filter(differs).map(|it| it.to_string()),
+        };
+        let others: BTreeSet<String> = hosts.into_iter().filter_map(exception).collect_tree();
+        let others = Vec::from_iter(others);
         if !others.is_empty() {
             let (word, others) = (verdict(!decision.is_allowed()), others.join(", "));
             notes.push(format!("it is {word} from {others}; --host names the client's address"));

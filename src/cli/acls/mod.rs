@@ -16,7 +16,8 @@ use super::output::{print, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError, units};
 use crate::acl::{Acl, AclEffect};
-use crate::client::{Cluster, acls};
+use crate::client::{Cluster, acls, features};
+use crate::metadata::{METADATA_VERSION, metadata_level};
 use crate::protocol::ErrorCode;
 
 /// Allow and deny operations to users, and find out which rules they need
@@ -133,10 +134,26 @@ fn existing(cluster: &mut Cluster) -> Result<BTreeSet<Acl>, CliError> {
     })
 }
 
+/// Kafka before 4.4 and earlier releases store a range without an error, and then ignore the rule.
+fn require_ranges(cluster: &mut Cluster) -> Result<(), CliError> {
+    let level = features::describe(cluster)?.get(METADATA_VERSION).map_or(0, |it| it.finalized);
+    let needed = metadata_level::HOST_RANGES;
+    if level >= needed {
+        return Ok(());
+    }
+    Err(CliError::Message(format!(
+        "at {METADATA_VERSION} {level}, ACLs know only single IP addresses: for ranges, run \
+         `millstream cluster set-feature {METADATA_VERSION}={needed}`, which shuts out Kafka 4.3"
+    )))
+}
+
 fn create(change: &AclChange) -> Result<(), CliError> {
     let mut new = change.selection.acls()?;
     let cluster = &mut change.bootstrap.cluster()?;
     let known = existing(cluster)?;
+    if new.iter().any(Acl::has_host_range) {
+        require_ranges(cluster)?;
+    }
     new.retain(|acl| !known.contains(acl));
     if !change.dry_run && !new.is_empty() {
         acls::create(cluster, &new)?;

@@ -7,7 +7,9 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 
-use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD};
+use crate::acl::{
+    Acl, AclEffect, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD, host_range,
+};
 use crate::cli::CliError;
 use crate::cli::names::{complete_group, complete_topic, complete_transactional_id};
 use crate::types::CollectTree as _;
@@ -18,7 +20,7 @@ pub(super) struct AclSelection {
     /// A user, as NAME or User:NAME; '*' is every user. All options with a value may be repeated
     #[arg(long, value_name = "USER", value_parser = principal)]
     principal: Vec<String>,
-    /// Only for clients at this IP address
+    /// Only for clients at this IP address, or in a range such as 10.0.0.0/8
     #[arg(long, value_name = "ADDRESS")]
     host: Vec<String>,
     /// Rules that deny; a denial wins over every rule that allows
@@ -201,9 +203,12 @@ impl AclSelection {
                 return Err(format!("--principal {kind}:{name}: write NAME or User:NAME"));
             }
         }
-        match self.host.iter().find(|host| *host != WILDCARD && host.parse::<IpAddr>().is_err()) {
+        let is_valid = |host: &str| {
+            host == WILDCARD || host.parse::<IpAddr>().is_ok() || host_range(host).is_some()
+        };
+        match self.host.iter().find(|host| !is_valid(host)) {
             Some(host) => {
-                Err(format!("--host {host}: ACLs know single IP addresses, no names or ranges"))
+                Err(format!("--host {host}: write an IP address, or a range such as 10.0.0.0/8"))
             }
             None => Ok(()),
         }

@@ -7,7 +7,7 @@ use crate::cli::output::{print, print_rows};
 use crate::cli::question::Consent;
 use crate::cli::{Bootstrap, CliError};
 use crate::client::features::{self, FeatureLevels};
-use crate::metadata::consequence_of_level;
+use crate::metadata::{METADATA_VERSION, consequence_of_level, metadata_level};
 
 /// List the levels of the cluster's features
 #[derive(Debug, Args)]
@@ -25,7 +25,8 @@ pub(super) struct FeaturesArgs {
 /// Change the level of a feature
 ///
 /// Every broker and every voter must support the level, and nodes without it cannot join afterwards.
-/// share.version=2 enables dead letters, and shuts out Kafka 4.3 nodes.
+/// share.version=2 enables dead letters, and metadata.version=32 address ranges in ACLs. Both shut
+/// out Kafka 4.3 nodes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -69,9 +70,12 @@ pub(super) fn set(args: &SetFeatureArgs) -> Result<(), CliError> {
     let (cluster, (name, level)) = (&mut args.bootstrap.cluster()?, &args.feature);
     let present = features::describe(cluster)?.get(name).map_or(0, |it| it.finalized);
     if *level < present && !args.downgrade {
-        return Err(CliError::Message(format!(
-            "{name} is at level {present}: add --downgrade for a lower level"
-        )));
+        let is_final = name == METADATA_VERSION && metadata_level::loses_metadata(present, *level);
+        let advice = match is_final {
+            true => "a cluster cannot return to a level that lacks some of its metadata",
+            false => "add --downgrade for a lower level",
+        };
+        return Err(CliError::Message(format!("{name} is at level {present}: {advice}")));
     }
     if let Some(consequence) = consequence_of_level(name, *level).filter(|_| *level > present) {
         eprintln!("millstream: {consequence}");

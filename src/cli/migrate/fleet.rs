@@ -98,7 +98,7 @@ impl Fleet {
 
     /// The oldest release of Kafka that can run in this cluster.
     pub(super) fn kafka_release_min(&self) -> &'static str {
-        oldest_kafka_for(self.overview.status.quorum.is_some().then_some(&self.features))
+        oldest_kafka_for(&self.features, self.overview.status.quorum.is_some())
     }
 }
 

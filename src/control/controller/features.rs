@@ -121,6 +121,13 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError
         return Err(FeatureUpdateError::Level(reason));
     }
     let present = image.features.get(name).copied().unwrap_or(0);
+    // Below `HOST_RANGES`, no record of a standalone broker depends on the level.
+    let binds = image.is_member || present >= metadata_level::HOST_RANGES;
+    if name == METADATA_VERSION && binds && metadata_level::loses_metadata(present, update.level) {
+        let level = update.level;
+        let reason = format!("cannot set {name} to {level}: the downgrade might delete metadata");
+        return Err(FeatureUpdateError::Level(reason));
+    }
     if update.level < present && !downgrade {
         return Err(FeatureUpdateError::Downgrade { name: name.clone(), present });
     }
@@ -143,12 +150,8 @@ fn obstacle_in_cluster(
     let metadata = image.feature_level(METADATA_VERSION);
     let next_metadata =
         updates.iter().find(|it| it.name == METADATA_VERSION).map_or(metadata, |it| it.level);
-    let is_crossed = |step: &i16| level < *step && *step <= present;
     match name {
         KRAFT_VERSION | MILLSTREAM_REPLICATION => return Some("its level is fixed".to_owned()),
-        METADATA_VERSION if metadata_level::WITH_NEW_RECORDS.iter().any(is_crossed) => {
-            return Some("the downgrade might delete metadata".to_owned());
-        }
         ELIGIBLE_LEADERS_VERSION if next_metadata < metadata_level::ELIGIBLE_LEADERS => {
             return Some("it needs metadata.version 4.0-IV1 or later".to_owned());
         }

@@ -3,7 +3,19 @@
 
 use super::Policy;
 use crate::config::{BALANCING, MAINTENANCE, OBJECTIVES, TIERED_TOPIC};
-use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION, TIERING_LEVEL, UPKEEP_LEVEL};
+use crate::metadata::{
+    FeatureRanges, Image, METADATA_VERSION, MILLSTREAM_REPLICATION, TIERING_LEVEL, UPKEEP_LEVEL,
+    metadata_level,
+};
+
+/// Settings that a node has if it supports the `metadata.version` of Kafka 4.4.
+const OF_KAFKA_4_4: [&str; 5] = [
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+];
 
 /// Checks that these settings may get these values now.
 pub(super) fn check<'a>(
@@ -11,17 +23,35 @@ pub(super) fn check<'a>(
     policy: &Policy<'_>,
     settings: impl Iterator<Item = (&'a String, &'a String)>,
 ) -> Result<(), String> {
-    let is_own = |(name, value): &(&String, &String)| match name.as_str() {
+    settings.filter(|_| image.is_member).try_for_each(|(name, value)| {
+        needed_level(name, value).map_or(Ok(()), |needed| check_nodes(image, policy, name, needed))
+    })
+}
+
+/// The feature and the level by which a node shows that it knows a setting.
+fn needed_level(name: &str, value: &str) -> Option<(&'static str, i16)> {
+    let upkeep = (MILLSTREAM_REPLICATION, UPKEEP_LEVEL);
+    match name {
         // It may have been turned on before such a node joined.
-        BALANCING => *value != "off",
-        TIERED_TOPIC => value.trim().eq_ignore_ascii_case("true"),
-        name => [OBJECTIVES, MAINTENANCE].contains(&name) || name.starts_with(BALANCING),
-    };
-    let level_of = |name: &str| if name == TIERED_TOPIC { TIERING_LEVEL } else { UPKEEP_LEVEL };
-    let newest = settings.filter(is_own).min_by_key(|(name, _)| -level_of(name));
-    let Some((name, _)) = newest.filter(|_| image.is_member) else { return Ok(()) };
-    let obstacle = |features: &FeatureRanges| match features.get(MILLSTREAM_REPLICATION) {
-        Some((_, level_max)) if *level_max >= level_of(name) => None,
+        BALANCING => (value != "off").then_some(upkeep),
+        TIERED_TOPIC => value
+            .trim()
+            .eq_ignore_ascii_case("true")
+            .then_some((MILLSTREAM_REPLICATION, TIERING_LEVEL)),
+        OBJECTIVES | MAINTENANCE => Some(upkeep),
+        _ if name.starts_with(BALANCING) => Some(upkeep),
+        _ => OF_KAFKA_4_4.contains(&name).then_some((METADATA_VERSION, metadata_level::KAFKA_4_4)),
+    }
+}
+
+fn check_nodes(
+    image: &Image,
+    policy: &Policy<'_>,
+    name: &str,
+    (feature, level): (&str, i16),
+) -> Result<(), String> {
+    let obstacle = |features: &FeatureRanges| match features.get(feature) {
+        Some((_, level_max)) if *level_max >= level => None,
         Some(_) => Some(("an earlier release", "upgrade")),
         None => (!features.is_empty()).then_some(("Apache Kafka", "migration")),
     };

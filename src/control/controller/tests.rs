@@ -525,7 +525,7 @@ fn features_have_levels_from_the_first_start_on() {
         [groups, share, streams, transactions].map(|feature| cluster.image.features[feature.name]);
     assert_eq!(levels, [1, 1, 1, 2]);
     assert_eq!(cluster.feature(groups.name, 0, true), Ok(()), "a cluster may be without it");
-    assert_eq!(cluster.image.features[name], level_max);
+    assert_eq!(cluster.image.features[name], 30, "the level of Kafka 4.3");
     let told = cluster.feature(name, level_min, false).unwrap_err();
     assert!(told.contains("a lower one needs a request for a downgrade"), "{told}");
     assert_eq!(cluster.feature(name, level_min, true), Ok(()));
@@ -533,6 +533,7 @@ fn features_have_levels_from_the_first_start_on() {
     assert_eq!(cluster.feature(name, level_max, false), Ok(()));
     for (name, level, words) in [
         (name, level_max + 1, "has no level"),
+        (name, 30, "might delete metadata"),
         (name, 0, "cannot be disabled"),
         (share.name, 3, "has no level"),
         ("later.version", 1, "does not know the feature"),

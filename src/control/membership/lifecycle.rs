@@ -81,6 +81,8 @@ pub struct Lifecycle {
     broker: Option<Broker>,
     controller: Option<ControllerNode>,
     is_controller_registered: bool,
+    /// Whether the last cluster image had a controller with this id.
+    was_controller_listed: bool,
     epoch: Option<BrokerEpoch>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
@@ -173,6 +175,12 @@ impl Lifecycle {
         let version = facts.cluster.feature_level(METADATA_VERSION);
         if let Some(broker) = self.broker.as_ref().filter(|_| self.epoch.is_none()) {
             return Some(requests::register_broker(facts.cluster.cluster_id, broker));
+        }
+        // As in Kafka, a running controller registers again after UnregisterController.
+        let own = self.controller.as_ref();
+        let is_listed = own.is_some_and(|own| facts.cluster.controllers.contains_key(&own.id));
+        if core::mem::replace(&mut self.was_controller_listed, is_listed) && !is_listed {
+            self.is_controller_registered = false;
         }
         let registers = self.controller.is_some()
             && !self.is_controller_registered

@@ -1,5 +1,8 @@
 //! The features that this release supports (KIP-584).
 
+/// The highest `metadata.version` of Kafka 4.3.
+pub(super) const KAFKA_4_3_LEVEL: i16 = 30;
+
 /// A feature and the range of levels that this release supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Feature {
@@ -15,25 +18,36 @@ impl Feature {
     /// The level that a cluster gets without a command: the highest one that Kafka 4.3 nodes
     /// support too.
     pub fn default_level(&self) -> i16 {
-        if self.name == SHARE_VERSION { SHARE_GROUPS_LEVEL } else { self.level_max }
+        match self.name {
+            SHARE_VERSION => SHARE_GROUPS_LEVEL,
+            METADATA_VERSION => KAFKA_4_3_LEVEL,
+            _ => self.level_max,
+        }
     }
 }
 
 /// The warning shown on raising a feature to `level`, if the level shuts out nodes.
 pub fn consequence_of_level(name: &str, level: i16) -> Option<&'static str> {
-    (name == SHARE_VERSION && level == DEAD_LETTERS_LEVEL).then_some(
-        "share.version=2 enables dead letters, and shuts out Kafka 4.3 nodes: they support only \
-         level 1, and can no longer join this cluster",
-    )
+    match name {
+        SHARE_VERSION if level == DEAD_LETTERS_LEVEL => Some(
+            "share.version=2 enables dead letters, and shuts out Kafka 4.3 nodes: they support \
+             only level 1, and can no longer join this cluster",
+        ),
+        METADATA_VERSION if level > KAFKA_4_3_LEVEL => Some(
+            "a metadata.version above 30 shuts out Kafka 4.3 nodes, and releases of Millstream \
+             without that level. From 32 on, this cannot be undone",
+        ),
+        _ => None,
+    }
 }
 
 /// The features that every broker has, standalone or in a cluster. Clients choose protocols based
 /// on these, so only fully implemented features are listed.
 ///
-/// The levels of `metadata.version` are the same as in Kafka 4.3, from 3.3-IV3 to 4.3-IV0.
+/// The levels of `metadata.version` are the same as in Kafka 4.4, from 3.3-IV3 to 4.4-IV2.
 pub const FEATURES: [Feature; 5] = [
     Feature { name: GROUP_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: METADATA_VERSION, level_min: 7, level_max: 30 },
+    Feature { name: METADATA_VERSION, level_min: 7, level_max: 33 },
     Feature { name: SHARE_VERSION, level_min: 0, level_max: DEAD_LETTERS_LEVEL },
     Feature { name: STREAMS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: TRANSACTION_VERSION, level_min: 0, level_max: 2 },

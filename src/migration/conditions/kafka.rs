@@ -133,15 +133,25 @@ fn rejections<'a>(
     let rejected = changed.filter_map(|name| Some((&**name, rejection(name, before, after)?)));
     let mut found: Vec<_> = rejected.collect();
     // The local limit is blamed, because it has no effect without tiered topics.
-    for (name, total) in [
-        ("log.local.retention.ms", after.retention_millis()),
-        ("log.local.retention.bytes", after.number("log.retention.bytes")),
+    for (name, lag_name, total) in [
+        ("log.local.retention.ms", "log.remote.copy.lag.ms", after.retention_millis()),
+        (
+            "log.local.retention.bytes",
+            "log.remote.copy.lag.bytes",
+            after.number("log.retention.bytes"),
+        ),
     ] {
         if let (Some(local), Some(total @ 0..)) = (after.number(name), total)
             && (local == -1 || local > total)
             && !applied.is_empty()
         {
             found.push((name, format!("it exceeds the total retention of {total}")));
+        }
+        if let Some(local @ 0..) = after.number(name).filter(|local| *local != -2).or(total)
+            && after.number(lag_name) > Some(local)
+            && !applied.is_empty()
+        {
+            found.push((lag_name, format!("it exceeds the local retention of {local}")));
         }
     }
     found

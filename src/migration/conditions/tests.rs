@@ -44,6 +44,8 @@ fn a_setting_that_kafka_rejects_has_one_cure_that_keeps_the_retention() {
         ("| log.local.retention.ms=-1", "--all-brokers log.local.retention.ms`"),
         ("| log.local.retention.ms=9 | log.retention.ms=8", "brokers log.local.retention.ms`"),
         ("log.local.retention.bytes=9 | log.retention.bytes=8", "local.retention.bytes from"),
+        ("| log.remote.copy.lag.ms=9 log.retention.ms=8", "brokers log.remote.copy.lag.ms`"),
+        ("log.local.retention.bytes=8 | log.remote.copy.lag.bytes=9", "copy.lag.bytes`"),
         ("| | max.connections=5 listener.name.a.ssl.client.auth=required", "put the stored"),
     ] {
         let found = layers(text).obstacles_for_kafka();

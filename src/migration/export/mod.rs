@@ -23,8 +23,7 @@ use crate::store::{
 };
 use crate::types::{Now, Offset, Uuid};
 use crate::{
-    BlockingFiles, Disk, NodeDirectories, Obstacle, ObstacleKind, features_beyond_kafka,
-    oldest_kafka_for, stored,
+    BlockingFiles, Disk, NodeDirectories, Obstacle, ObstacleKind, oldest_kafka_for, stored,
 };
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,9 +74,8 @@ impl ExportPlan {
         let homes = find_log_directories(disk, node, &image)?;
         stored::read_lanes(disk, &mut sources, &homes, now)?;
         let replicas = stored_replicas(&image, sources, &homes)?;
-        let mut obstacles = Vec::from_iter(features_beyond_kafka(&image.features));
         let tiered = image.topics().filter(|topic| asks_for_tiering(&topic.settings));
-        obstacles.extend(tiered.map(|topic| Obstacle::tiered_topic(&topic.name)));
+        let mut obstacles = Vec::from_iter(tiered.map(|topic| Obstacle::tiered_topic(&topic.name)));
         let snapshot = plan_metadata_log(disk, node, &image).map_err(|it| obstacles.push(it));
         let completions = files.map(&replicas, |disk, replica| replica.plan(disk));
         let completions = all_or_obstacles(completions, obstacles)?;
@@ -114,7 +112,7 @@ impl ExportPlan {
         let summary = ExportSummary {
             replicas: replicas.len(),
             log_directories: homes.into_iter().map(|(_, path)| path).collect(),
-            kafka_release_min: oldest_kafka_for(image.is_member.then_some(&image.features)),
+            kafka_release_min: oldest_kafka_for(&image.features, image.is_member),
             founds_cluster: !image.is_member,
         };
         let others = summary.log_directories[1..].to_vec();

@@ -13,6 +13,7 @@ use super::active::Active;
 use super::segment::{FileKind, SealedSegment, file_name};
 use super::token::{Step, Token};
 use super::{Log, Place};
+use crate::config::CopyLag;
 use crate::io::{DiskOp, DiskQueue, FileName};
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position, Timestamp};
@@ -166,6 +167,29 @@ impl Log {
         let with_active = start == self.end_offset && start > self.start_offset;
         let with_active = with_active && self.active.is_some();
         Expired { start_offset: start, with_active, lack }
+    }
+
+    /// Whether the first segment with records from `offset` on has reached `lag`. As in Kafka, a
+    /// timestamp in the future delays nothing; nor does a missing one.
+    ///
+    /// # Errors
+    ///
+    /// Names the information that must be loaded first.
+    pub fn has_reached(&self, lag: CopyLag, offset: Offset, now: Timestamp) -> Result<bool, Lack> {
+        let sealed = self.sealed_after(offset);
+        if sealed.zip(lag.bytes).is_some_and(|(it, bytes)| self.bytes_from(it.end_offset) >= bytes)
+        {
+            return Ok(true);
+        }
+        let Some(age_min) = lag.age else { return Ok(false) };
+        let largest = match (sealed, &self.active) {
+            (Some(segment), _) => segment.largest.ok_or(Lack::Times(segment.base_offset))?,
+            (None, Some(active)) if self.sealing.is_empty() => active.largest(),
+            (None, _) => return Ok(false),
+        };
+        let age =
+            largest.and_then(|(at, _)| u64::try_from(now.get().saturating_sub(at.get())).ok());
+        Ok(age.is_none_or(|millis| Duration::from_millis(millis) >= age_min))
     }
 
     /// Starts a scan of the sealed segment at `base`.

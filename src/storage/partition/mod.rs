@@ -7,7 +7,7 @@ mod replica;
 mod tier;
 mod waiting;
 
-use crate::config::{CleanupSettings, TierMode};
+use crate::config::{CleanupSettings, CopyLag, TierMode};
 use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Stamp};
@@ -50,6 +50,8 @@ pub struct PartitionSettings {
     /// Retention and compaction of the local log.
     pub cleanup: CleanupSettings,
     pub tiering: TierMode,
+    /// `None` if uploads are not delayed.
+    pub copy_lag: Option<CopyLag>,
     /// Set for a partition of an internal topic, whose appends may use the disk reserve when the
     /// device is full.
     pub is_internal: bool,

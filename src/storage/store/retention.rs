@@ -153,6 +153,12 @@ impl Store {
                 lack = self.partition(slot).log.expired(&limits, now.trusted, high_watermark).lack;
             }
         }
+        // A delayed upload needs the age of its segment.
+        let Partition { log, settings, tier, .. } = self.partition(slot);
+        if let (None, Some(lag)) = (lack, settings.copy_lag) {
+            let from = tier.extent.uploaded_end.max(log.start_offset());
+            lack = log.has_reached(lag, from, now.timestamp).err();
+        }
         // Only the leader's retention moves the start of a tiered log. A follower's active segment
         // would otherwise stay for ever after its last record was deleted (KAFKA-17020).
         let Partition { log, settings, .. } = self.partition(slot);

@@ -42,6 +42,7 @@ fn operation(api: ApiKey, resource: AclResource) -> AclOperation {
         | AlterPartitionReassignments
         | AlterReplicaLogDirs
         | UnregisterBroker
+        | UnregisterController
         | WriteTxnMarkers
         | AddRaftVoter
         | RemoveRaftVoter

@@ -8,7 +8,7 @@ use millstream::protocol::messages::{
     describe_transactions, describe_user_scram_credentials, elect_leaders, expire_delegation_token,
     get_telemetry_subscriptions, incremental_alter_configs, list_config_resources,
     list_partition_reassignments, list_transactions, push_telemetry, renew_delegation_token,
-    sasl_authenticate, sasl_handshake, unregister_broker, update_features,
+    sasl_authenticate, sasl_handshake, unregister_broker, unregister_controller, update_features,
 };
 use millstream::protocol::{ApiKey, Array};
 use millstream_testing::client::request;
@@ -73,6 +73,7 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             SaslAuthenticate: sasl_authenticate::SaslAuthenticateRequest,
             SaslHandshake: sasl_handshake::SaslHandshakeRequest,
             UnregisterBroker: unregister_broker::UnregisterBrokerRequest,
+            UnregisterController: unregister_controller::UnregisterControllerRequest,
             UpdateFeatures: update_features::UpdateFeaturesRequest,
         ),
     })

@@ -152,10 +152,8 @@ fn an_export_needs_all_records_in_the_segments_and_a_directory_that_kafka_accept
     let broker = sample.serve();
     run(&broker, &["cluster", "set-feature", "share.version=2", "--yes"], b"");
     broker.stop().unwrap();
-    refused("share.version has level 2");
-    let broker = sample.serve();
-    run(&broker, &["cluster", "set-feature", "share.version=1", "--downgrade", "--yes"], b"");
-    broker.stop().unwrap();
+    let (code, text) = sample.migrate("check");
+    assert!(code == 0 && text.contains("Kafka 4.4"), "{text}");
     for part in ["b", "meta"] {
         let errors =
             failure(millstream(&["migrate", "export", sample.path(part).to_str().unwrap()]));

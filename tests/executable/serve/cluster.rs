@@ -259,7 +259,7 @@ fn one_voter_has_the_metadata_log_and_the_levels_of_features() {
     };
     let level = || level_of("metadata.version");
     let (least, now, most) = level();
-    assert_eq!(now, most);
+    assert_eq!((now, most), (30, 33));
     let update_of = |feature, max_version_level, upgrade_type| {
         let feature_updates =
             [FeatureUpdateKey { feature, max_version_level, upgrade_type, ..Default::default() }];
@@ -271,8 +271,8 @@ fn one_voter_has_the_metadata_log_and_the_levels_of_features() {
     };
     let update = |level, kind| update_of("metadata.version", level, kind);
     let invalid = ErrorCode::InvalidUpdateVersion.code();
-    assert_eq!((update(least, 1), update(most + 1, 1), level().1), (invalid, invalid, most));
-    assert_eq!((update(least, 0), level().1), (invalid, most), "there is no such kind of update");
+    assert_eq!((update(least, 1), update(most + 1, 1), level().1), (invalid, invalid, now));
+    assert_eq!((update(least, 0), level().1), (invalid, now), "there is no such kind of update");
     assert_eq!((update(least, 2), level().1), (0, least));
     assert_eq!(level_of("group.version"), (0, 1, 1));
     assert_eq!((update_of("group.version", 0, 2), level_of("group.version").1), (0, 0));

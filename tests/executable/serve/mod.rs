@@ -5,6 +5,7 @@ mod administration;
 mod cluster;
 mod console;
 mod consumer_groups;
+mod copy_lag;
 mod dead_letters;
 mod directories;
 mod disconnected;

@@ -2,7 +2,9 @@
 //! settings that are refused because they would not protect anything.
 
 use millstream_testing::broker::Broker;
+use millstream_testing::command::finish;
 use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
 use millstream_testing::ports::free_address;
 use millstream_testing::requests::{create_topic, metadata, setting};
 use millstream_testing::waiting::eventually;
@@ -211,4 +213,21 @@ fn the_log_level_changes_without_a_restart() {
     );
     let errors = refused(&folder, &["--set", "maintenance.enable=true"]);
     assert!(errors.contains("cluster maintenance NODE on"), "{errors}");
+}
+
+#[test]
+fn the_brokers_limit_of_a_decompressed_record_holds_unless_the_topic_has_its_own() {
+    let node = Node::start_with(&["--set", "max.decompressed.message.bytes=1000"]);
+    node.run(&["topics", "create", "own", "--set", "max.decompressed.message.bytes=600000"]);
+    node.run(&["topics", "create", "t"]);
+    // A worker thread validates the largest one.
+    for (topic, bytes, fits) in
+        [("t", 900, true), ("t", 1000, false), ("t", 500_000, false), ("own", 500_000, true)]
+    {
+        let command = node.command(&["produce", topic, "--compression", "zstd"]);
+        let output = finish(command, ("a".repeat(bytes) + "\n").as_bytes());
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), fits, "{errors}");
+        assert_eq!(errors.contains("max.decompressed.message.bytes"), !fits, "{errors}");
+    }
 }

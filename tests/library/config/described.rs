@@ -83,8 +83,9 @@ fn everything_is_described_as_by_kafka() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let rest = ours.keys().map(|(_, name)| name.as_str());
-    let (of_4_4, rest): (Vec<_>, Vec<_>) = rest.partition(|name| name.contains("deadletterqueue"));
-    assert_eq!(of_4_4.len(), 8, "the settings of dead letters: {of_4_4:?}");
+    let is_of_4_4 = |name: &&str| super::tables::OF_KAFKA_4_4.contains(name);
+    let (of_4_4, rest): (Vec<_>, Vec<_>) = rest.partition(is_of_4_4);
+    assert_eq!(of_4_4.len(), 17, "the settings of Kafka 4.4: {of_4_4:?}");
     assert_eq!(rest.len(), 59, "only our own settings are left: {rest:?}");
 }
 

@@ -70,12 +70,17 @@ const OWN: &[&str] = &[
 ];
 
 /// Settings that Kafka has from 4.4 on.
-const OF_DEAD_LETTERS: &[&str] = &[
+pub(super) const OF_KAFKA_4_4: &[&str] = &[
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.copy.record.enable",
     "errors.deadletterqueue.group.enable",
     "errors.deadletterqueue.topic.name",
     "errors.deadletterqueue.topic.name.prefix",
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
 ];
 
 /// Defaults that differ from Kafka's, so that a broker starts without a configuration file.
@@ -124,7 +129,7 @@ fn every_setting_of_kafka_is_there_as_kafka_has_it() {
     for resource in ["broker", "broker-quota", "topic", "group", "client-metrics", "ip-quota"] {
         for definition in table(resource) {
             let is_kafkas = known.contains(&(resource, definition.name));
-            let is_added = [OWN, OF_DEAD_LETTERS].iter().any(|it| it.contains(&definition.name));
+            let is_added = [OWN, OF_KAFKA_4_4].iter().any(|it| it.contains(&definition.name));
             assert_ne!(is_kafkas, is_added, "{}", definition.name);
         }
     }

@@ -11,9 +11,6 @@ use super::compile::tree::{Default, Field, Kind, Message, Module, Role, Struct, 
 use super::compile::versions::Versions;
 use super::oracle;
 
-/// An API of a later `metadata.version`.
-const NOT_DEFINED: [&str; 1] = ["UnregisterController"];
-
 fn modules() -> Vec<Module> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("schema/kafka");
     let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -257,5 +254,5 @@ fn every_api_that_clients_use_is_defined() {
             left_out.insert(name.to_owned());
         }
     }
-    assert_eq!(left_out, NOT_DEFINED.map(str::to_owned).into());
+    assert!(left_out.is_empty(), "{left_out:?}");
 }

@@ -82,11 +82,11 @@ fn the_target_release_knows_no_version_that_is_not_defined() {
     let newer =
         MESSAGES.iter().filter(|message| known.iter().all(|(other, _)| other.name != message.name));
     let newer: Vec<_> = newer.map(|message| message.name).collect();
-    let expected = ["Request", "Response"];
+    let apis = ["StreamsGroupTopologyDescriptionUpdate", "UnregisterController"];
     assert_eq!(newer[0], "UnregisterControllerRecord");
     assert_eq!(
         newer[1..],
-        expected.map(|role| format!("StreamsGroupTopologyDescriptionUpdate{role}"))
+        apis.map(|api| [format!("{api}Request"), format!("{api}Response")]).concat()
     );
 }
 

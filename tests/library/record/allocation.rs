@@ -92,6 +92,7 @@ fn a_header_that_announces_much_allocates_nothing() {
     let rules = Rules {
         bytes_max: usize::MAX,
         section_bytes_max: usize::MAX,
+        record_bytes_max: usize::MAX,
         zstd_allowed: true,
         transactional_allowed: true,
         keys_required: true,

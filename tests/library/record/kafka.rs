@@ -209,6 +209,7 @@ fn what_kafkas_producer_writes_is_valid() {
     let rules = Rules {
         bytes_max: 1 << 20,
         section_bytes_max: 1 << 20,
+        record_bytes_max: usize::MAX,
         zstd_allowed: true,
         transactional_allowed: true,
         keys_required: false,

@@ -568,6 +568,7 @@ pub fn empty_requests() -> Vec<Vec<u8>> {
         messages::share_acknowledge::ShareAcknowledgeRequest<'_>,
         messages::share_fetch::ShareFetchRequest<'_>,
         messages::unregister_broker::UnregisterBrokerRequest,
+        messages::unregister_controller::UnregisterControllerRequest,
         messages::update_features::UpdateFeaturesRequest<'_>,
     );
     frames

@@ -548,6 +548,7 @@ cases:
     from: 1
     request: {validate_only: true, feature_updates: [{feature: group.version, max_version_level: 1}]}
   - {api: UnregisterBroker, request: {broker_id: 99}}
+  - {api: UnregisterController, request: {controller_id: 99}}
   - {api: AddRaftVoter, request: {cluster_id: another, timeout_ms: 1000, voter_id: 99}}
   - {api: RemoveRaftVoter, request: {cluster_id: another, voter_id: 99}}
   - api: Metadata

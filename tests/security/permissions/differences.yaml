@@ -30,6 +30,11 @@
   kafka: "!NOT_LEADER_OR_FOLLOWER $in-topic"
   millstream: "!UNKNOWN_LEADER_EPOCH $in-topic"
   reason: A broker that is not a replica gets another retriable error. The permission is the same.
+- case: UnregisterController
+  layout: forwarding
+  kafka: "!CONTROLLER_ID_NOT_REGISTERED"
+  millstream: "!UNSUPPORTED_VERSION"
+  reason: A new cluster has metadata.version 30, and Kafka's has 33. The permission is the same.
 - case: AddRaftVoter
   layout: single
   kafka: "!INCONSISTENT_CLUSTER_ID"

@@ -1,4 +1,5 @@
-//! Tables of all known settings: Kafka 4.3's, Kafka 4.4's for dead letters, and Millstream's own.
+//! Tables of all known settings: Kafka 4.3's, those of Kafka 4.4 that take effect, and
+//! Millstream's own.
 
 mod authorization;
 mod compaction;

@@ -91,6 +91,12 @@ pub(super) static ROWS: &[Definition] = &[
         "How long a fetch waits for tiered storage."),
     row("remote.list.offsets.request.timeout.ms", Long, Some("30000"), from(1), ClusterWide, Effective,
         "How long a ListOffsets request waits for tiered storage."),
+    row("log.remote.copy.lag.ms", Long, Some("0"), from(-1), ClusterWide, Effective,
+        "A segment is uploaded once its newest record has this age, or log.remote.copy.lag.bytes \
+         is reached; -1 means the local retention time."),
+    row("log.remote.copy.lag.bytes", Long, Some("-1"), from(-1), ClusterWide, Effective,
+        "A segment is uploaded once this many bytes follow it, or log.remote.copy.lag.ms is \
+         reached; -1 means the local retention size."),
     row("log.local.retention.ms", Long, Some("-2"), from(-2), ClusterWide, Effective,
         "How long segments in tiered storage are also kept on local disk; -2 means the value of \
          log.retention.ms."),

@@ -33,6 +33,9 @@ pub(super) static ROWS: &[Definition] = &[
     inheriting("max.message.bytes", Int, Some("1048588"), from(0), &[same("message.max.bytes")],
         Effective,
         "The maximum size of a record batch, including its header."),
+    inheriting("max.decompressed.message.bytes", Int, Some("2147483639"), between(1, 2_147_483_639),
+        &[same("max.decompressed.message.bytes")], Effective,
+        "The maximum size of one record of a compressed batch, after its decompression."),
     inheriting("min.insync.replicas", Int, Some("1"), from(1), &[same("min.insync.replicas")],
         Effective,
         "The minimum number of in-sync replicas that must have a record before a write with \
@@ -117,6 +120,14 @@ pub(super) static ROWS: &[Definition] = &[
     inheriting("remote.log.delete.on.disable", Boolean, Some("false"), Any, &[], Effective,
         "Whether the topic's segments in tiered storage are deleted when tiered storage is \
          disabled."),
+    inheriting("remote.copy.lag.ms", Long, Some("0"), from(-1),
+        &[same("log.remote.copy.lag.ms")], Effective,
+        "A segment is uploaded once its newest record has this age, or remote.copy.lag.bytes \
+         is reached; -1 means the local retention time."),
+    inheriting("remote.copy.lag.bytes", Long, Some("-1"), from(-1),
+        &[same("log.remote.copy.lag.bytes")], Effective,
+        "A segment is uploaded once this many bytes follow it, or remote.copy.lag.ms is \
+         reached; -1 means the local retention size."),
     inheriting("local.retention.ms", Long, Some("-2"), from(-2), &[same("log.local.retention.ms")],
         Effective,
         "How long segments in tiered storage are also kept on local disk; -2 means the value of \

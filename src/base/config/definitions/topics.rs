@@ -38,6 +38,9 @@ pub(super) static ROWS: &[Definition] = &[
         "The Java class that validates requests to change settings."),
     row("message.max.bytes", Int, Some("1048588"), from(0), ClusterWide, Effective,
         "The maximum size of a record batch, including its header."),
+    row("max.decompressed.message.bytes", Int, Some("2147483639"), between(1, 2_147_483_639),
+        ClusterWide, Effective,
+        "The maximum size of one record of a compressed batch, after its decompression."),
     row("compression.type", Text, Some("producer"), CODECS, ClusterWide, Effective,
         "The compression codec of stored batches; the value producer keeps the codec that the \
          producer used."),

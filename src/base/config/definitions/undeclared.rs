@@ -1,7 +1,7 @@
 //! Names that appear in Kafka configuration files although Kafka 4.3 does not define them: settings
-//! of older versions, and of components that parse their own settings.
+//! of older versions, of Kafka 4.4, and of components that parse their own settings.
 
-use super::reasons::TIER_PLUGINS;
+use super::reasons::{JAVA, ONE_THREAD_PER_CORE, TIER_PLUGINS};
 use crate::config::definition::Effect::{self, Effective, NoEffect};
 
 const BROKER_IDS: Effect = NoEffect("node.id sets the broker's id");
@@ -11,6 +11,10 @@ const OLD_ADDRESS: Effect = NoEffect("replaced by listeners and advertised.liste
 const OLD_SECRET: Effect = NoEffect("replaced by delegation.token.secret.key");
 const OLD_TIMESTAMPS: Effect = NoEffect("replaced by log.message.timestamp.before.max.ms");
 const REPLACED: Effect = NoEffect("Kafka 4 dropped the setting");
+const STICKY: Effect = NoEffect("streams groups always use the sticky assignor, without racks");
+const UNVERIFIED: Effect =
+    NoEffect("a token's audience and issuer are checked if their expected values are set");
+const WARM_UP: Effect = NoEffect("streams groups have no warm-up tasks");
 const ZOOKEEPER: Effect = NoEffect("there is no ZooKeeper; Kafka 4 dropped the setting");
 
 /// Exact names, sorted.
@@ -24,7 +28,19 @@ pub(super) static NAMES: &[(&str, Effect)] = &[
     ("controlled.shutdown.retry.backoff.ms", REPLACED),
     ("delegation.token.master.key", OLD_SECRET),
     ("eligible.leader.replicas.enable", REPLACED),
+    ("group.consumer.assignor.offload.enable", ONE_THREAD_PER_CORE),
     ("group.coordinator.new.enable", REPLACED),
+    ("group.share.assignor.offload.enable", ONE_THREAD_PER_CORE),
+    ("group.share.dlq.manager.class.name", JAVA),
+    ("group.streams.acceptable.recovery.lag", WARM_UP),
+    ("group.streams.assignor.offload.enable", ONE_THREAD_PER_CORE),
+    ("group.streams.assignors", STICKY),
+    ("group.streams.max.warmup.replicas", WARM_UP),
+    ("group.streams.min.task.offset.interval.ms", WARM_UP),
+    ("group.streams.num.warmup.replicas", WARM_UP),
+    ("group.streams.rack.aware.assignment.tags", STICKY),
+    ("group.streams.task.offset.interval.ms", WARM_UP),
+    ("group.streams.topology.description.plugin.class", JAVA),
     ("host.name", OLD_ADDRESS),
     ("inter.broker.protocol.version", REPLACED),
     ("leader.imbalance.per.broker.percentage", REPLACED),
@@ -37,6 +53,8 @@ pub(super) static NAMES: &[(&str, Effect)] = &[
     ("offsets.commit.required.acks", REPLACED),
     ("port", OLD_ADDRESS),
     ("reserved.broker.max.id", BROKER_IDS),
+    ("sasl.oauthbearer.allow.unverified.audience", UNVERIFIED),
+    ("sasl.oauthbearer.allow.unverified.issuer", UNVERIFIED),
 ];
 
 /// Name prefixes, sorted.

@@ -5,6 +5,7 @@ use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
 use crate::controller::{
     Answer, Command, SecurityAnswer, SecurityCommand, SecurityRefusal, check_new_acl,
 };
+use crate::metadata::Image;
 use crate::protocol::messages::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
@@ -35,7 +36,7 @@ fn codes_of(creation: &AclCreation<'_>) -> AclCodes {
     }
 }
 
-fn acl_of(creation: &AclCreation<'_>) -> Result<Acl, SecurityRefusal> {
+fn acl_of(image: &Image, creation: &AclCreation<'_>) -> Result<Acl, SecurityRefusal> {
     let acl = Acl {
         resource: AclResource::from_code(creation.resource_type).ok_or(UNKNOWN_CODE)?,
         pattern: AclPattern::from_code(creation.resource_pattern_type).ok_or(UNKNOWN_CODE)?,
@@ -45,7 +46,7 @@ fn acl_of(creation: &AclCreation<'_>) -> Result<Acl, SecurityRefusal> {
         operation: AclOperation::from_code(creation.operation).ok_or(UNKNOWN_CODE)?,
         effect: AclEffect::from_code(creation.permission_type).ok_or(UNKNOWN_CODE)?,
     };
-    check_new_acl(&acl).map(|()| acl)
+    check_new_acl(image, &acl).map(|()| acl)
 }
 
 pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -64,7 +65,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let results = Array::new(&results);
         return ctx.respond(frame, &CreateAclsResponse { results, ..Default::default() });
     }
-    let creations = Vec::from_iter(creations.iter().map(|creation| acl_of(&creation)));
+    let creations = Vec::from_iter(creations.iter().map(|creation| acl_of(ctx.image, &creation)));
     let valid = creations.iter().flatten().cloned().collect();
     ctx.command(Command::Security(SecurityCommand::CreateAcls(valid)));
     let requester = frame.requester.clone();

@@ -7,7 +7,7 @@ pub(crate) mod partitions;
 
 use super::{
     alter_partition_reassignments, describe_configs, elect_leaders, list_partition_reassignments,
-    refusals, unregister_broker,
+    refusals, unregister_broker, unregister_controller,
 };
 use crate::acl::AclOperation;
 use crate::controller::{ActiveController, ControlError, NOT_CONTROLLER};
@@ -36,6 +36,14 @@ pub(crate) fn unregister_broker(
     controller: InOffice<'_>,
 ) -> Handled {
     unregister_broker::serve(ctx, frame, |id| controller?.unregister_broker(id))
+}
+
+pub(crate) fn unregister_controller(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    unregister_controller::serve(ctx, frame, |id| controller?.unregister_controller(id))
 }
 
 pub(crate) fn elect_leaders(

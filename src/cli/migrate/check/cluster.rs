@@ -11,9 +11,7 @@ use crate::client::configs::{self, in_sync_minimums};
 use crate::client::{ClientError, Cluster, TopicInfo};
 use crate::config::{OBJECTIVES, asks_for_tiering};
 use crate::metadata::{METADATA_VERSION, metadata_level};
-use crate::migration::{
-    Objections, Obstacle, ObstacleKind, features_beyond_kafka, features_beyond_millstream,
-};
+use crate::migration::{Objections, Obstacle, ObstacleKind, features_beyond_millstream};
 
 /// Maximum number of topics that one finding names.
 const NAMED_MAX: usize = 5;
@@ -32,7 +30,7 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
     match fleet.target {
         Product::Millstream => towards_millstream(cluster, fleet, topics, &mut report)?,
         Product::Kafka => {
-            report.obstacles.extend(features_beyond_kafka(&fleet.features));
+            report.subject += &format!("; it needs Kafka {} or later", fleet.kafka_release_min());
             report.warnings.extend(durability(cluster, topics)?);
         }
     }

@@ -38,8 +38,10 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
     let directories = node.as_ref().ok().map(|node| &node.directories);
     let read = node.and_then(|node| match (target, node.occupant) {
         (Product::Kafka, Occupant::Millstream) => {
-            let replicas = export::plan(&settings, node)?.summary.replicas;
-            Ok(format!("Millstream has left {}", units::count(replicas as u64, "replica")))
+            let summary = export::plan(&settings, node)?.summary;
+            let replicas = units::count(summary.replicas as u64, "replica");
+            let release = summary.kafka_release_min;
+            Ok(format!("Millstream has left {replicas} for Kafka {release} or later"))
         }
         (Product::Millstream, Occupant::Kafka | Occupant::Nobody) => {
             let (found, image) = plan_import(&settings, node)?;

@@ -18,6 +18,7 @@ pub enum ControlError {
     /// A feature level does not allow the request.
     Unsupported(String),
     UnknownBroker,
+    UnknownController,
     StaleBrokerEpoch,
     UnknownTopicId,
     UnknownPartition,
@@ -50,6 +51,7 @@ impl fmt::Display for ControlError {
             Self::DuplicateBroker => "another running broker has the same node.id",
             Self::InvalidRegistration(reason) | Self::Unsupported(reason) => reason,
             Self::UnknownBroker => "no broker has registered under this id",
+            Self::UnknownController => "no controller has registered under this id",
             Self::StaleBrokerEpoch => "the broker is not registered with this epoch",
             Self::UnknownTopicId => "there is no topic of this id",
             Self::UnknownPartition => "there is no such partition",

@@ -215,6 +215,22 @@ impl ActiveController {
         Ok(())
     }
 
+    /// Removes a controller's registration. The voters do not change.
+    ///
+    /// # Errors
+    ///
+    /// The controller is the active one or is not registered, or `metadata.version` is too low.
+    pub fn unregister_controller(&mut self, id: NodeId) -> Result<(), ControlError> {
+        if id == self.node {
+            return Err(ControlError::InvalidRequest("the controller is active: stop it first"));
+        }
+        self.require_level(metadata_level::CONTROLLER_REMOVAL)?;
+        self.head().controllers.get(&id).ok_or(ControlError::UnknownController)?;
+        self.write(vec![RecordEncoder::controller_removal(id)]);
+        self.events.push(Event::Cluster(format!("unregistered controller {id}")));
+        Ok(())
+    }
+
     /// Removes a broker's registration. Its replicas stay assigned to its id.
     ///
     /// # Errors

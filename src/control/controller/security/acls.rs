@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{AclFilter, SecurityAnswer, SecurityRefusal, add};
-use crate::acl::{Acl, AclResource, CLUSTER_NAME};
+use super::{AclFilter, SecurityAnswer, SecurityRefusal, add, predates};
+use crate::acl::{Acl, AclResource, CLUSTER_NAME, host_range};
 use crate::controller::Batch;
-use crate::metadata::Image;
+use crate::metadata::{Image, metadata_level};
 use crate::prng::Prng;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::metadata_records::{
@@ -27,18 +27,29 @@ const TOO_BROAD: SecurityRefusal = SecurityRefusal::new(
      10000, so use narrower filters or fewer of them",
 );
 
+const EARLY_RANGE: SecurityRefusal = SecurityRefusal::new(
+    ErrorCode::UnsupportedVersion,
+    "a range of hosts needs metadata.version 32 (4.4-IV1) or later",
+);
+
 /// Validates an ACL that a client wants to create.
 ///
 /// # Errors
 ///
-/// The ACL's resource name or principal is invalid.
-pub fn check_new_acl(acl: &Acl) -> Result<(), SecurityRefusal> {
+/// The ACL's resource name, principal or host is invalid, or a node might ignore its range of hosts.
+pub fn check_new_acl(image: &Image, acl: &Acl) -> Result<(), SecurityRefusal> {
     let problem = if acl.resource == AclResource::Cluster && acl.name != CLUSTER_NAME {
         "the name of the CLUSTER resource must be kafka-cluster"
     } else if acl.name.is_empty() {
         "the resource name is empty"
     } else if !acl.principal.contains(':') {
         "the principal must have the form TYPE:NAME, such as User:alice"
+    } else if acl.host.is_empty() {
+        "the host is empty: * stands for all hosts"
+    } else if acl.has_host_range() && predates(image, metadata_level::HOST_RANGES) {
+        return Err(EARLY_RANGE);
+    } else if acl.has_host_range() && host_range(&acl.host).is_none() {
+        "the host is not a range in CIDR notation, such as 10.0.0.0/8 or 2001:db8::/32"
     } else {
         return Ok(());
     };

@@ -253,6 +253,11 @@ impl RecordEncoder {
         framed(record_type::REGISTER_CONTROLLER, 0, &record)
     }
 
+    pub fn controller_removal(id: NodeId) -> Vec<u8> {
+        let record = wire::UnregisterControllerRecord { controller_id: id.get() };
+        framed(record_type::UNREGISTER_CONTROLLER, 0, &record)
+    }
+
     pub fn producer_ids(broker: NodeId, epoch: BrokerEpoch, next: ProducerId) -> Vec<u8> {
         let record = wire::ProducerIdsRecord {
             broker_id: broker.get(),

@@ -89,7 +89,17 @@ pub mod metadata_level {
     pub const DIRECTORIES: i16 = 17;
     pub const ELIGIBLE_LEADERS: i16 = 23;
     pub const CORDONING: i16 = 30;
+    /// The first level of Kafka 4.4. It changes no record.
+    pub const KAFKA_4_4: i16 = 31;
+    /// From this level on, the host of a new ACL may be a range in CIDR notation.
+    pub const HOST_RANGES: i16 = 32;
+    pub const CONTROLLER_REMOVAL: i16 = 33;
     /// The levels that introduced new records or fields. A downgrade from one of these to a lower
     /// level would lose metadata.
-    pub const WITH_NEW_RECORDS: [i16; 8] = [8, 11, 13, 14, 15, 17, 23, 30];
+    const WITH_NEW_RECORDS: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
+
+    /// Whether a change from the level `present` to `next` might delete metadata.
+    pub fn loses_metadata(present: i16, next: i16) -> bool {
+        WITH_NEW_RECORDS.iter().any(|step| next < *step && *step <= present)
+    }
 }

@@ -1,6 +1,7 @@
 //! Converts an image into the records of a metadata log snapshot.
 
 use super::RecordEncoder;
+use crate::metadata::feature::KAFKA_4_3_LEVEL;
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, FEATURES, IN_SYNC_MIN_SETTING, Image, KRAFT_VERSION,
     METADATA_VERSION, MetadataRecord, NO_LEADER, resource_type,
@@ -37,8 +38,9 @@ impl Image {
     /// that it founds. The broker is fenced and leads no partition until it registers.
     pub fn founding_records(&self) -> Vec<Vec<u8>> {
         let mut image = self.clone();
-        // Reset `metadata.version`: a standalone broker's level says nothing about its records.
-        image.features.remove(METADATA_VERSION);
+        // A standalone broker writes the records of the default level at lower levels too.
+        let level = self.feature_level(METADATA_VERSION).max(KAFKA_4_3_LEVEL);
+        image.features.insert(METADATA_VERSION.to_owned(), level);
         for feature in FEATURES {
             image.features.entry(feature.name.to_owned()).or_insert(feature.default_level());
         }

@@ -254,6 +254,7 @@ impl World {
 fn settings() -> PartitionSettings {
     PartitionSettings {
         tiering: Default::default(),
+        copy_lag: None,
         log: LogSettings {
             segment_bytes: 1 << 20,
             segment_age_max: Duration::from_secs(3600),

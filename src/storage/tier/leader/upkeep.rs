@@ -85,6 +85,9 @@ impl TierLeader {
         if segment.end_offset > partition.last_stable().offset.min(partition.durable_end().offset) {
             return None;
         }
+        if is_delayed(facts, from) {
+            return None;
+        }
         if !facts.may_upload {
             return Some(TierStep::AwaitUpload);
         }
@@ -111,12 +114,22 @@ impl TierLeader {
         if from >= log.end_offset() || facts.partition.settings.tiering != TierMode::Uploading {
             return self.waiting.clear();
         }
+        // A segment that `remote.copy.lag.*` delays is not waiting yet.
+        if is_delayed(facts, from) {
+            return self.waiting.clear();
+        }
         let first = log.segment_of(from).unwrap_or(from);
         self.waiting.retain(|(base, _)| *base >= first);
         let known = self.waiting.back().map(|(base, _)| *base);
         let new = log.segment_bases().filter(|base| *base >= first && Some(*base) > known);
         self.waiting.extend(new.map(|base| (base, facts.now.instant)));
     }
+}
+
+/// Whether the topic's copy lag holds back the upload that starts at `from`.
+fn is_delayed(facts: &TierFacts<'_>, from: Offset) -> bool {
+    let (log, lag) = (&facts.partition.log, facts.partition.settings.copy_lag);
+    lag.is_some_and(|lag| log.has_reached(lag, from, facts.now.timestamp) != Ok(true))
 }
 
 /// The log start offset after retention. A local segment counts only if none of its records is

@@ -49,7 +49,8 @@ fn send_all(client: &mut Client) -> BTreeMap<ApiKey, (AclOperation, i16)> {
         elect_leaders::ElectLeadersRequest<'_>,
         alter_partition_reassignments::AlterPartitionReassignmentsRequest<'_>,
         update_features::UpdateFeaturesRequest<'_>,
-        unregister_broker::UnregisterBrokerRequest
+        unregister_broker::UnregisterBrokerRequest,
+        unregister_controller::UnregisterControllerRequest
     );
     send!(Describe:
         describe_quorum::DescribeQuorumRequest<'_>,

@@ -5,6 +5,24 @@ use serde_json::Value;
 use super::SecuredBroker;
 
 #[test]
+fn a_denied_range_shuts_out_its_clients() {
+    let broker = SecuredBroker::start("");
+    let produce = format!("echo a | millstream produce t {}", broker.add_user("alice"));
+    let deny = "millstream acls create --principal alice --deny --operation write --topic t --host";
+    broker.admin(&format!(
+        "millstream topics create t
+         millstream cluster set-feature metadata.version=32
+         millstream acls create --principal alice --producer --topic t
+         {deny} 126.0.0.0/8"
+    ));
+    broker.succeeds(&produce);
+    let explained = broker.admin("millstream acls explain alice write t");
+    assert!(explained.contains("it is denied from addresses in 126.0.0.0/8"), "{explained}");
+    broker.admin(&format!("{deny} 126.0.0.0/7"));
+    broker.fails(&produce, "WRITE on");
+}
+
+#[test]
 fn a_denied_command_names_the_permission_that_a_role_then_grants() {
     let broker = SecuredBroker::start("");
     let alice = broker.add_user("alice");

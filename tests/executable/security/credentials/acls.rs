@@ -5,6 +5,7 @@ use millstream::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRe
 use millstream::protocol::messages::describe_acls::DescribeAclsRequest;
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::Client;
+use millstream_testing::command::millstream;
 use millstream_testing::ports::free_address;
 
 use super::{ANONYMOUS_IS_SUPER, AUTHORIZER, TestNode, alone_and_forwarded};
@@ -200,4 +201,19 @@ fn a_broker_joins_with_more_acls_than_fit_in_one_journal_entry() {
         broker.restart(OPEN);
         assert!(describe(&mut broker.anonymous(), &ALL).unwrap() == names);
     }
+}
+
+#[test]
+fn a_range_of_hosts_needs_level_32_and_a_valid_notation() {
+    alone_and_forwarded(OPEN, |node| {
+        let creations =
+            ["10.0.0.0/8", "10.0.0.0/33", "", "*"].map(|host| AclCreation { host, ..grant("t") });
+        let early = ErrorCode::UnsupportedVersion.code();
+        assert_eq!(create(&mut node.anonymous(), &creations), [early, early, INVALID, 0]);
+        let mut raise = millstream(&["cluster", "set-feature", "metadata.version=32", "--yes"]);
+        assert!(
+            raise.args(["--bootstrap", &node.plain.to_string()]).output().unwrap().status.success()
+        );
+        assert_eq!(create(&mut node.anonymous(), &creations), [0, INVALID, INVALID, 0]);
+    });
 }

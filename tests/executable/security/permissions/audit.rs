@@ -47,7 +47,10 @@ pub fn compare_with_table(cluster: &SecuredCluster, layout: Layout) {
 /// Whether a request of this API succeeds in these tests, which have one broker with one directory.
 fn can_change(api: ApiKey, layout: Layout) -> bool {
     match api {
-        ApiKey::ElectLeaders | ApiKey::UnregisterBroker | ApiKey::AlterReplicaLogDirs => false,
+        ApiKey::ElectLeaders
+        | ApiKey::UnregisterBroker
+        | ApiKey::UnregisterController
+        | ApiKey::AlterReplicaLogDirs => false,
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => layout == Layout::Forwarding,
         _ => true,
     }
