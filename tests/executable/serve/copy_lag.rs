@@ -29,7 +29,7 @@ fn a_segment_is_uploaded_once_it_reaches_either_lag() {
         eventually(|| it.offset("last_uploaded_offset"), |offset| *offset >= Some(least));
     };
     it.node.run(&["configs", "set", "--all-brokers", "log.remote.copy.lag.ms=1h"]);
-    it.set(&["local.retention.bytes=-2"]);
+    it.set(&["local.retention.bytes=-2", "retention.ms=7d"]);
     it.write(4 * MEBIBYTE);
     assert_eq!(settled_upload(&it, "first"), -1);
     assert_eq!(it.node.metrics()["millstream_topic_upload_lag_seconds{topic=\"t\"}"], 0.0);
