@@ -32,7 +32,7 @@ pub use self::handover::{NodeDirectories, Occupant, bar_kafka, finish_handover, 
 pub use self::import::{ImportOptions, ImportPlan, ImportSummary};
 pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{
-    features_beyond_kafka, features_beyond_millstream, first_release_with, oldest_kafka_for,
+    features_beyond_millstream, first_release_with, oldest_kafka_for,
 };
 pub use self::restore::{
     OffsetsChoice, RESTORE_MARK, RestoreOptions, RestorePlan, RestoredMoment, RestoredPartition,
