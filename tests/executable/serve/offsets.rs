@@ -159,7 +159,7 @@ fn the_largest_timestamp_is_found_after_any_deletion() {
     let broker = started(&folder, &options);
     let address = broker.address;
     // Two large batches fill a segment.
-    for kind in [(10, "false"), (200_000, "false")] {
+    for kind in [(10, "false"), (200_000, "false"), (200_000, "true")] {
         create_with_times(address, kind, &[[99, 10], [90, 20], [80, 70], [60, 30], [40, 35]]);
         for (start, expected) in (0..).zip([0, 2, 2, 4, 4, 5, 6, 8, 8, 9, -1]) {
             assert_eq!(delete_before(address, start), start);

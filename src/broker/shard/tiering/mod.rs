@@ -34,8 +34,8 @@ use crate::metrics::TierMetrics;
 use crate::partitions::{Answer, TierRequest};
 use crate::store::{Destination, Reply};
 use crate::tier::{
-    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, RemoteReader,
-    TopicPurge,
+    BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, PageCache,
+    PageLookup, RemoteReader, TopicPurge,
 };
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, TopicPartition, Uuid};
@@ -55,7 +55,7 @@ enum Recipient {
     /// The reader's request with this number.
     Reader(u64),
     /// A lookup in the pages of a manifest.
-    Pages(crate::tier::PageLookup),
+    Pages(PageLookup),
     Question(u64),
     /// A marker that a leader writes again. If the log refuses it, the next round finds it missing.
     Marker,
@@ -80,7 +80,7 @@ pub(super) struct Tiering {
     questions_due: BTreeSet<(Instant, u64)>,
     read_queue: ReadQueue,
     reader: RemoteReader,
-    pages: crate::tier::PageCache,
+    pages: PageCache,
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
     trust: BucketTrust,

@@ -1,11 +1,12 @@
 //! Reads and searches of uploaded segments. Only offsets before the local log are read from the
 //! bucket.
 
+use super::questions::TierQuestion;
 use super::{Recipient, TieringHost};
 use crate::log::{BatchRuns, Read, ReadEnd, ReadLimits, TimestampSearch, TimestampTarget};
 use crate::partitions::{Answer, Ask, AskError, FoundRecord, TierAsk};
 use crate::store::{LogQuery, ReadDone};
-use crate::tier::{ReaderOutput, RemoteRead, RemoteSegment, SegmentSeek};
+use crate::tier::{Manifest, ReaderOutput, RemoteRead, RemoteSegment, SegmentSeek};
 use crate::trace::Event;
 use crate::types::{Offset, Timestamp};
 
@@ -50,6 +51,13 @@ impl TieringHost<'_> {
                 }
             }
             TierAsk::Find(TimestampTarget::Largest) => ReadSource::LocalLog,
+            TierAsk::Find(TimestampTarget::LargestSince(_)) => {
+                match seek_largest(question, manifest, remote) {
+                    Err(lookup) => return self.await_pages(key, lookup),
+                    Ok(Some(source)) => source,
+                    Ok(None) => return self.evaluate(key),
+                }
+            }
             ask => match first_offset(ask) {
                 offset if offset < manifest.start => ReadSource::Deleted,
                 offset => match remote(SegmentSeek::after(offset)) {
@@ -118,8 +126,8 @@ impl TieringHost<'_> {
         let largest = manifest.and_then(|it| it.largest_timestamp_before(local_start));
         let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
         match (&question.ask, largest.filter(|largest| *largest >= local)) {
-            (Some(TierAsk::Find(TimestampTarget::Largest)), Some(largest)) => {
-                question.ask = Some(TierAsk::Find(TimestampTarget::since(largest)));
+            (Some(TierAsk::Find(TimestampTarget::Largest)), Some(_)) => {
+                question.ask = Some(TierAsk::Find(TimestampTarget::LargestSince(local)));
                 self.evaluate(key);
             }
             _ => self.answer(key, Some(Answer::Found(Ok(found)))),
@@ -168,6 +176,38 @@ impl TieringHost<'_> {
             }
         }
     }
+}
+
+/// Turns a search for the largest timestamp into a search by time. The first segment's largest
+/// timestamp may belong to a deleted record: the result is then a search of that segment.
+fn seek_largest<Lookup>(
+    question: &mut TierQuestion,
+    manifest: &Manifest,
+    remote: impl Fn(SegmentSeek) -> Result<Option<RemoteSegment>, Lookup>,
+) -> Result<Option<ReadSource>, Lookup> {
+    let Some(TierAsk::Find(TimestampTarget::LargestSince(largest))) = &mut question.ask else {
+        unreachable!("the caller has matched it")
+    };
+    let (start, local_start) = (manifest.start, question.local_start);
+    let trimmed = remote(SegmentSeek::after(start))?.filter(|it| it.name.base_offset < start);
+    let offset = trimmed.map_or(start, |it| it.end_offset);
+    // The overall maximum, or else the newest segments, usually spare the walk through the pages.
+    let since = manifest.largest_timestamp_before(local_start);
+    let top = remote(SegmentSeek { since, offset })?;
+    let newest = manifest.segments_after(offset).iter().chain(&top);
+    let known = newest.filter(|it| it.name.base_offset < local_start);
+    *largest = known.map(|it| it.largest_timestamp).fold(*largest, Ord::max);
+    while let Some(later) = largest.get().checked_add(1).map(Timestamp::new)
+        && let Some(segment) = remote(SegmentSeek { since: Some(later), offset })?
+    {
+        *largest = segment.largest_timestamp;
+    }
+    let largest = *largest;
+    question.ask = Some(TierAsk::Find(TimestampTarget::since(largest)));
+    question.searched = offset;
+    let search = LogQuery::Search(TimestampSearch::new(TimestampTarget::LargestSince(largest)));
+    let trimmed = trimmed.filter(|it| it.largest_timestamp >= largest);
+    Ok(trimmed.map(|segment| ReadSource::Bucket(segment, search)))
 }
 
 fn first_offset(ask: &TierAsk) -> Offset {

@@ -7,6 +7,7 @@ use millstream::types::{LeaderEpoch, Offset, Timestamp};
 use millstream_testing::waiting::eventually;
 
 use super::conflicts::{root, run_logged_command, set_aside};
+use super::ownership::claim;
 use super::{MEBIBYTE, Restore, Tiered, options, start_in};
 
 /// Uploads `count` segments of one record.
@@ -76,6 +77,7 @@ fn a_cut_in_a_page_sets_all_later_segments_aside() {
     assert_eq!(it.objects(".page").len(), 2);
     it.node.stop();
     it.node = start_in(disk, &root(&it));
+    claim(&it);
     run_logged_command(&it);
     it.written.truncate(20 * 1024);
     upload(&mut it, 1);
