@@ -81,15 +81,28 @@ impl TopicTiering {
         (delays && self.mode == TierMode::Uploading).then_some(CopyLag { age, bytes })
     }
 
-    fn check_lag(&self, total: CleanupSettings) -> Result<(), String> {
+    /// Checks the lags among a topic's `own` settings. A broker's default is capped instead.
+    ///
+    /// # Errors
+    ///
+    /// A lag exceeds the local retention.
+    pub fn check_lag(
+        &self,
+        total: CleanupSettings,
+        own: &BTreeMap<String, String>,
+    ) -> Result<(), String> {
         let local = self.local_cleanup(CleanupSettings { delete: true, ..total });
         let ages = [self.lag.age, local.retention].map(|age| age.map(|it| it.as_millis()));
         let sizes = [self.lag.bytes, local.retention_bytes].map(|bytes| bytes.map(u128::from));
         [("ms", ages), ("bytes", sizes)].into_iter().try_for_each(|(unit, pair)| match pair {
-            [Some(lag), Some(kept)] if lag > kept => Err(format!(
-                "remote.copy.lag.{unit} is {lag}, and must not be more than \
+            [Some(lag), Some(kept)]
+                if lag > kept && own.contains_key(&format!("remote.copy.lag.{unit}")) =>
+            {
+                Err(format!(
+                    "remote.copy.lag.{unit} is {lag}, and must not be more than \
                  local.retention.{unit}, which comes to {kept}"
-            )),
+                ))
+            }
             _ => Ok(()),
         })
     }
@@ -153,8 +166,7 @@ impl TopicSettings {
                 let age = cleanup.retention.map(|age| age.as_millis());
                 tiering.check_limit("ms", tiering.local_millis, age)?;
                 let bytes = cleanup.retention_bytes.map(u128::from);
-                tiering.check_limit("bytes", tiering.local_bytes, bytes)?;
-                tiering.check_lag(*cleanup)
+                tiering.check_limit("bytes", tiering.local_bytes, bytes)
             }
         }
     }

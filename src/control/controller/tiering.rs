@@ -16,6 +16,9 @@ pub(super) fn check_topic(
     [before, after]: [&BTreeMap<String, String>; 2],
 ) -> Result<(), String> {
     let resolved = TopicSettings::resolve(after, policy.settings).map_err(|it| it.to_string())?;
+    if asks_for_tiering(after) {
+        resolved.tiering.check_lag(resolved.cleanup, after)?;
+    }
     match [before, after].map(asks_for_tiering) {
         [false, false] => return Ok(()),
         [true, _] => return resolved.check_tiering(true),

@@ -39,7 +39,7 @@ impl Security {
         // The listener may refuse the broker's certificate, so it is sent only where it is needed.
         let is_required =
             options.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"));
-        if !is_required && security.authorizer.is_none() {
+        if !is_required && (security.authorizer.is_none() || secured.protocol.has_sasl()) {
             options = options.without("ssl.keystore.");
         }
         self.connector_to(listener, &options).map(Some)

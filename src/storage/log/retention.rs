@@ -176,17 +176,13 @@ impl Log {
     ///
     /// Names the information that must be loaded first.
     pub fn has_reached(&self, lag: CopyLag, offset: Offset, now: Timestamp) -> Result<bool, Lack> {
-        let sealed = self.sealed_after(offset);
-        if sealed.zip(lag.bytes).is_some_and(|(it, bytes)| self.bytes_from(it.end_offset) >= bytes)
-        {
+        // The active segment must still be closed in time, or steady writes would delay it for ever.
+        let Some(segment) = self.sealed_after(offset) else { return Ok(true) };
+        if lag.bytes.is_some_and(|bytes| self.bytes_from(segment.end_offset) >= bytes) {
             return Ok(true);
         }
         let Some(age_min) = lag.age else { return Ok(false) };
-        let largest = match (sealed, &self.active) {
-            (Some(segment), _) => segment.largest.ok_or(Lack::Times(segment.base_offset))?,
-            (None, Some(active)) if self.sealing.is_empty() => active.largest(),
-            (None, _) => return Ok(false),
-        };
+        let largest = segment.largest.ok_or(Lack::Times(segment.base_offset))?;
         let age =
             largest.and_then(|(at, _)| u64::try_from(now.get().saturating_sub(at.get())).ok());
         Ok(age.is_none_or(|millis| Duration::from_millis(millis) >= age_min))

@@ -48,3 +48,16 @@ fn a_segment_is_uploaded_once_it_reaches_either_lag() {
         assert!(refusal.contains("must not be more than local.retention."), "{refusal}");
     }
 }
+
+#[test]
+fn steady_writes_and_a_brokers_larger_lag_hold_up_nothing() {
+    let mut it = Tiered::start(1024 * MEBIBYTE);
+    let defaults = ["log.remote.copy.lag.ms=1h", "remote.log.upload.interval.max.ms=1"];
+    it.node.run(&[&["configs", "set", "--all-brokers"][..], &defaults].concat());
+    it.set(&["local.retention.bytes=-2", "local.retention.ms=3000"]);
+    let write = || {
+        it.write(1024);
+        it.offset("last_uploaded_offset")
+    };
+    eventually(write, Option::is_some);
+}

@@ -24,13 +24,16 @@ pub(super) struct ControllerAccess {
     authorizer: Authorizer,
     /// The broker's image of the previous run, until the ACLs are loaded.
     previous: Option<Arc<Image>>,
+    /// A restored directory may lack ACLs that the node has already enforced, so its image only
+    /// decides logins.
+    is_restored: bool,
     is_loaded: bool,
 }
 
 impl ControllerAccess {
-    pub(super) fn new(previous: Option<&Image>) -> Self {
+    pub(super) fn new(previous: Option<&Image>, is_restored: bool) -> Self {
         let previous = previous.cloned().map(Arc::new);
-        Self { authorizer: Authorizer::default(), previous, is_loaded: false }
+        Self { authorizer: Authorizer::default(), previous, is_restored, is_loaded: false }
     }
 }
 
@@ -53,7 +56,7 @@ impl ClusterNode {
 
     /// The image whose ACLs decide a request of `api`, or `None` if only super users are allowed.
     pub fn authorizing_image(&self, api: ApiKey) -> Option<&Arc<Image>> {
-        let previous = self.access.previous.as_ref();
+        let previous = self.access.previous.as_ref().filter(|_| !self.access.is_restored);
         match api {
             _ if self.has_loaded_acls() => Some(self.image()),
             ApiKey::Vote

@@ -134,9 +134,8 @@ impl ClusterNode {
         if is_restored {
             quorum.distrust_log();
         }
-        // A restored directory may lack ACLs that the node has already enforced.
         let is_guarded = cluster.is_controller && is_secured(settings);
-        let previous = stored.filter(|image| is_guarded && image.is_member && !is_restored);
+        let previous = stored.filter(|image| is_guarded && image.is_member);
         let mut node = Self {
             quorum,
             loader: Loader::new(cluster_id.unwrap_or_default()),
@@ -147,7 +146,7 @@ impl ClusterNode {
             telling_probes: BTreeSet::new(),
             incarnation: Uuid::from_random(|| prng.next_u64()),
             requests: ControllerRequests::default(),
-            access: ControllerAccess::new(previous),
+            access: ControllerAccess::new(previous, is_restored),
             membership: None,
             outputs: cluster.is_controller.then_some(NodeOutput::Listen).into_iter().collect(),
             has_failed: false,

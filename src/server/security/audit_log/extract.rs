@@ -59,14 +59,14 @@ pub(super) fn thin(path: &str, bytes_max: u64) -> io::Result<()> {
 }
 
 /// Orders the indexes of lines by their distance from the first or last line of their source in
-/// their minute, and then from new to old.
-fn by_priority(lines: &[MeasuredLine]) -> impl Iterator<Item = usize> {
+/// their minute, and then from new to old. Distances up to `ordinary_depth` count as none.
+fn by_priority(lines: &[MeasuredLine], ordinary_depth: usize) -> impl Iterator<Item = usize> {
     let key = |index: &usize| (lines[*index].source, lines[*index].minute);
     let mut indexes = Vec::from_iter(0..lines.len());
     indexes.sort_by_key(key);
     let mut ordered = Vec::new();
     for burst in indexes.chunk_by(|one, other| key(one) == key(other)) {
-        let depth = |at: usize| at.min(burst.len() - 1 - at);
+        let depth = |at: usize| at.min(burst.len() - 1 - at).saturating_sub(ordinary_depth);
         ordered.extend(burst.iter().enumerate().map(|(at, index)| (depth(at), Reverse(*index))));
     }
     ordered.sort_unstable();
@@ -77,7 +77,8 @@ fn by_priority(lines: &[MeasuredLine]) -> impl Iterator<Item = usize> {
 fn select(lines: &[MeasuredLine], bytes_max: u64) -> Vec<bool> {
     // A line's rank is the size of the lines of its source that have priority over it.
     let (mut preferred_bytes, mut ranked) = (BTreeMap::<u64, u64>::new(), Vec::new());
-    for index in by_priority(lines) {
+    // A burst of up to about a hundredth of the file is ordinary work, and not a flood.
+    for index in by_priority(lines, (bytes_max >> 16) as usize) {
         let preferred = preferred_bytes.entry(lines[index].source).or_default();
         ranked.push((*preferred, Reverse(index)));
         *preferred += lines[index].bytes;

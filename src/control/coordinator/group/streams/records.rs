@@ -334,11 +334,6 @@ mod tests {
         ];
         changes.into_iter().for_each(assert_read_back);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn member_states_have_kafkas_numbers_and_the_earlier_ones_are_read() {
