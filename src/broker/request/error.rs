@@ -44,10 +44,9 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
             ErrorCode::MessageTooLarge,
             "the records are larger without their compression than this broker takes",
         ),
-        Invalid::RecordTooLarge => (
-            ErrorCode::InvalidRecord,
-            "a record is larger than the topic's max.decompressed.message.bytes",
-        ),
+        Invalid::RecordTooLarge => {
+            (ErrorCode::InvalidRecord, "a record exceeds max.decompressed.message.bytes")
+        }
         Invalid::Checksum => (ErrorCode::CorruptMessage, "the checksum does not match the batch"),
         Invalid::Attributes => {
             (ErrorCode::InvalidRecord, "the batch has attributes that clients may not set")
