@@ -3,6 +3,7 @@
 //! The directory has metadata only. Each tiered partition finds its uploaded records at the first
 //! start, as after the loss of a disk.
 
+mod history;
 mod moment;
 mod objects;
 mod role;
@@ -10,6 +11,7 @@ mod role;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use self::history::StoredHistory;
 pub use self::moment::{OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 pub use self::role::RestoredRole;
@@ -53,6 +55,8 @@ pub struct RestoredPartition {
     pub manifest: Option<Manifest>,
     /// The manifest's segments that lack an object.
     pub missing_segments: usize,
+    /// The base offset of the first of them.
+    pub first_missing: Option<Offset>,
     /// The segments that continue the stored manifest. `manifest` includes them.
     pub adopted_segments: usize,
 }
@@ -206,6 +210,7 @@ impl RestorePlan {
         let key = format!("{}{backup}", keys.backups());
         let remedy = format!("choose another with --backup, from {} on", backups[0].number);
         let (image, shapes) = objects.read(&key, &remedy, decode_backup)?.ok_or_else(missing)?;
+        let history = StoredHistory::read(objects, &image)?;
         let (deleted, folders) = (objects.list(&keys.deleted())?, objects.list(&keys.folder())?);
         let (mut topics, mut missing_offsets) = (Vec::new(), 0);
         for (id, (count, replication_factor)) in shapes {
@@ -250,8 +255,8 @@ impl RestorePlan {
             image,
             fence,
         };
-        plan.read_offsets(objects, keys, newest.as_ref())?;
-        plan.apply_history(objects, newest.as_ref(), options.offsets)?;
+        plan.read_offsets(objects, keys, &history, newest.as_ref())?;
+        plan.apply_history(history, newest.as_ref(), options.offsets);
         Ok(plan)
     }
 
@@ -259,31 +264,40 @@ impl RestorePlan {
         &mut self,
         objects: Objects<'_>,
         keys: ClusterKeys,
+        history: &StoredHistory,
         newest: Option<&Image>,
     ) -> Result<(), String> {
-        const REMEDY: &str = "put it back, or delete it to give up the offsets of its groups";
+        const REMEDY: &str =
+            "put it back, or delete it to give up the newest offsets of its groups";
         let Some(topic) = self.image.topic_named(OFFSETS_TOPIC) else { return Ok(()) };
         let folder = keys.offsets(topic.id);
-        for name in objects.list(&folder)?.iter().filter(|name| name.parse::<u32>().is_ok()) {
+        // The newest version stands in for a missing backup.
+        let mut backups: BTreeMap<String, Vec<BackedUpOffsets>> = BTreeMap::new();
+        for (name, version) in history.newest() {
+            let entries = version.0.iter().map(|(_, entry)| entry.clone());
+            backups.insert(name.partition.to_string(), entries.collect());
+        }
+        for name in objects.list(&folder)?.into_iter().filter(|name| name.parse::<u32>().is_ok()) {
             let all =
                 objects.read(&format!("{folder}{name}"), REMEDY, BackedUpOffsets::decode_all)?;
-            self.missing_offsets = self.missing_offsets.saturating_sub(all.iter().len());
-            for BackedUpOffsets { group, topic, offsets } in all.into_iter().flatten() {
-                let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
-                    continue;
-                };
-                // These offsets are the newest, and may belong to a later topic of this name.
-                let current = newest.and_then(|image| image.topic_named(&topic));
-                if current.is_some_and(|it| it.id != self.topics[at].id) {
-                    continue;
-                }
-                for (partition, offset) in offsets {
-                    let restored = self.topics[at].partitions.get(partition.get() as usize);
-                    let Some(end) = restored.map(RestoredPartition::end) else { continue };
-                    self.lowered += usize::from(offset > end);
-                    let of_group = self.offsets.entry(group.clone()).or_default();
-                    of_group.insert((topic.clone(), partition.get()), offset.min(end));
-                }
+            backups.extend(all.map(|all| (name, all)));
+        }
+        self.missing_offsets = self.missing_offsets.saturating_sub(backups.len());
+        for BackedUpOffsets { group, topic, offsets } in backups.into_values().flatten() {
+            let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
+                continue;
+            };
+            // These offsets are the newest, and may belong to a later topic of this name.
+            let current = newest.and_then(|image| image.topic_named(&topic));
+            if current.is_some_and(|it| it.id != self.topics[at].id) {
+                continue;
+            }
+            for (partition, offset) in offsets {
+                let restored = self.topics[at].partitions.get(partition.get() as usize);
+                let Some(end) = restored.map(RestoredPartition::end) else { continue };
+                self.lowered += usize::from(offset > end);
+                let of_group = self.offsets.entry(group.clone()).or_default();
+                of_group.insert((topic.clone(), partition.get()), offset.min(end));
             }
         }
         Ok(())

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::objects::Objects;
+use super::history::StoredHistory;
 use super::{RestorePlan, RestoredTopic};
 use crate::config::asks_for_tiering;
 use crate::log::LeaderEpochs;
-use crate::metadata::{Image, OFFSETS_TOPIC};
-use crate::tier::{ClusterKeys, EndMarks, HistoryListing, OffsetsVersion, VersionName};
+use crate::metadata::Image;
+use crate::tier::{EndMarks, OffsetsVersion, VersionName};
 use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,46 +31,6 @@ pub struct RestoredMoment {
     pub damaged: BTreeSet<String>,
 }
 
-/// Passes over damaged objects, since their absence only makes the restore go further back.
-struct HistoryReader<'a> {
-    objects: Objects<'a>,
-    folder: String,
-    damaged: BTreeSet<String>,
-}
-
-impl HistoryReader<'_> {
-    fn read<T>(
-        &mut self,
-        name: &str,
-        decode: fn(&[u8]) -> Result<T, String>,
-    ) -> Result<Option<T>, String> {
-        let key = format!("{}{name}", self.folder);
-        let decoded = self.objects.read(&key, "", |bytes| Ok(decode(bytes)))?.transpose();
-        Ok(decoded.unwrap_or_else(|what| {
-            self.damaged.insert(format!("the object {key} {what}"));
-            None
-        }))
-    }
-
-    /// The newest intact version up to `number`, of each partition of `__consumer_offsets`.
-    fn versions(
-        &mut self,
-        listing: &HistoryListing,
-        number: u64,
-    ) -> Result<Vec<(VersionName, OffsetsVersion)>, String> {
-        let mut found = Vec::new();
-        for names in listing.versions.values() {
-            for name in names.iter().rev().filter(|it| it.number <= number) {
-                if let Some(version) = self.read(&name.to_string(), OffsetsVersion::decode)? {
-                    found.push((*name, version));
-                    break;
-                }
-            }
-        }
-        Ok(found)
-    }
-}
-
 fn named<'a>(topics: &'a [RestoredTopic], name: &str) -> Option<&'a RestoredTopic> {
     topics.binary_search_by(|it| it.name.as_str().cmp(name)).ok().map(|at| &topics[at])
 }
@@ -80,32 +40,22 @@ impl RestorePlan {
     /// a backup after the chosen one.
     pub(super) fn apply_history(
         &mut self,
-        objects: Objects<'_>,
+        history: StoredHistory,
         newest: Option<&Image>,
         choice: OffsetsChoice,
-    ) -> Result<(), String> {
-        let Some(topic) = self.image.topic_named(OFFSETS_TOPIC) else { return Ok(()) };
-        let folder = ClusterKeys(self.cluster_id.digest()).history(topic.id);
-        let listing = HistoryListing::of(objects.list(&folder)?);
-        let mut reader = HistoryReader { objects, folder, damaged: BTreeSet::new() };
-        for (_, version) in reader.versions(&listing, u64::MAX)? {
-            self.drop_offsets_of_namesakes(&version);
+    ) {
+        for (_, version) in history.newest() {
+            self.drop_offsets_of_namesakes(version);
         }
-        let has_history = !listing.versions.is_empty() || !listing.marks.is_empty();
-        if choice == OffsetsChoice::Newest || !has_history {
-            return Ok(());
+        if choice == OffsetsChoice::Newest || !history.exists {
+            return;
         }
-        let mut marks = EndMarks::default();
-        for name in &listing.marks {
-            marks.merge(&reader.read(name, EndMarks::decode)?.unwrap_or_default());
-        }
-        let least = self.least_covered(&marks, newest);
+        let least = self.least_covered(&history.marks, newest);
         let number = least.as_ref().map_or(u64::MAX, |(number, _)| *number);
-        let moment = self.rewind(&reader.versions(&listing, number)?);
-        let has_later = listing.highest_number() > Some(number);
+        let moment = self.rewind(&history.up_to(number));
+        let has_later = history.newest().iter().any(|(name, _)| name.number > number);
         let held_back_by = least.filter(|_| has_later).map(|(_, partition)| partition);
-        self.moment = Some(RestoredMoment { held_back_by, damaged: reader.damaged, ..moment });
-        Ok(())
+        self.moment = Some(RestoredMoment { held_back_by, damaged: history.damaged, ..moment });
     }
 
     /// Drops the offsets that were committed in another topic with a restored topic's name.
@@ -137,7 +87,7 @@ impl RestorePlan {
             for (partition, it) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
                 let id = TopicPartition { topic: topic.id, partition };
                 let epochs = it.manifest.as_ref().map_or(&no_epochs, |it| &it.epochs);
-                all.push((marks.covered(id, it.end(), epochs), id));
+                all.push((marks.covered(id, it.first_missing.unwrap_or(it.end()), epochs), id));
             }
         }
         // A partition that is newer than the backup of the metadata gets none of its records back.
@@ -150,7 +100,7 @@ impl RestorePlan {
     }
 
     /// Only lowers offsets, so a later reset or deletion by an operator stays in effect.
-    fn rewind(&mut self, versions: &[(VersionName, OffsetsVersion)]) -> RestoredMoment {
+    fn rewind(&mut self, versions: &[&(VersionName, OffsetsVersion)]) -> RestoredMoment {
         let mut earlier = BTreeMap::new();
         for (id, entry) in versions.iter().flat_map(|(_, version)| &version.0) {
             let offsets = entry.offsets.iter();

@@ -55,10 +55,13 @@ impl Objects<'_> {
             let epochs = manifest.segments.last().map(|it| it.name.leader_epoch);
             manifest.leader_epoch = manifest.leader_epoch.max(epochs.unwrap_or_default());
         }
-        let segments = manifest.iter().flat_map(|it| &it.segments).map(|it| keys.segment(it.name));
-        let missing_segments =
-            segments.filter(|it| !it.iter().all(|key| found.contains(key))).count();
-        Ok(RestoredPartition { manifest, missing_segments, adopted_segments })
+        let segments = manifest.iter().flat_map(|it| &it.segments).map(|it| it.name);
+        let missing: Vec<_> = segments
+            .filter(|it| !keys.segment(*it).iter().all(|key| found.contains(key)))
+            .collect();
+        let (missing_segments, first_missing) =
+            (missing.len(), missing.first().map(|it| it.base_offset));
+        Ok(RestoredPartition { manifest, missing_segments, first_missing, adopted_segments })
     }
 
     /// Writes a manifest with its adopted segments, unless a broker has changed it since the plan.

@@ -189,6 +189,7 @@ fn missing_objects_and_an_interruption_are_named() {
     it.node.run(&["consume", "t", "--group", "g", "--from", "beginning", "-n", "1"]);
     let restore = Restore::of(&it);
     eventually(|| restore.report(&[]), |plan| plan["groups"] == 1 && plan["warnings"] == json!([]));
+    eventually(|| it.objects("/0").len(), |count| *count == 1);
     it.node.stop();
     let [manifest, offsets, segment] =
         ["manifest", "/0", ".log"].map(|end| it.objects(end).remove(0));
@@ -198,7 +199,8 @@ fn missing_objects_and_an_interruption_are_named() {
     fs::remove_file(&manifest).unwrap();
     assert!(failure(restore.command(&[])).contains("manifest is missing: put it back"));
     fs::write(&manifest, intact).unwrap();
-    [offsets, segment].into_iter().for_each(|object| fs::remove_file(object).unwrap());
+    fs::remove_dir_all(offsets.parent().unwrap()).unwrap();
+    fs::remove_file(segment).unwrap();
     let plan = restore.report(&[]);
     assert_eq!(plan["partitions"][0]["missing_segments"], 1);
     assert!(plan["warnings"][1].as_str().unwrap().contains("lacks the groups in 1 partition"));

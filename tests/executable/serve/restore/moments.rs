@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use millstream::tier::{EndMarks, HistoryListing, OffsetsVersion};
+use millstream::tier::{BackedUpOffsets, EndMarks, HistoryListing, OffsetsVersion};
 use millstream_testing::waiting::eventually;
 use serde_json::json;
 
@@ -23,6 +23,7 @@ fn history(it: &Tiered) -> Vec<PathBuf> {
 /// Consumes one record of `t`, and waits until a version has the new offset and all leaders saw it.
 fn advance(it: &Tiered, group: &str, offset: i64) {
     it.node.run(&["consume", "t", "--group", group, "--from", "beginning", "-n", "1"]);
+    let is_wanted = |it: &BackedUpOffsets| it.group == group && it.offsets[0].1.get() == offset;
     let is_marked = || {
         let paths = history(it);
         let names = paths.iter().map(|it| it.file_name().unwrap().to_str().unwrap().to_owned());
@@ -30,7 +31,7 @@ fn advance(it: &Tiered, group: &str, offset: i64) {
         let read = |name: &str| fs::read(paths[0].with_file_name(name)).unwrap_or_default();
         let newest = listing.versions.values().flatten().max()?;
         let version = OffsetsVersion::decode(&read(&newest.to_string())).ok()?;
-        version.0.iter().find(|(_, it)| it.group == group && it.offsets[0].1.get() == offset)?;
+        version.0.iter().find(|(_, it)| is_wanted(it))?;
         let mut marks = EndMarks::default();
         listing
             .marks
@@ -42,6 +43,8 @@ fn advance(it: &Tiered, group: &str, offset: i64) {
         (current.count() == it.objects("manifest").len()).then_some(())
     };
     eventually(is_marked, Option::is_some);
+    let backup = || BackedUpOffsets::decode_all(&fs::read(it.objects("/0").pop()?).ok()?).ok();
+    eventually(backup, |all| all.iter().flatten().any(is_wanted));
 }
 
 #[test]
@@ -89,6 +92,16 @@ fn the_newest_offsets_need_evidence_or_a_warning() {
     );
     it.node.stop();
     assert_eq!(restore.report(&[])["moment"]["repeated"], json!([]));
+
+    for (missing, repeated) in
+        [("/0", json!([])), (".log", json!([{"group": "copier", "records": 1}]))]
+    {
+        let (path, away) = (it.objects(missing).remove(0), it.bucket.path().join("away"));
+        fs::rename(&path, &away).unwrap();
+        let plan = restore.report(&[]);
+        assert_eq!((&plan["groups"], &plan["moment"]["repeated"]), (&json!(1), &repeated));
+        fs::rename(away, path).unwrap();
+    }
 
     let marks = history(&it).into_iter().filter(|it| it.to_str().unwrap().contains("/ends-"));
     marks.for_each(|path| fs::write(path, "x").unwrap());
