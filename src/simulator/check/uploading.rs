@@ -12,7 +12,7 @@ pub(crate) fn check_leader(
     if !leader.settings.tiering.is_on() {
         return Ok(());
     }
-    let end = bucket.manifest(&keys.partition(leader.id).manifest()).ok_or("has no manifest")?.end;
+    let end = bucket.root(&keys.partition(leader.id).manifest()).ok_or("has no manifest")?.end;
     match leader.tier.extent.uploaded_end {
         known if known != end => Err(format!("is uploaded to {end}, but its leader says {known}")),
         _ if leader.log.sealed_after(end).is_some() => Err(format!("is not uploaded after {end}")),

@@ -52,7 +52,7 @@ impl ClusterWorld<'_> {
     fn copy_or_put_back(&mut self, id: TopicPartition, key: &str) {
         let (store, OldManifests { prng, copies, .. }) =
             (&self.bucket.store, &mut self.old_manifests);
-        let Some((start, end)) = store.manifest(key).map(|it| (it.start, it.end)) else { return };
+        let Some((start, end)) = store.root(key).map(|it| (it.start, it.end)) else { return };
         // A version with a lower log start names objects that are deleted for good.
         match copies.remove(&id).filter(|it| it.start == start) {
             Some(old) if old.end < end && prng.percent(40) => {
