@@ -24,7 +24,7 @@ EARLIER_KAFKA = HERE.parents[1] / ".cache" / "kafka"
 
 
 def java_of(release):
-    """The command that runs classes of an earlier Kafka release, or of the current one."""
+    """The command that runs classes of a Kafka release; by default, of the release of the Java clients."""
     if release is None:
         return JAVA
     if not (EARLIER_KAFKA / release).is_dir():

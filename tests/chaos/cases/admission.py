@@ -78,13 +78,14 @@ def lacking_listener(cluster):
 
 @case("peer")
 def kafka_defaults_and_acls(cluster):
-    """Under a Kafka controller with default features a broker joins, and warns of ACLs that it ignores."""
+    """Under a Kafka 4.4 controller with default features a broker joins, and warns of ACLs that it ignores."""
     cluster.settings |= PATIENT
     kafka, node = cluster.add(4, "controller", [4], KafkaNode), cluster.add(1, "broker", [4])
     kafka.settings |= {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found": "true",
     }
+    kafka.release = "4.4.0"
     kafka.format("--standalone")
     cluster.start(kafka)
     controller = ("--bootstrap-controller", kafka.controller_address)

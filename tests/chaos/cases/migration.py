@@ -35,7 +35,7 @@ def found(cluster, release=None, is_static=False):
     cluster.has_internal_listener = True
     cluster.settings |= SETTINGS | LENIENT | GROUP_SETTINGS | SHARE_SETTINGS
     swaps.found_kafka(cluster, release, is_static)
-    return Applications(cluster, has_new_groups=release is None)
+    return Applications(cluster, has_new_groups=release in (None, "4.4.0"))
 
 
 def check(cluster, kind):
@@ -103,6 +103,12 @@ def swap_kafka_4_0(cluster):
 def swap_kafka_4_1(cluster):
     """The same with Kafka 4.1 and a static quorum."""
     return round_trip(cluster, "4.1.1", is_static=True, kills=True)
+
+
+@case("long", SECURED)
+def swap_kafka_4_4(cluster):
+    """The same with Kafka 4.4 and its default features."""
+    return round_trip(cluster, "4.4.0")
 
 
 class Swapping:
@@ -205,7 +211,7 @@ def leave_open(cluster):
 
 @case("peer")
 def take_turns(cluster):
-    """A standalone broker's directory goes to Kafka and back twice. Each program writes, deletes and aborts."""
+    """A standalone broker's directory goes to Kafka 4.3 and 4.4, and back. Each program writes, deletes and aborts."""
     cluster.settings |= ALONE
     node = cluster.add(1, controllers=[1])
     with_controller = node.settings
@@ -222,6 +228,9 @@ def take_turns(cluster):
         cluster.run("produce", "exact", "--transactional-id", "id", stdin=f"{turn}\n")
         cluster.wait("a commit", lambda offset=turn: admin.commit(cluster, "readers", "idle", offset) == 0)
         cluster.wait("the marker", lambda count=turn: len(contents(cluster)[0]["exact"]) == count)
+        if turn == 3:
+            for level in ("metadata.version=33", "share.version=2"):
+                cluster.run("cluster", "set-feature", level, "--yes")
         before = contents(cluster)
         node.stop()
         if kind is KafkaNode:
@@ -231,11 +240,50 @@ def take_turns(cluster):
             node.stop()
         if turn == 1:
             node.settings = with_controller
-        cluster.start(swaps.hand_over(node, kind))
+        cluster.start(swaps.hand_over(node, kind, "4.4.0" if turn == 3 else None))
         expect(f"the contents after turn {turn}", cluster.wait("the contents", lambda: contents(cluster)), before)
         expect("the first offset", before[0]["trimmed"][0].split()[0], str(33 * turn))
         expect("complaints", swaps.complaints(node), None)
     return f"{turn} turns"
+
+
+@case("long")
+def rules_of_kafka_4_4(cluster):
+    """Ranges in ACLs and the limit of a decompressed record hold under both programs, whichever has stored them."""
+    cluster.settings |= ALONE | {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    node = cluster.add(1, controllers=[1])
+    with_controller = node.settings
+    node.settings = Node.OWN_SETTINGS | cluster.settings | {"listeners": f"PLAINTEXT://{node.bootstrap}"}
+    node.start()
+    cluster.settle_brokers()
+    cluster.run("cluster", "set-feature", "metadata.version=32", "--yes")
+    topics = []
+
+    def accepts(topic, size, codec):
+        command = [BINARY, "produce", topic, "--compression", codec, "--bootstrap", cluster.bootstrap]
+        return subprocess.run(command, input=b"a" * size, capture_output=True, timeout=120, check=False).returncode == 0
+
+    for kind in (KafkaNode, Node):
+        topics.append(f"for-{NAMES[kind]}")
+        admin.create(cluster, topics[-1], [[1]], {"max.decompressed.message.bytes": 1007, "remote.copy.lag.ms": 5})
+        rule = ("acls", "create", "--principal", "*", "--topic", topics[-1], "--operation")
+        cluster.run(*rule, "all", "--host", f"{host(0)}/24")
+        cluster.run(*rule, "read", "--deny", "--host", f"{host(128)}/25")
+        cluster.run(*rule, "write", "--deny", "--host", f"{host(0)}/25")
+        node.stop()
+        if kind is KafkaNode:
+            node.settings = with_controller
+        cluster.start(swaps.hand_over(node, kind, "4.4.0"))
+        levels = {it["feature"]: it["level"] for it in json.loads(cluster.run("cluster", "features", "--json"))}
+        expect("the level", levels["metadata.version"], 32)
+        for topic in topics:
+            verdicts = [accepts(topic, *it) for it in ((1000, "gzip"), (1001, "gzip"), (1001, "none"))]
+            expect(f"the verdicts on {topic}", verdicts, [True, False, True])
+            expect(f"a read of {topic}", "READ" in cluster.refusal("consume", topic), True)
+    return "the same verdicts"
 
 
 @case("long")
@@ -361,9 +409,8 @@ def cures_keep_records(cluster):
 
     rejected = ("num.replica.fetchers=4", "log.cleaner.threads=0", "metric.reporters=a.B")
     cluster.run("configs", "set", "--all-brokers", "log.retention.ms=-1", "num.io.threads=16", *rejected)
-    cluster.run("cluster", "set-feature", "share.version=2", "--yes")
     for words in cures("--to", "kafka", "--bootstrap", cluster.bootstrap):
-        cluster.run(*words[1:], *(["--yes"] if "set-feature" in words else []))
+        cluster.run(*words[1:])
     node.stop()
     cluster.start(swaps.hand_over(node, KafkaNode))
     shown = json.loads(cluster.run("configs", "describe", "--topic", "table", "--all", "--json"))

@@ -9,7 +9,7 @@ import faults
 from cases import case
 from cluster import METADATA_TOPIC, expect, say
 from disks import Disk
-from nodes import KafkaNode, Node
+from nodes import KafkaNode, Node, kafka_tool
 from swaps import VOTERS, convert, initial_controllers, make_static
 
 BROKER = 4
@@ -119,6 +119,26 @@ def static_quorum_with_3_9(cluster):
 def dynamic_quorum_with_3_9(cluster):
     """Voters without pre-votes, from the log."""
     return alternate(cluster, "3.9.1", is_static=False)
+
+
+@case("long")
+def dynamic_quorum_with_4_4(cluster):
+    """Voters at metadata.version 33. Each program unregisters a controller of the other, which registers again."""
+    summary = alternate(cluster, "4.4.0", is_static=False)
+
+    def registrations():
+        """Each registration of a controller names this feature once."""
+        return sum(batch.count(b"metadata.version") for batch in metadata_batches(cluster[2]).values())
+
+    for active, removed in ((1, 3), (3, 1)):
+        elect(cluster, cluster[active])
+        compare_logs(cluster)
+        before = registrations()
+        target = ("--bootstrap-server", cluster[BROKER].bootstrap, "--id", removed)
+        kafka_tool("ClusterTool", "unregister-controller", *target, release="4.4.0")
+        cluster.wait(f"controller {removed} to register again", lambda count=before: registrations() > count)
+    expect("Kafka's complaints about metadata", cluster[2].says("Encountered .* fault"), None)
+    return summary
 
 
 @case("long")

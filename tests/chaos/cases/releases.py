@@ -1,4 +1,4 @@
-"""Earlier releases of Apache Kafka as controller, and as broker, beside Millstream nodes."""
+"""Other releases of Apache Kafka as controller, and as broker, beside Millstream nodes."""
 
 import admin
 import faults
@@ -148,6 +148,18 @@ def under_kafka_4_1(cluster):
 def above_kafka_4_1(cluster):
     """A Kafka 4.1 broker beside a Millstream broker, under Millstream's controller."""
     return above_kafka(cluster, "4.1.1")
+
+
+@case("long")
+def under_kafka_4_4(cluster):
+    """A broker of each kind under the controller of Kafka 4.4."""
+    return under_kafka(cluster, "4.4.0")
+
+
+@case("long")
+def above_kafka_4_4(cluster):
+    """A Kafka 4.4 broker beside a Millstream broker, under Millstream's controller."""
+    return above_kafka(cluster, "4.4.0")
 
 
 @case("long")
