@@ -29,8 +29,10 @@ const THREADS: usize = 8;
 /// A stalled lookup keeps its thread, and other consumers need the rest.
 const LOOKUP_THREADS: usize = 32;
 /// These two bound the whole manifests and the long listings that are in memory at once.
-const MANIFEST_THREADS: usize = 8;
+const MANIFEST_THREADS: usize = 2;
 const SURVEY_THREADS: usize = 2;
+/// A manifest of this size is read by one of the [`MANIFEST_THREADS`].
+const LONG_MANIFEST_BYTES: u64 = 16 << 10;
 
 /// Opens a store without sending it a request.
 ///
@@ -122,6 +124,14 @@ impl Bucket {
             BucketOp::Get { .. } => self.lookups.run(move || done(perform(&*shared.store, op))),
             BucketOp::Manifest(ref it) => {
                 let pool = match it.work() {
+                    ManifestWork::Root => {
+                        let (key, manifests) = (it.keys.manifest(), self.manifests.clone());
+                        return self.lookups.run(move || {
+                            let is_long = shared.is_long_manifest(&key);
+                            let read = move || done(perform(&*shared.store, op));
+                            if is_long { manifests.run(read) } else { read() }
+                        });
+                    }
                     ManifestWork::Lookup => &self.lookups,
                     ManifestWork::Change => &self.changes,
                     ManifestWork::Whole => &self.manifests,
@@ -179,6 +189,13 @@ impl SharedState {
 
     fn failures(&self) -> MutexGuard<'_, Failures> {
         self.failures.lock().expect("no thread panics with it")
+    }
+
+    fn is_long_manifest(&self, key: &str) -> bool {
+        let mut bytes = 0;
+        // The read that follows reports a failure of the store.
+        let _ = self.store.stream(key, 0..LONG_MANIFEST_BYTES, &mut |it| bytes += it.len() as u64);
+        bytes >= LONG_MANIFEST_BYTES
     }
 
     fn upload(&self, order: &SegmentUpload) -> BucketResult {

@@ -33,12 +33,11 @@ pub struct RemoteSegment {
 }
 
 impl RemoteSegment {
-    /// Stands for segments that were lost together with their page. Reads of it fail, and retention
-    /// takes it to be as old as the first record of the `next` segment.
-    pub(super) fn placeholder(offsets: Range<Offset>, next: &Self) -> Self {
-        let name = SegmentName { base_offset: offsets.start, random: 0, ..next.name };
-        let (end_offset, largest_timestamp) = (offsets.end, next.first_timestamp);
-        Self { name, end_offset, bytes: 1, largest_timestamp, ..*next }
+    /// Stands for segments that were lost together with their page. Reads of it fail. It
+    /// has the times of `model`.
+    pub(super) fn placeholder(offsets: Range<Offset>, model: &Self) -> Self {
+        let name = SegmentName { base_offset: offsets.start, random: 0, ..model.name };
+        Self { name, end_offset: offsets.end, bytes: 1, ..*model }
     }
 
     /// Whether the entry stands for lost segments. No batch fits in one byte.
@@ -101,14 +100,6 @@ impl Manifest {
 
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|it| it.bytes).chain(self.paged.map(|it| it.bytes)).sum()
-    }
-
-    /// The largest timestamp of the segments that begin before `offset`. If one of those is in a
-    /// page, all segments in pages count.
-    pub fn largest_timestamp_before(&self, offset: Offset) -> Option<Timestamp> {
-        let paged = self.paged.map(|it| (it.oldest.name, it.largest_timestamp));
-        let all = self.segments.iter().map(|it| (it.name, it.largest_timestamp)).chain(paged);
-        all.filter(|(name, _)| name.base_offset < offset).map(|(_, largest)| largest).max()
     }
 
     /// The segments that end after `offset`.

@@ -17,13 +17,13 @@ impl TieringHost<'_> {
         let machine = self.tiering.leaders.get_mut(&lookup.id).map(|it| &mut it.machine);
         // Retention may have deleted the page meanwhile. The questions then try again.
         let machine = machine.filter(|it| it.manifest().is_some_and(|it| lookup.is_current(it)));
-        let is_current = machine.is_some();
+        let (is_current, mut is_broken) = (machine.is_some(), false);
         let found = result.map_err(|error| error.to_string()).and_then(|done| {
             let BucketDone::Manifest(done) = done else { unreachable!("{done:?} is not a lookup") };
             match *done {
                 ManifestDone::Found(found) => Ok(found),
                 ManifestDone::Broken(problem) => {
-                    machine.into_iter().for_each(|it| it.doubt_pages());
+                    is_broken = true;
                     Err(problem)
                 }
                 other => unreachable!("{other:?} is not a lookup"),
@@ -31,6 +31,7 @@ impl TieringHost<'_> {
         });
         let problem = found.as_ref().err().filter(|_| is_current).cloned();
         if let Some(problem) = &problem {
+            machine.into_iter().for_each(|it| it.lookup_failed(is_broken));
             self.report(lookup.id, &format!("cannot read records: {problem}"));
             self.hurry_leader(lookup.id);
         }

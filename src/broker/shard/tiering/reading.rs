@@ -115,14 +115,20 @@ impl TieringHost<'_> {
             return self.evaluate(key);
         }
         let manifest = self.tiering.leaders[&question.id].machine.manifest();
-        let largest = manifest.and_then(|it| it.largest_timestamp_before(local_start));
+        let wants_largest = matches!(question.ask, Some(TierAsk::Find(TimestampTarget::Largest)));
+        let (manifest, pages) = (manifest.filter(|_| wants_largest), &self.tiering.pages);
+        let largest = match manifest.map(|it| pages.largest_before(question.id, it, local_start)) {
+            Some(Err(lookup)) => return self.await_pages(key, lookup),
+            Some(Ok(largest)) => largest,
+            None => None,
+        };
         let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
-        match (&question.ask, largest.filter(|largest| *largest >= local)) {
-            (Some(TierAsk::Find(TimestampTarget::Largest)), Some(largest)) => {
+        match largest.filter(|largest| *largest >= local) {
+            Some(largest) => {
                 question.ask = Some(TierAsk::Find(TimestampTarget::since(largest)));
                 self.evaluate(key);
             }
-            _ => self.answer(key, Some(Answer::Found(Ok(found)))),
+            None => self.answer(key, Some(Answer::Found(Ok(found)))),
         }
     }
 

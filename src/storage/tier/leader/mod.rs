@@ -149,6 +149,10 @@ pub struct TierLeader {
     doomed: DoomedObjects,
     /// Set if a page was missing or damaged. The next write rebuilds it.
     doubts_pages: bool,
+    /// Set if a lookup has failed, perhaps because the root is out of date.
+    doubts_root: bool,
+    /// Until then writes leave the pages alone, so that an unreadable page does not stop uploads.
+    pages_paused_until: Instant,
     /// When to look for orphans next.
     sweep_at: Instant,
     /// The log start offset that DeleteRecords asks for.
@@ -196,6 +200,8 @@ impl TierLeader {
             leftovers: Leftovers::default(),
             doomed: DoomedObjects::default(),
             doubts_pages: false,
+            doubts_root: false,
+            pages_paused_until: Instant::new(0),
             sweep_at: Instant::new(0),
             wanted_start: Offset::ZERO,
             must_close: false,
@@ -278,9 +284,10 @@ impl TierLeader {
         self.wanted_start = self.wanted_start.max(offset);
     }
 
-    /// Notes that a read has met a missing or damaged page.
-    pub fn doubt_pages(&mut self) {
-        self.doubts_pages = true;
+    /// Notes a failed lookup. `is_broken` is set if it has met a missing or damaged page.
+    pub fn lookup_failed(&mut self, is_broken: bool) {
+        self.doubts_pages |= is_broken;
+        self.doubts_root = true;
     }
 
     /// Notes that tiering was turned off.
@@ -300,6 +307,10 @@ impl TierLeader {
         self.deadline().filter(|due| *due <= now)?;
         let half = facts.settings.interval / 2;
         self.due = now.after(half + Duration::from_nanos(self.prng.below(half.as_nanos() as u64)));
+        // Other leaders find a changed root by their next write.
+        if core::mem::take(&mut self.doubts_root) && !facts.may_write {
+            return self.read(facts);
+        }
         if let Some(op) = self.survey.as_ref().and_then(|it| it.request(&self.keys)) {
             return self.ask(PendingStep::ReadUnnamed, op);
         }
@@ -385,6 +396,9 @@ impl TierLeader {
         if is_write || (is_survey && error == BucketError::Conflict) {
             self.standing = Standing::Unread;
         }
+        if is_write && self.failures.0 >= 2 && self.pages_paused_until <= now {
+            self.pages_paused_until = now.after(2 * facts.settings.interval);
+        }
         if error != BucketError::Conflict {
             self.problems.push(format!("cannot {doing}: {error}"));
         }
@@ -413,6 +427,10 @@ impl TierLeader {
                     self.survey = Some(survey);
                 }
                 (PendingStep::Delete, ManifestDone::Released) => {}
+                (_, ManifestDone::Broken(problem)) => {
+                    self.doubts_pages = true;
+                    return Err(BucketError::Failed(problem));
+                }
                 (step, done) => unreachable!("{step:?} was answered by {done:?}"),
             },
             (PendingStep::CheckFolder, BucketDone::Names(names)) => {

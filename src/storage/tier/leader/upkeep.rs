@@ -63,10 +63,10 @@ impl TierLeader {
             next.expire_set_aside(facts.retention.age_max, facts.now.trusted);
             next.set_aside.extend_from_slice(&self.leftovers.unique);
         }
+        let changes_pages =
+            expiry.is_some() || self.doubts_pages || next.needs_paging(facts.page_entries);
         let is_due = next != *current
-            || expiry.is_some()
-            || self.doubts_pages
-            || next.needs_paging(facts.page_entries)
+            || (changes_pages && self.may_touch_pages(&next, facts))
             || self.leftovers.has_due_garbage(facts.now.instant);
         is_due.then_some((next, expiry))
     }

@@ -18,6 +18,11 @@ pub(super) struct DoomedObjects {
 }
 
 impl TierLeader {
+    /// A folded manifest cannot be written without its older segments, so it has no pause.
+    pub(super) fn may_touch_pages(&self, root: &Manifest, facts: &TierFacts<'_>) -> bool {
+        self.pages_paused_until <= facts.now.instant || root.paged.is_some_and(|it| it.is_in_root)
+    }
+
     pub(super) fn write(
         &mut self,
         mut next: Manifest,
@@ -27,6 +32,7 @@ impl TierLeader {
         self.survey = None;
         (next.number, next.leader_epoch, next.writer) =
             (next.number + 1, self.leader_epoch, self.writer);
+        let may_touch_pages = self.may_touch_pages(&next, facts);
         let write = ManifestWrite {
             next: next.clone(),
             precondition: self
@@ -36,10 +42,10 @@ impl TierLeader {
             page_entries: facts.page_entries,
             expiry,
             // If the check fails, uploads go on, and the next sweep or read asks for it again.
-            checks_pages: core::mem::take(&mut self.doubts_pages),
+            checks_pages: may_touch_pages && core::mem::take(&mut self.doubts_pages),
             random: self.prng.next_u64(),
         };
-        let op = if write.touches_pages() {
+        let op = if may_touch_pages && write.touches_pages() {
             ManifestTask::Write(write).on(&self.keys)
         } else {
             let (key, precondition) = (self.keys.manifest(), write.precondition);

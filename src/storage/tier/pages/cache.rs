@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{ManifestTask, PageName, SegmentSeek};
 use crate::tier::{BucketOp, Manifest, PartitionKeys, RemoteSegment};
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// The most results that are kept, and the most lookups in flight. A result takes up to 2 KiB.
 pub(super) const LOOKUPS_MAX: usize = 1024;
@@ -14,6 +14,8 @@ pub(super) const LOOKUPS_MAX: usize = 1024;
 pub struct PageLookup {
     pub id: TopicPartition,
     newest: PageName,
+    /// Set in a lookup of the largest timestamp before this offset.
+    largest_before: Option<Offset>,
     seek: SegmentSeek,
 }
 
@@ -25,7 +27,11 @@ impl PageLookup {
 
     /// `root` is the manifest for which [`PageCache::find`] has returned this lookup.
     pub fn request(&self, keys: &PartitionKeys, root: &Manifest) -> BucketOp {
-        ManifestTask::Seek(root.paged.expect("it has pages"), self.seek).on(keys)
+        let paged = root.paged.expect("it has pages");
+        match self.largest_before {
+            Some(end) => ManifestTask::Largest(paged, self.seek.offset..end).on(keys),
+            None => ManifestTask::Seek(paged, self.seek).on(keys),
+        }
     }
 }
 
@@ -54,7 +60,7 @@ impl PageCache {
         if let Some(paged) =
             root.paged.filter(|it| seek.selects(it.newest.end, it.largest_timestamp))
         {
-            let lookup = PageLookup { id, newest: paged.newest, seek };
+            let lookup = PageLookup { id, newest: paged.newest, largest_before: None, seek };
             let first = PageLookup { seek: SegmentSeek { offset: Offset::ZERO, ..seek }, ..lookup };
             let (_, found) = self.found.range(first..=lookup).next_back().ok_or(lookup)?;
             if !found.is_empty() {
@@ -62,6 +68,30 @@ impl PageCache {
             }
         }
         Ok(seek.first_in(root.segments_after(seek.offset)))
+    }
+
+    /// The largest timestamp of the segments that begin before `end`.
+    ///
+    /// # Errors
+    ///
+    /// The returned lookup has to be made first.
+    pub fn largest_before(
+        &self,
+        id: TopicPartition,
+        root: &Manifest,
+        end: Offset,
+    ) -> Result<Option<Timestamp>, PageLookup> {
+        let paged = match root.paged.filter(|it| it.oldest.name.base_offset < end) {
+            Some(paged) if paged.newest.end > end => {
+                let seek = SegmentSeek::after(root.start);
+                let lookup =
+                    PageLookup { id, newest: paged.newest, largest_before: Some(end), seek };
+                self.found.get(&lookup).ok_or(lookup)?.first().map(|it| it.largest_timestamp)
+            }
+            paged => paged.map(|it| it.largest_timestamp),
+        };
+        let newer = root.segments.iter().filter(|it| it.name.base_offset < end);
+        Ok(newer.map(|it| it.largest_timestamp).chain(paged).max())
     }
 
     /// Lets a question wait for a lookup. Returns whether the request has to be sent, or `None` if

@@ -9,6 +9,7 @@ mod rebuild;
 mod walk;
 mod write;
 
+use core::ops::Range;
 use std::collections::BTreeSet;
 
 pub use self::cache::{PageCache, PageLookup};
@@ -36,6 +37,7 @@ pub(super) enum ManifestTask {
     ReadWhole,
     Write(ManifestWrite),
     Seek(PagedSegments, SegmentSeek),
+    Largest(PagedSegments, Range<Offset>),
     Survey(Manifest),
     /// Deletes the released objects, except for these segments.
     Release(PageRelease, BTreeSet<SegmentName>),
@@ -47,7 +49,7 @@ pub enum ManifestDone {
     Written(WrittenManifest),
     /// The first matching segments. Empty if the pages have none.
     Found(Vec<RemoteSegment>),
-    /// A lookup has met a missing or damaged page, which the text names.
+    /// The request has met a missing or damaged page, which the text names.
     Broken(String),
     Surveyed(FolderSurvey),
     Released,
@@ -56,6 +58,8 @@ pub enum ManifestDone {
 /// The cost of a [`ManifestOp`], by which the driver limits how many run at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ManifestWork {
+    /// Reads the root, which is small unless it is flat.
+    Root,
     /// Reads a few pages for a client.
     Lookup,
     /// Has a few pages in memory at a time.
@@ -83,7 +87,7 @@ impl ManifestOp {
         match self.task {
             ManifestTask::ReadRoot(_) | ManifestTask::ReadWhole => "get",
             ManifestTask::Write(_) => "put",
-            ManifestTask::Seek(..) => "seek",
+            ManifestTask::Seek(..) | ManifestTask::Largest(..) => "seek",
             ManifestTask::Survey(_) => "survey",
             ManifestTask::Release(..) => "delete",
         }
@@ -91,15 +95,27 @@ impl ManifestOp {
 
     pub fn work(&self) -> ManifestWork {
         match &self.task {
-            ManifestTask::Seek(paged, _) if !paged.is_in_root => ManifestWork::Lookup,
+            ManifestTask::Seek(paged, _) | ManifestTask::Largest(paged, _) if !paged.is_in_root => {
+                ManifestWork::Lookup
+            }
             ManifestTask::Write(write) if !write.needs_whole() => ManifestWork::Change,
+            ManifestTask::Write(write) if write.checks_pages => ManifestWork::Survey,
             ManifestTask::Release(..) => ManifestWork::Change,
             ManifestTask::Survey(_) => ManifestWork::Survey,
+            ManifestTask::ReadRoot(_) => ManifestWork::Root,
             _ => ManifestWork::Whole,
         }
     }
 
     pub(super) fn run(self, store: &dyn ObjectStore) -> Result<ManifestDone, BucketError> {
+        match self.attempt(store) {
+            Ok(done) => Ok(done),
+            Err(PageError::Broken(problem)) => Ok(ManifestDone::Broken(problem)),
+            Err(PageError::Store(error)) => Err(error),
+        }
+    }
+
+    fn attempt(self, store: &dyn ObjectStore) -> Result<ManifestDone, PageError> {
         let folder = PageFolder { store, keys: &self.keys };
         Ok(match self.task {
             ManifestTask::ReadRoot(max) => {
@@ -107,11 +123,10 @@ impl ManifestOp {
             }
             ManifestTask::ReadWhole => ManifestDone::Read(Manifest::load(store, &self.keys)?),
             ManifestTask::Write(write) => ManifestDone::Written(write.run(folder)?),
-            ManifestTask::Seek(paged, seek) => match folder.seek(&paged, seek) {
-                Ok(found) => ManifestDone::Found(found),
-                Err(PageError::Broken(problem)) => ManifestDone::Broken(problem),
-                Err(PageError::Store(error)) => return Err(error),
-            },
+            ManifestTask::Seek(paged, seek) => ManifestDone::Found(folder.seek(&paged, seek)?),
+            ManifestTask::Largest(paged, offsets) => {
+                ManifestDone::Found(folder.largest(&paged, offsets)?)
+            }
             ManifestTask::Survey(root) => {
                 let listing = store.list(&self.keys.folder())?;
                 let content = folder.content(&root)?;

@@ -24,22 +24,33 @@ pub(super) fn join(
     let listing = folder.store.list(&folder.keys.folder())?;
     let survey = FolderSurvey::run(folder.store, folder.keys, &listing, &whole, uploaded_at)?;
     let mut gaps = Vec::new();
-    for offsets in lost {
-        let found = chain(&survey.complete, &offsets);
+    let mut candidates = survey.complete.clone();
+    // A root that was put back cannot have named the uploads of later leaders.
+    candidates.retain(|it| it.name.leader_epoch <= whole.leader_epoch);
+    for (offsets, largest_timestamp) in &lost {
+        let found = chain(&candidates, offsets);
         let starts = [offsets.start].into_iter().chain(found.iter().map(|it| it.end_offset));
         let ends = found.iter().map(|it| it.name.base_offset).chain([offsets.end]);
-        gaps.extend(starts.zip(ends).map(|(start, end)| start..end).filter(|it| !it.is_empty()));
+        let between = starts.zip(ends).filter(|(start, end)| start < end);
+        gaps.extend(between.map(|(start, end)| (start..end, *largest_timestamp)));
         whole.segments.extend(found);
     }
     whole.segments.sort_by_key(|it| it.end_offset);
     let fillers = fill(&whole, &gaps, bytes);
     whole.segments.extend(fillers);
     whole.segments.sort_by_key(|it| it.end_offset);
+    // The choice between overlapping segments proves nothing, so the others must not become garbage.
+    let is_doubtful = |it: &&RemoteSegment| {
+        lost.iter().any(|(lost, _)| it.name.base_offset < lost.end && it.end_offset > lost.start)
+            && whole.segments_after(it.name.base_offset).first() != Some(*it)
+    };
+    let doubtful: Vec<_> = survey.complete.iter().filter(is_doubtful).collect();
+    whole.set_aside.extend(doubtful);
     Ok(whole)
 }
 
-/// The segments that served `offsets`. Of two that overlap, that of the earlier leader is a failed
-/// upload.
+/// The segments that served `offsets`. Of two that overlap, that of the earlier leader is most likely a
+/// failed upload.
 fn chain(unnamed: &[RemoteSegment], offsets: &Range<Offset>) -> Vec<RemoteSegment> {
     let (mut sorted, mut chain) = (unnamed.to_vec(), Vec::<RemoteSegment>::new());
     let from = |it: &RemoteSegment| it.name.base_offset.max(offsets.start);
@@ -61,16 +72,19 @@ fn chain(unnamed: &[RemoteSegment], offsets: &Range<Offset>) -> Vec<RemoteSegmen
 /// The entries for the offsets that no unnamed segment has. The root's total of `bytes` shows whether
 /// they were holes, or the served parts of segments that were cut. Otherwise segments are missing,
 /// and consumers must not skip them silently.
-fn fill(whole: &Manifest, gaps: &[Range<Offset>], bytes: u64) -> Vec<RemoteSegment> {
-    let served_part = |gap: &Range<Offset>| {
+fn fill(whole: &Manifest, gaps: &[(Range<Offset>, Timestamp)], bytes: u64) -> Vec<RemoteSegment> {
+    let served_part = |(gap, _): &(Range<Offset>, Timestamp)| {
         let was_cut = |it: &&RemoteSegment| {
             it.name.base_offset.max(whole.start) == gap.start && it.end_offset > gap.end
         };
         whole.set_aside.iter().rfind(was_cut).map(|it| RemoteSegment { end_offset: gap.end, ..*it })
     };
-    let placeholder = |gap: &Range<Offset>| {
+    let placeholder = |(gap, largest): &(Range<Offset>, Timestamp)| {
         let next = whole.segments_after(gap.end).first().expect("the root has the newest segment");
-        RemoteSegment::placeholder(gap.clone(), next)
+        RemoteSegment::placeholder(
+            gap.clone(),
+            &RemoteSegment { largest_timestamp: *largest, ..*next },
+        )
     };
     let parts: Vec<_> = gaps.iter().filter_map(served_part).collect();
     match bytes.checked_sub(whole.bytes()) {

@@ -108,7 +108,7 @@ impl Twins {
         let segment = self.upload(self.flat.end.get(), 2, time);
         for it in [&mut self.root, &mut self.flat] {
             it.segments.push(segment);
-            it.end = segment.end_offset;
+            (it.end, it.leader_epoch) = (segment.end_offset, segment.name.leader_epoch);
         }
         self
     }
@@ -148,13 +148,20 @@ impl Twins {
     }
 
     fn find(&self, cache: &mut PageCache, seek: SegmentSeek) -> Option<RemoteSegment> {
-        let id = TopicPartition::default();
-        if let Err(lookup) = cache.find(id, &self.root, seek) {
+        self.ask(cache, |it| it.find(TopicPartition::default(), &self.root, seek))
+    }
+
+    fn ask<T>(
+        &self,
+        cache: &mut PageCache,
+        ask: impl Fn(&PageCache) -> Result<T, PageLookup>,
+    ) -> T {
+        if let Err(lookup) = ask(cache) {
             let done = self.run(lookup.request(&keys(), &self.root));
             let ManifestDone::Found(found) = done else { panic!("{done:?}") };
             cache.completed(lookup, Some(found));
         }
-        cache.find(id, &self.root, seek).unwrap()
+        ask(cache).unwrap()
     }
 
     fn sweep(&self) -> Leftovers {
@@ -207,8 +214,13 @@ fn lookups_retention_and_trims_agree_with_a_flat_manifest_and_leave_no_object() 
                 it.expire(it.flat.start.plus(below(100)), &limits, Timestamp::new(now));
             }
             assert_eq!(it.whole(), it.flat, "seed {seed}");
-            let summary = |it: &Manifest| (it.bytes(), it.largest_timestamp_before(it.end));
-            assert_eq!(summary(&it.root), summary(&it.flat), "seed {seed}");
+            assert_eq!(it.root.bytes(), it.flat.bytes(), "seed {seed}");
+            for end in [it.flat.end, Offset::new(below(it.flat.end.get()))] {
+                let [paged, flat] = [&it.root, &it.flat].map(|root| {
+                    it.ask(cache, |it| it.largest_before(TopicPartition::default(), root, end))
+                });
+                assert_eq!(paged, flat, "seed {seed}");
+            }
             for since in [None, None, Some(Timestamp::new(below(now + 30)))] {
                 let seek = SegmentSeek { since, offset: Offset::new(below(it.flat.end.get())) };
                 assert_eq!(it.find(cache, seek), seek.first_in(&it.flat.segments), "seed {seed}");
@@ -248,13 +260,13 @@ fn an_earlier_root_needs_no_page_that_a_sweep_deletes() {
 
 #[test]
 fn a_missing_or_damaged_page_stops_the_sweep_and_is_rebuilt() {
-    // The log has a cut at 45, a hole from 55 to 70, and an earlier leader's failed upload.
+    // The log has a cut at 45, a hole from 55 to 70, and uploads of two other leaders.
     let mut intact = Twins::grown(None, 6);
     intact.flat.cut(Offset::new(45));
     intact.append(6).flat.end = Offset::new(70);
     (intact.root, intact.page_entries) = (intact.flat.clone(), Some(2));
     (7..20).for_each(|time| intact.append(time).write(None, false));
-    let (orphan, mut needed) = (intact.upload(20, 1, 2).name, 0);
+    let (others, mut needed) = ([3, 1].map(|epoch| intact.upload(20, epoch, 2)), 0);
     for (index, key) in intact.pages().into_iter().enumerate() {
         let mut it = intact.clone();
         match index % 2 {
@@ -262,12 +274,14 @@ fn a_missing_or_damaged_page_stops_the_sweep_and_is_rebuilt() {
             _ => it.store.objects.borrow_mut().get_mut(&key).unwrap()[40] ^= 1,
         }
         let content = PageFolder { store: &it.store, keys: &keys() }.content(&it.root).unwrap();
+        let is_doubtful = content.lost.iter().any(|(lost, _)| lost.contains(&Offset::new(20)));
+        it.flat.set_aside.extend(others.iter().filter(|_| is_doubtful));
         needed += content.lost.len();
         assert_eq!(it.sweep().has_due_garbage(Instant::new(0)), content.lost.is_empty());
         assert_eq!(it.whole(), it.flat);
         it.write(None, true);
         assert_eq!(it.whole(), it.flat);
-        assert_eq!(it.sweep().garbage, [orphan].into());
+        assert_eq!(it.sweep().garbage.len(), if is_doubtful { 0 } else { 2 });
     }
     assert!(needed >= 4, "{needed}");
 }
@@ -278,9 +292,10 @@ fn segments_that_are_lost_with_their_page_are_not_skipped_and_can_come_back() {
     let lost = it.flat.segments[2..5].to_vec();
     lost.iter().for_each(|segment| it.store.delete(&keys().segment(segment.name)).unwrap());
     it.store.delete(&it.pages()).unwrap();
-    it.append(10).write(None, false);
+    it.append(10).write(None, true);
     let found = it.find(&mut PageCache::default(), SegmentSeek::after(Offset::new(35)));
     assert!(found.unwrap().is_placeholder());
+    assert_eq!(found.unwrap().largest_timestamp.get(), 7, "the largest in the lost pages");
     let returned = it.upload(30, 2, 3);
     assert_eq!((it.sweep().garbage.len(), it.sweep().unique), (0, vec![returned]));
     let mut whole = it.whole();

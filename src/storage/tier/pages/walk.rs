@@ -46,22 +46,13 @@ impl From<BucketError> for PageError {
     }
 }
 
-impl From<PageError> for BucketError {
-    fn from(error: PageError) -> Self {
-        match error {
-            PageError::Broken(problem) => Self::Failed(problem),
-            PageError::Store(error) => error,
-        }
-    }
-}
-
 /// Everything in a manifest's pages.
 #[derive(Debug, Default)]
 pub(super) struct PagedContent {
     pub(super) segments: Vec<RemoteSegment>,
     pub(super) pages: Vec<PageName>,
-    /// The offsets that missing or damaged pages stand for.
-    pub(super) lost: Vec<Range<Offset>>,
+    /// The offsets that missing or damaged pages stand for, with their largest timestamp.
+    pub(super) lost: Vec<(Range<Offset>, Timestamp)>,
 }
 
 #[derive(Clone, Copy)]
@@ -102,7 +93,7 @@ impl<'a> PageFolder<'a> {
     pub(super) fn walk(self, paged: &PagedSegments, seek: SegmentSeek) -> PageWalk<'a> {
         let PagedSegments { newest: name, largest_timestamp, .. } = *paged;
         let ahead = vec![PageEntry::Link(PageLink { name, largest_timestamp, level: 0 })];
-        PageWalk { folder: self, seek, ahead, pages: Vec::new() }
+        PageWalk { folder: self, seek, ahead, pages: Vec::new(), largest_linked: largest_timestamp }
     }
 
     pub(super) fn seek(
@@ -124,6 +115,24 @@ impl<'a> PageFolder<'a> {
         Ok(first.iter().chain(loaded.filter(selects)).take(FOUND_MAX).copied().collect())
     }
 
+    /// The segment with the largest timestamp among those with records in `offsets`, if any.
+    pub(super) fn largest(
+        self,
+        paged: &PagedSegments,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<RemoteSegment>, PageError> {
+        let counts = |it: &RemoteSegment| it.name.base_offset < offsets.end;
+        if paged.is_in_root {
+            let all = self.folded_segments(paged.newest)?.into_iter();
+            return Ok(Vec::from_iter(all.filter(counts).max_by_key(|it| it.largest_timestamp)));
+        }
+        let (mut walk, mut largest) = (self.walk(paged, SegmentSeek::after(offsets.start)), None);
+        while let Some(segment) = walk.next_segment()?.filter(counts) {
+            (walk.seek.since, largest) = (Some(segment.largest_timestamp), Some(segment));
+        }
+        Ok(Vec::from_iter(largest))
+    }
+
     pub(super) fn content(self, root: &Manifest) -> Result<PagedContent, BucketError> {
         let mut content = PagedContent::default();
         let Some(paged) = &root.paged else { return Ok(content) };
@@ -138,7 +147,9 @@ impl<'a> PageFolder<'a> {
                 Ok(None) => {
                     return Ok(PagedContent { pages: walk.pages_until(root.end), ..content });
                 }
-                Err(PageError::Broken(_)) => content.lost.push(from..walk.seek.offset),
+                Err(PageError::Broken(_)) => {
+                    content.lost.push((from..walk.seek.offset, walk.largest_linked))
+                }
                 Err(PageError::Store(error)) => return Err(error),
             }
         }
@@ -168,6 +179,8 @@ pub(super) struct PageWalk<'a> {
     ahead: Vec<PageEntry>,
     /// The pages met so far, each with the log start offset from which it is garbage.
     pages: Vec<(Offset, PageName)>,
+    /// The largest timestamp of the link that was followed last.
+    largest_linked: Timestamp,
 }
 
 impl PageWalk<'_> {
@@ -185,6 +198,7 @@ impl PageWalk<'_> {
                 }
                 PageEntry::Link(PageLink { name, .. }) => {
                     self.pages.push((end, name));
+                    self.largest_linked = largest_timestamp;
                     let page = self.folder.page(name).inspect_err(|_| self.seek.offset = end)?;
                     self.pages.extend(page.absorbed.into_iter().map(|it| (end, it)));
                     self.ahead.extend(page.segments.into_iter().rev().map(PageEntry::Segment));

@@ -52,26 +52,14 @@ impl ManifestWrite {
         self.checks_pages || self.expiry.is_some() || self.next.needs_paging(self.page_entries)
     }
 
-    pub(super) fn run(self, folder: PageFolder<'_>) -> Result<WrittenManifest, BucketError> {
+    pub(super) fn run(self, folder: PageFolder<'_>) -> Result<WrittenManifest, PageError> {
         // A deposed leader must not take the pages that its successor has deleted for lost.
         let stored = folder.store.get(&folder.keys.manifest())?.map(|(_, version)| version);
         if stored.map_or(Precondition::Absent, Precondition::Unchanged) != self.precondition {
-            return Err(BucketError::Conflict);
+            return Err(BucketError::Conflict.into());
         }
-        match self.attempt(folder, self.needs_whole(), self.random) {
-            Err(PageError::Broken(_)) => Ok(self.attempt(folder, true, !self.random)?),
-            result => Ok(result?),
-        }
-    }
-
-    fn attempt(
-        &self,
-        folder: PageFolder<'_>,
-        reads_all: bool,
-        id: u64,
-    ) -> Result<WrittenManifest, PageError> {
         let (mut root, mut is_rebuilt) = (self.next.clone(), false);
-        if let Some(paged) = root.paged.filter(|_| reads_all) {
+        if let Some(paged) = root.paged.filter(|_| self.needs_whole()) {
             let content = folder.content(&root)?;
             is_rebuilt = !content.lost.is_empty();
             if is_rebuilt || paged.is_in_root || self.page_entries.is_none() {
@@ -79,7 +67,7 @@ impl ManifestWrite {
             }
         }
         if let Some(entries) = self.page_entries.filter(|it| root.segments.len() > *it) {
-            move_to_pages(folder, &mut root, entries, id)?;
+            move_to_pages(folder, &mut root, entries, self.random)?;
         }
         let expiry = self.expiry.filter(|_| !is_rebuilt).zip(root.paged);
         let release = expiry.map(|(it, paged)| it.apply(folder, &mut root, paged)).transpose()?;

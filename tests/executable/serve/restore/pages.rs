@@ -69,6 +69,20 @@ fn an_earlier_root_whose_pages_were_trimmed_gets_its_segments_back() {
 }
 
 #[test]
+fn a_page_that_cannot_be_read_does_not_stop_uploads() {
+    let mut it = with_segments(20);
+    let page = it.objects(".page").remove(0);
+    fs::remove_file(&page).and_then(|()| fs::create_dir(&page)).unwrap();
+    it.set(&["retention.bytes=11000"]);
+    it.wait_for_log("cannot write the manifest");
+    upload(&mut it, 14);
+    assert_eq!(it.objects(".log").len(), 34);
+    fs::remove_dir(page).unwrap();
+    eventually(|| it.objects(".log").len(), |count| *count == 11);
+    it.assert_reads_from(23, &[]);
+}
+
+#[test]
 fn a_cut_in_a_page_sets_all_later_segments_aside() {
     let mut it = with_segments(20);
     let disk = it.copy_disk();
@@ -107,6 +121,11 @@ fn long_flat_manifests_are_converted_within_64_mib() {
     let (segments, end) = (segments.collect(), Offset::new(10_000));
     let flat = Manifest { segments, end, writer: 1, ..Manifest::default() }.encode();
     manifests.iter().for_each(|path| fs::write(path, &flat).unwrap());
+    for name in (0..199).map(|index| format!("u-{index}")).chain(["t-0".to_owned()]) {
+        let directory = it.node.data().join(name);
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("set-aside"), "").unwrap();
+    }
     let mut options = options(&root(&it));
     options.extend(["--set", "memory.bytes=67108864", "--set", "cores=1"].map(str::to_owned));
     it.node.restart_with(&Vec::from_iter(options.iter().map(String::as_str)));
