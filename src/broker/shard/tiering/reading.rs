@@ -6,7 +6,9 @@ use super::{Recipient, TieringHost};
 use crate::log::{BatchRuns, Read, ReadEnd, ReadLimits, TimestampSearch, TimestampTarget};
 use crate::partitions::{Answer, Ask, AskError, FoundRecord, TierAsk};
 use crate::store::{LogQuery, ReadDone};
-use crate::tier::{Manifest, ReaderOutput, RemoteRead, RemoteSegment, SegmentSeek};
+use crate::tier::{
+    Manifest, PageCache, PageLookup, ReaderOutput, RemoteRead, RemoteSegment, SegmentSeek,
+};
 use crate::trace::Event;
 use crate::types::{Offset, Timestamp};
 
@@ -52,7 +54,7 @@ impl TieringHost<'_> {
             }
             TierAsk::Find(TimestampTarget::Largest) => ReadSource::LocalLog,
             TierAsk::Find(TimestampTarget::LargestSince(_)) => {
-                match seek_largest(question, manifest, remote) {
+                match seek_largest(question, manifest, pages, remote) {
                     Err(lookup) => return self.await_pages(key, lookup),
                     Ok(Some(source)) => source,
                     Ok(None) => return self.evaluate(key),
@@ -123,14 +125,20 @@ impl TieringHost<'_> {
             return self.evaluate(key);
         }
         let manifest = self.tiering.leaders[&question.id].machine.manifest();
-        let largest = manifest.and_then(|it| it.largest_timestamp_before(local_start));
+        let wants_largest = matches!(question.ask, Some(TierAsk::Find(TimestampTarget::Largest)));
+        let (manifest, pages) = (manifest.filter(|_| wants_largest), &self.tiering.pages);
+        let largest = match manifest.map(|it| pages.largest_before(question.id, it, local_start)) {
+            Some(Err(lookup)) => return self.await_pages(key, lookup),
+            Some(Ok(largest)) => largest,
+            None => None,
+        };
         let local = found.map_or(Timestamp::new(0), |record| record.timestamp);
-        match (&question.ask, largest.filter(|largest| *largest >= local)) {
-            (Some(TierAsk::Find(TimestampTarget::Largest)), Some(_)) => {
+        match largest.filter(|largest| *largest >= local) {
+            Some(_) => {
                 question.ask = Some(TierAsk::Find(TimestampTarget::LargestSince(local)));
                 self.evaluate(key);
             }
-            _ => self.answer(key, Some(Answer::Found(Ok(found)))),
+            None => self.answer(key, Some(Answer::Found(Ok(found)))),
         }
     }
 
@@ -180,11 +188,12 @@ impl TieringHost<'_> {
 
 /// Turns a search for the largest timestamp into a search by time. The first segment's largest
 /// timestamp may belong to a deleted record: the result is then a search of that segment.
-fn seek_largest<Lookup>(
+fn seek_largest(
     question: &mut TierQuestion,
     manifest: &Manifest,
-    remote: impl Fn(SegmentSeek) -> Result<Option<RemoteSegment>, Lookup>,
-) -> Result<Option<ReadSource>, Lookup> {
+    pages: &PageCache,
+    remote: impl Fn(SegmentSeek) -> Result<Option<RemoteSegment>, PageLookup>,
+) -> Result<Option<ReadSource>, PageLookup> {
     let Some(TierAsk::Find(TimestampTarget::LargestSince(largest))) = &mut question.ask else {
         unreachable!("the caller has matched it")
     };
@@ -192,7 +201,7 @@ fn seek_largest<Lookup>(
     let trimmed = remote(SegmentSeek::after(start))?.filter(|it| it.name.base_offset < start);
     let offset = trimmed.map_or(start, |it| it.end_offset);
     // The overall maximum, or else the newest segments, usually spare the walk through the pages.
-    let since = manifest.largest_timestamp_before(local_start);
+    let since = pages.largest_before(question.id, manifest, local_start)?;
     let top = remote(SegmentSeek { since, offset })?;
     let newest = manifest.segments_after(offset).iter().chain(&top);
     let known = newest.filter(|it| it.name.base_offset < local_start);
