@@ -129,6 +129,8 @@ fn long_flat_manifests_are_converted_within_64_mib() {
     }
     let mut options = options(&root(&it));
     options.extend(["--set", "memory.bytes=67108864", "--set", "cores=1"].map(str::to_owned));
+    // The wait of a lost log for the bucket is not under test.
+    options.extend(["--set", "remote.list.offsets.request.timeout.ms=1d"].map(str::to_owned));
     it.node.restart_with(&Vec::from_iter(options.iter().map(String::as_str)));
     for path in &manifests {
         eventually(|| fs::metadata(path).unwrap().len(), |bytes| *bytes < 1024);
