@@ -6,7 +6,8 @@ use millstream_security::tls::TlsClient;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{BackoffConfig, DynObjectStore, ObjectStore, RetryConfig};
+use object_store::list::PaginatedListStore;
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use crate::config::{CloudApi, CloudSettings, SecurityOptions};
 use crate::credentials::{self, variable};
@@ -18,11 +19,15 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Google throttles an object that is written more than once a second. Three pauses outlast that.
 const GOOGLE_BACKOFF_MIN: Duration = Duration::from_millis(500);
 
+pub(crate) trait CloudClient: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> CloudClient for T {}
+
 #[derive(Debug)]
 pub(crate) struct CloudClients {
-    pub(crate) plain: Box<DynObjectStore>,
+    pub(crate) plain: Box<dyn CloudClient>,
     /// For S3, a client that sends a checksum with each object and each part.
-    pub(crate) with_checksums: Option<Box<DynObjectStore>>,
+    pub(crate) with_checksums: Option<Box<dyn CloudClient>>,
 }
 
 impl CloudClients {
@@ -43,7 +48,7 @@ impl CloudClients {
     }
 }
 
-fn boxed(built: object_store::Result<impl ObjectStore>) -> Result<Box<DynObjectStore>, String> {
+fn boxed(built: object_store::Result<impl CloudClient>) -> Result<Box<dyn CloudClient>, String> {
     let client =
         built.map_err(|error| format!("remote.log.storage.url cannot be used: {error}"))?;
     Ok(Box::new(client))

@@ -2,10 +2,11 @@
 
 use core::ops::Range;
 use core::sync::atomic::{AtomicBool, Ordering};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::thread::{self, JoinHandle};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::{
     DynObjectStore, Error, GetOptions, MultipartUpload, PutMode, PutPayload, UpdateVersion,
@@ -190,12 +191,24 @@ impl ObjectStore for CloudStore {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, BucketError> {
-        let listed = wait(self.client().list_with_delimiter(Some(&self.path(folder)?)));
-        let listed = listed.map_err(|error| self.failure(&error))?;
-        let objects =
-            listed.objects.iter().filter_map(|it| it.location.filename()).map(str::to_owned);
-        let folders = listed.common_prefixes.iter().filter_map(Path::filename);
-        Ok(objects.chain(folders.map(|name| format!("{name}/"))).collect())
+        let prefix = Some(format!("{}/", self.path(folder)?)).filter(|it| it != "/");
+        let mut options =
+            PaginatedListOptions { delimiter: Some("/".into()), ..Default::default() };
+        let (mut objects, mut folders) = (Vec::new(), BTreeSet::new());
+        // Only the names of each response are kept: an object's description is several times larger.
+        loop {
+            let page = wait(self.clients.plain.list_paginated(prefix.as_deref(), options.clone()));
+            let page = page.map_err(|error| self.failure(&error))?;
+            let names = page.result.objects.iter().filter_map(|it| it.location.filename());
+            objects.extend(names.map(str::to_owned));
+            let names = page.result.common_prefixes.iter().filter_map(Path::filename);
+            folders.extend(names.map(|name| format!("{name}/")));
+            options.page_token = page.page_token.filter(|it| !it.is_empty());
+            if options.page_token.is_none() {
+                objects.extend(folders);
+                return Ok(objects);
+            }
+        }
     }
 
     fn delete(&self, keys: &[String]) -> Result<(), BucketError> {
