@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::bucket::SimBucket;
-use crate::model::Key;
 use crate::partition::Partition;
 use crate::tier::ObjectVersion;
+use crate::types::{Offset, TopicPartition};
 
-/// The highest local log start of each partition's replicas when their disks were copied.
-pub(crate) type LocalStarts = BTreeMap<Key, i64>;
+/// The highest local log start of each partition's replicas.
+pub(crate) type LocalStarts = BTreeMap<TopicPartition, Offset>;
 
 pub(crate) type ObjectVersions = BTreeMap<String, ObjectVersion>;
 
@@ -24,8 +24,8 @@ pub(crate) fn check_unchanged(bucket: &SimBucket, before: &ObjectVersions) -> Re
 
 /// A follower may still take the start that its leader had before the copy.
 pub(crate) fn check_replica(copied: &LocalStarts, replica: &Partition) -> Result<(), String> {
-    let from = copied.get(&(replica.id.topic, replica.id.partition.get())).copied().unwrap_or(0);
-    match replica.log.start_offset().get() {
+    let from = copied.get(&replica.id).copied().unwrap_or_default();
+    match replica.log.start_offset() {
         start if start > from && replica.settings.tiering.is_on() => {
             Err(format!("deletes the offsets from {from} to {start}"))
         }

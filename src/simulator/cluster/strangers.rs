@@ -149,7 +149,7 @@ impl<'a> ClusterWorld<'a> {
                 node.disks.copy_to(&mut copy.disks, &FileName::new(directory));
             }
         }
-        world.as_stranger = self.model.cluster.as_ref().map(|it| it.log_starts.clone());
+        world.as_stranger = Some(self.seen.local_starts.clone());
     }
 
     fn take_id_of(&mut self, image: &Image) {

@@ -11,6 +11,7 @@ use crate::check::complete::CommittedEnds;
 use crate::check::one_leader::QuorumLeaders;
 use crate::check::same_image::ImageHistory;
 use crate::check::session::LeaderDuties;
+use crate::check::stranger::LocalStarts;
 use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated, tiered};
 use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
@@ -37,6 +38,7 @@ pub(super) struct Observations {
     pub(super) may_refuse_start: Option<usize>,
     pub(super) rotten_segment: Option<(usize, Rot)>,
     pub(super) fenced: BTreeSet<NodeId>,
+    pub(super) local_starts: LocalStarts,
     pub(super) duties: LeaderDuties,
     /// When the replicas of any partition last changed.
     pub(super) last_move_at: u64,
@@ -82,6 +84,10 @@ impl ClusterWorld<'_> {
         for partition in shard.store().partitions() {
             self.seen.duties.note(place.node, partition, has_session, self.now);
             let id = partition.id;
+            if self.layout.is_tiered {
+                let highest = self.seen.local_starts.entry(id).or_default();
+                *highest = partition.log.start_offset().max(partition.log_start()).max(*highest);
+            }
             let Some(state) = image.partition(id) else { continue };
             if self.layout.elects_uncleanly && self.nodes[place.node].is_serving() {
                 let compacted = self.seen.compacted.entry(id).or_default();
