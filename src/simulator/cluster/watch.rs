@@ -86,7 +86,7 @@ impl ClusterWorld<'_> {
             let id = partition.id;
             if self.layout.is_tiered {
                 let highest = self.seen.local_starts.entry(id).or_default();
-                *highest = partition.log.start_offset().max(partition.log_start()).max(*highest);
+                *highest = partition.log.start_offset().max(*highest);
             }
             let Some(state) = image.partition(id) else { continue };
             if self.layout.elects_uncleanly && self.nodes[place.node].is_serving() {
