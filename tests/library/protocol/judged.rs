@@ -104,7 +104,7 @@ fn error_codes_are_kafkas() {
 
 #[test]
 fn each_api_has_a_request_and_a_response_of_the_same_versions() {
-    assert_eq!(ApiKey::all().len(), 90);
+    assert_eq!(ApiKey::all().len(), 91);
     for api in ApiKey::all() {
         assert_eq!(ApiKey::from_key(api.key()), Some(api));
         for role in ["Request", "Response"] {

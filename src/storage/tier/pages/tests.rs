@@ -137,7 +137,9 @@ impl Twins {
     }
 
     fn expire(&mut self, wanted_start: Offset, limits: &RetentionLimits, now: Timestamp) {
-        let start = wanted_start.max(self.flat.expired(limits, 0, now));
+        // A trim may remove a young segment that has kept expired ones after it.
+        self.flat.raise_start(wanted_start.min(self.root.paged_end()));
+        let start = self.flat.expired(limits, 0, now);
         self.flat.raise_start(start.min(self.root.paged_end()));
         let retention = self.root.retention(limits, 0, now);
         self.write(Some(Expiry { wanted_start, retention }), false);
