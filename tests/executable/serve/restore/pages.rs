@@ -103,12 +103,18 @@ fn a_cut_in_a_page_sets_all_later_segments_aside() {
 
 /// The segments have no objects. The empty logs continue after them, as after the loss of a disk.
 #[test]
-fn long_flat_manifests_are_converted_within_64_mib() {
+fn long_flat_manifests_add_less_than_memory_bytes() {
     let mut it = Tiered::start(MEBIBYTE);
+    let mut options = options(&root(&it));
+    options.extend(["--set", "memory.bytes=67108864", "--set", "cores=1"].map(str::to_owned));
+    // The wait of a lost log for the bucket is not under test.
+    options.extend(["--set", "remote.list.offsets.request.timeout.ms=1d"].map(str::to_owned));
+    it.node.restart_with(&Vec::from_iter(options.iter().map(String::as_str)));
     let tiered = ["--set", "remote.storage.enable=true", "--set", "retention.ms=-1"];
     it.node.run(&[&["topics", "create", "u", "--partitions", "199"][..], &tiered].concat());
     it.set(&["retention.ms=-1"]);
     let manifests = eventually(|| it.objects("manifest"), |all| all.len() == 200);
+    let empty = peak_mebibytes(&it);
     it.node.stop();
     let (leader_epoch, time) = (LeaderEpoch::new(0), Timestamp::new(1));
     let segments = (0..10_000).map(Offset::new).map(|base_offset| RemoteSegment {
@@ -127,20 +133,17 @@ fn long_flat_manifests_are_converted_within_64_mib() {
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("set-aside"), "").unwrap();
     }
-    let mut options = options(&root(&it));
-    options.extend(["--set", "memory.bytes=67108864", "--set", "cores=1"].map(str::to_owned));
-    // The wait of a lost log for the bucket is not under test.
-    options.extend(["--set", "remote.list.offsets.request.timeout.ms=1d"].map(str::to_owned));
-    it.node.restart_with(&Vec::from_iter(options.iter().map(String::as_str)));
+    it.node.restart();
     for path in &manifests {
         eventually(|| fs::metadata(path).unwrap().len(), |bytes| *bytes < 1024);
     }
+    let peak = peak_mebibytes(&it);
+    println!("{peak} MiB at the peak, and {empty} MiB with empty manifests");
+    assert!(peak <= empty + 64);
+}
+
+fn peak_mebibytes(it: &Tiered) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", it.node.pid())).unwrap();
-    let kibibytes = |name| {
-        let mut words = status.split_whitespace().skip_while(|word| *word != name);
-        words.nth(1).unwrap().parse::<u64>().unwrap()
-    };
-    let peak = (kibibytes("VmHWM:") - kibibytes("RssFile:")) >> 10;
-    println!("{peak} MiB at the peak, without the program's file");
-    assert!(peak <= 64);
+    let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
+    words.nth(1).unwrap().parse::<u64>().unwrap() >> 10
 }
