@@ -58,6 +58,11 @@ impl Ownership {
         self.watch.as_ref().is_some_and(OwnerWatch::has_no_other_owner)
     }
 
+    /// See [`OwnerWatch::is_foreign`].
+    pub(super) fn is_prefix_foreign(&self) -> Option<bool> {
+        self.watch.as_ref()?.is_foreign()
+    }
+
     pub(super) fn is_replaced(&self) -> bool {
         self.watch.as_ref().and_then(OwnerWatch::doubt) == Some(&OwnerDoubt::Replaced)
     }

@@ -120,7 +120,7 @@ impl TieringHost<'_> {
     }
 
     /// Restarts the log at the uploaded end if that is still right, and lets the replica go on.
-    pub(super) fn end_restart(&mut self, id: TopicPartition, found: LookupResult) {
+    pub(super) fn end_restart(&mut self, id: TopicPartition, mut found: LookupResult) {
         let Some(PendingRestart { followed, .. }) = self.take_restart(id) else { return };
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
@@ -137,7 +137,26 @@ impl TieringHost<'_> {
             }
             return;
         };
-        if self.following.leader_of(id) != followed || self.defers(id, epoch, &found) {
+        if self.following.leader_of(id) != followed {
+            return;
+        }
+        // Another cluster's leader can have the same epoch, and other records.
+        if matches!(found, Ok(Some(_))) {
+            match self.tiering.ownership.is_prefix_foreign() {
+                Some(true) => found = Ok(None),
+                Some(false) => {}
+                // Without a gap, the leader's local log is the way around a bucket that refuses.
+                None if self.tiering.ownership.obstacle.is_some() && !self.has_gap(id) => {
+                    found = Ok(None);
+                }
+                None => {
+                    let pause_max = self.parts.settings.replication.fetch_backoff;
+                    self.following.back_off(self.now.instant, id, pause_max);
+                    return;
+                }
+            }
+        }
+        if self.defers(id, epoch, &found) {
             return;
         }
         let partition = self.parts.store.partition_mut(slot);

@@ -111,6 +111,13 @@ impl OwnerWatch {
         self.own_at.or(self.unowned_at).is_some()
     }
 
+    /// Whether the prefix may have another cluster's manifests. `None` while a renewal has yet to
+    /// tell the owner from a copy of its disks.
+    pub fn is_foreign(&self) -> Option<bool> {
+        let is_own = self.unowned_at.is_some() || (self.own_at.is_some() && self.is_renewed());
+        (is_own || self.doubt.is_some()).then_some(!is_own)
+    }
+
     /// Whether a renewal that began after the start has reached the bucket.
     pub fn is_renewed(&self) -> bool {
         self.written_counter > self.inherited_counter
