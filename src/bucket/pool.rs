@@ -13,6 +13,11 @@ pub(crate) struct TaskPool(Sender<Task>);
 
 impl TaskPool {
     pub(crate) fn start(name: &str, threads: usize) -> io::Result<Self> {
+        Self::start_with(name, threads, || {})
+    }
+
+    /// A thread calls `after_task` at the end of each of its tasks.
+    pub(crate) fn start_with(name: &str, threads: usize, after_task: fn()) -> io::Result<Self> {
         let (sender, receiver) = channel::<Task>();
         let receiver = Arc::new(Mutex::new(receiver));
         for index in 0..threads {
@@ -21,7 +26,10 @@ impl TaskPool {
             let serve = move || {
                 // Checksums, signatures and TLS take the time that the cores leave.
                 let _ = rustix::process::nice(10);
-                core::iter::from_fn(next).for_each(|task| task());
+                for task in core::iter::from_fn(next) {
+                    task();
+                    after_task();
+                }
             };
             thread::Builder::new().name(format!("{name}-{index}")).spawn(serve)?;
         }

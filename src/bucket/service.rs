@@ -80,12 +80,18 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Starts the threads. The cache's files are created in `files.directory`.
+    /// Starts the threads. The cache's files are created in `files.directory`. `release_memory` is
+    /// called after each request that may have had a whole manifest or a listing in memory.
     ///
     /// # Errors
     ///
     /// The settings cannot be used, or a thread cannot be started.
-    pub fn start(settings: &TieringSettings, node: i32, files: CacheFiles) -> Result<Self, String> {
+    pub fn start(
+        settings: &TieringSettings,
+        node: i32,
+        files: CacheFiles,
+        release_memory: fn(),
+    ) -> Result<Self, String> {
         let send_rate = SendRate::unlimited();
         let store = open_paced_store(&settings.location, send_rate.clone(), &node.to_string())?;
         let is_cloud = matches!(settings.location, BucketLocation::Cloud(_));
@@ -94,8 +100,8 @@ impl Bucket {
                 lookups: TaskPool::start("bucket-get", LOOKUP_THREADS)?,
                 changes: TaskPool::start("bucket-put", THREADS)?,
                 uploads: TaskPool::start("upload", THREADS)?,
-                manifests: TaskPool::start("manifest", MANIFEST_THREADS)?,
-                surveys: TaskPool::start("survey", SURVEY_THREADS)?,
+                manifests: TaskPool::start_with("manifest", MANIFEST_THREADS, release_memory)?,
+                surveys: TaskPool::start_with("survey", SURVEY_THREADS, release_memory)?,
                 cache: ChunkCache::start(Arc::clone(&store) as _, settings.cache_bytes, files)?,
                 shared: Arc::new(SharedState {
                     store,

@@ -265,7 +265,7 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
         adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone())),
         descriptor: RuntimeFile::of,
     };
-    Bucket::start(settings, config.identity.node.get(), files)
+    Bucket::start(settings, config.identity.node.get(), files, release_free_memory)
         .map(Some)
         .map_err(StartError::Security)
 }
@@ -275,4 +275,11 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
 fn connections_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX)
+}
+
+/// Returns freed memory to the kernel now. mimalloc waits a second, in which the bucket's threads can
+/// go through tens of megabytes.
+fn release_free_memory() {
+    // SAFETY: any thread may call it at any time.
+    unsafe { libmimalloc_sys::mi_collect(true) }
 }

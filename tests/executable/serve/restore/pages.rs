@@ -103,7 +103,7 @@ fn a_cut_in_a_page_sets_all_later_segments_aside() {
 
 /// The segments have no objects. The empty logs continue after them, as after the loss of a disk.
 #[test]
-fn long_flat_manifests_add_less_than_memory_bytes() {
+fn long_flat_manifests_fit_into_memory_bytes() {
     let mut it = Tiered::start(MEBIBYTE);
     let mut options = options(&root(&it));
     options.extend(["--set", "memory.bytes=67108864", "--set", "cores=1"].map(str::to_owned));
@@ -114,7 +114,7 @@ fn long_flat_manifests_add_less_than_memory_bytes() {
     it.node.run(&[&["topics", "create", "u", "--partitions", "199"][..], &tiered].concat());
     it.set(&["retention.ms=-1"]);
     let manifests = eventually(|| it.objects("manifest"), |all| all.len() == 200);
-    let empty = peak_mebibytes(&it);
+    let empty = mebibytes(&it, "VmHWM:");
     it.node.stop();
     let (leader_epoch, time) = (LeaderEpoch::new(0), Timestamp::new(1));
     let segments = (0..10_000).map(Offset::new).map(|base_offset| RemoteSegment {
@@ -137,13 +137,16 @@ fn long_flat_manifests_add_less_than_memory_bytes() {
     for path in &manifests {
         eventually(|| fs::metadata(path).unwrap().len(), |bytes| *bytes < 1024);
     }
-    let peak = peak_mebibytes(&it);
-    println!("{peak} MiB at the peak, and {empty} MiB with empty manifests");
-    assert!(peak <= empty + 64);
+    // The mapped part of the executable depends on the build. The release binary has under 32 MiB.
+    let (peak, mapped) = (mebibytes(&it, "VmHWM:"), mebibytes(&it, "RssFile:"));
+    println!(
+        "{peak} MiB at the peak, {mapped} MiB of it files, and {empty} MiB with empty manifests"
+    );
+    assert!(peak - mapped <= 32);
 }
 
-fn peak_mebibytes(it: &Tiered) -> u64 {
+fn mebibytes(it: &Tiered, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", it.node.pid())).unwrap();
-    let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
+    let mut words = status.split_whitespace().skip_while(|word| *word != field);
     words.nth(1).unwrap().parse::<u64>().unwrap() >> 10
 }
