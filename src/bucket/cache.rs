@@ -34,8 +34,9 @@ const THREADS: usize = 32;
 /// A request that has brought no chunk for so long lets another one begin.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Bounds the cache's file descriptors when segments are small.
-const CHUNKS_MAX: usize = 2048;
-const MEMORY_BYTES_MAX: u64 = 64 << 20;
+const CHUNKS_MAX: usize = 4096;
+/// A smaller cache makes no files.
+const FILE_BYTES_MIN: u64 = 64 << 20;
 /// The number of downloads that are remembered, to tell a second one.
 const REMEMBERED_MAX: usize = 4096;
 /// A chunk that no read has used for so long has lost its reader.
@@ -80,7 +81,12 @@ enum CacheMessage {
 pub(crate) struct ChunkCache(Sender<CacheMessage>);
 
 impl ChunkCache {
-    pub(crate) fn start(store: SharedStore, bytes_max: u64, files: CacheFiles) -> io::Result<Self> {
+    pub(crate) fn start(
+        store: SharedStore,
+        bytes_max: u64,
+        memory_bytes_max: u64,
+        files: CacheFiles,
+    ) -> io::Result<Self> {
         let (messages, inbox) = channel();
         let has_space = files.has_space();
         let state = CacheState {
@@ -93,6 +99,7 @@ impl ChunkCache {
             running: Vec::new(),
             waiting: Vec::new(),
             read_ahead: ReadAhead::default(),
+            memory_bytes_max,
             has_space,
         };
         thread::Builder::new().name("chunk-cache".to_owned()).spawn(move || state.serve(&inbox))?;
@@ -113,7 +120,7 @@ struct Downloader {
 
 impl Downloader {
     fn part_of(&self, bytes: Vec<u8>, wants_file: bool) -> Part {
-        let may_store = wants_file && self.bytes_max >= MEMORY_BYTES_MAX && self.files.has_space();
+        let may_store = wants_file && self.bytes_max >= FILE_BYTES_MIN && self.files.has_space();
         match may_store.then(|| self.files.store(&bytes)) {
             Some(Ok(file)) => Part::File { file, position: 0, len: bytes.len() as u64 },
             _ => Part::Memory(MemoryRange::from_vec(bytes)),
@@ -164,6 +171,7 @@ struct CacheState {
     running: Vec<RunningChunk>,
     waiting: Vec<WaitingRead>,
     read_ahead: ReadAhead,
+    memory_bytes_max: u64,
     /// Whether the disk had room for files at the last check.
     has_space: bool,
 }
@@ -249,9 +257,9 @@ impl CacheState {
     /// The bytes that memory and files can hold together.
     fn capacity(&self) -> u64 {
         let bytes_max = self.downloader.bytes_max;
-        let has_files = self.has_space && bytes_max >= MEMORY_BYTES_MAX;
+        let has_files = self.has_space && bytes_max >= FILE_BYTES_MIN;
         let file_bytes = bytes_max.min(CHUNKS_MAX as u64 * u64::from(CHUNK_BYTES));
-        MEMORY_BYTES_MAX + if has_files { file_bytes } else { 0 }
+        self.memory_bytes_max + if has_files { file_bytes } else { 0 }
     }
 
     /// The last chunk of each request in flight.
@@ -286,7 +294,8 @@ impl CacheState {
         let awaited = self.chunks.values().filter(|it| it.is_in_memory() && !it.is_passed);
         let running = self.running.iter().map(|it| it.memory_bytes);
         let taken: u64 = awaited.map(|it| it.part.len()).chain(running).sum();
-        let wants_file = self.remembered.contains(&crc) || taken + end - start > MEMORY_BYTES_MAX;
+        let wants_file =
+            self.remembered.contains(&crc) || taken + end - start > self.memory_bytes_max;
         self.remembered.truncate(REMEMBERED_MAX - 1);
         self.remembered.push_front(crc);
         let memory_bytes = if wants_file { 0 } else { end - start };
@@ -341,7 +350,7 @@ impl CacheState {
 
     /// Drops the least recently used chunks in memory, or in files. Passed ones go first.
     fn evict(&mut self, is_memory: bool) {
-        let bytes_max = if is_memory { MEMORY_BYTES_MAX } else { self.downloader.bytes_max };
+        let bytes_max = if is_memory { self.memory_bytes_max } else { self.downloader.bytes_max };
         loop {
             let chunks = self.chunks.iter().filter(|(_, it)| it.is_in_memory() == is_memory);
             let bytes: u64 = chunks.clone().map(|(_, it)| it.part.len()).sum();

@@ -102,7 +102,12 @@ impl Bucket {
                 uploads: TaskPool::start("upload", THREADS)?,
                 manifests: TaskPool::start_with("manifest", MANIFEST_THREADS, release_memory)?,
                 surveys: TaskPool::start_with("survey", SURVEY_THREADS, release_memory)?,
-                cache: ChunkCache::start(Arc::clone(&store) as _, settings.cache_bytes, files)?,
+                cache: ChunkCache::start(
+                    Arc::clone(&store) as _,
+                    settings.cache_bytes,
+                    settings.chunks_bytes_max(),
+                    files,
+                )?,
                 shared: Arc::new(SharedState {
                     store,
                     upload_pacer: Pacer::new(),

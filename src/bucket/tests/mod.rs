@@ -134,7 +134,8 @@ impl CachedObject {
             adopt: Box::new(|descriptor| FileHandle::new(ChunkFile(descriptor.into()))),
             descriptor: |handle| handle.downcast::<ChunkFile>().unwrap().0.as_fd(),
         };
-        let cache = ChunkCache::start(Arc::clone(&store) as _, cache_bytes, files).unwrap();
+        let cache =
+            ChunkCache::start(Arc::clone(&store) as _, cache_bytes, 64 << 20, files).unwrap();
         Self { store, cache, object }
     }
 

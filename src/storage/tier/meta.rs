@@ -12,9 +12,10 @@ use crate::types::{Offset, Timestamp};
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMETA");
 /// An entry of the time index is a timestamp and a relative offset.
 const TIME_ENTRY_BYTES: usize = 12;
+const OFFSET_ENTRY_BYTES: usize = 8;
 /// The size of the pieces in which a segment is checked, downloaded and cached. A read downloads
 /// less than one of them in vain at each of its ends.
-pub const CHUNK_BYTES: u32 = 2 << 20;
+pub const CHUNK_BYTES: u32 = 1 << 20;
 /// Each segment records its own size of chunks. Every release reads sizes up to this one.
 const CHUNK_BYTES_MAX: u32 = 4 << 20;
 
@@ -88,6 +89,17 @@ impl SegmentMeta {
             && (1..=CHUNK_BYTES_MAX).contains(&meta.chunk_bytes)
             && meta.chunk_crcs.len() as u64 == meta.bytes.div_ceil(meta.chunk_bytes.into());
         if fits { Ok(meta) } else { Err(DAMAGED.to_owned()) }
+    }
+
+    /// Keeps evenly spaced entries of the indexes, and the last of each. Returns their distance.
+    pub(super) fn thin(&mut self, entries_max: usize) -> usize {
+        let stride = self.indexes[0].len().div_ceil(OFFSET_ENTRY_BYTES * entries_max).max(1);
+        for (index, bytes) in self.indexes.iter_mut().zip([OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES]) {
+            let step = index.len().div_ceil(bytes * entries_max).max(1);
+            *index =
+                index.chunks_exact(bytes).rev().step_by(step).rev().flatten().copied().collect();
+        }
+        stride
     }
 
     /// Rebuilds the manifest's entry for a segment from its metadata. The first entry of the time

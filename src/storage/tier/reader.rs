@@ -7,20 +7,29 @@ use std::sync::Arc;
 
 use super::{
     BucketDone, BucketOp, BucketResult, ChunkedObject, PartitionKeys, RangeRead, RemoteSegment,
-    SegmentMeta,
+    SegmentMeta, SegmentName,
 };
 use crate::log::{Load, Log, Part, Parts, REMOTE_INDEX_INTERVAL_BYTES, ReadStep, SealedSegment};
 use crate::store::{LogQuery, ReadDone};
 use crate::types::{Offset, Position};
 
-/// Memory for the indexes of one shard's views. Those of searches in flight stay beyond it.
-const VIEWS_BYTES_MAX: usize = 32 << 20;
+/// A view that is loaded again keeps at most this many entries of each index, so that the views of
+/// hundreds of readers fit.
+const THIN_ENTRIES_MAX: usize = 2048;
+/// The number of dropped views that are remembered.
+const DROPPED_MAX: usize = 4096;
+/// A view must have served this share of the next segment before that one's view is loaded. Its
+/// `.meta` object is then a tenth of the served bytes at most.
+const SERVED_SHARE: u64 = 64;
+/// The `.meta` object of a segment of this size is small enough for any read.
+const SMALL_SEGMENT_BYTES: u64 = 128 << 20;
 /// A read this close to the end of a segment loads the view of the next one.
 const NEAR_END_BYTES: u64 = 32 << 20;
 /// The memory of a view without its indexes, roughly.
 const VIEW_BYTES_MIN: usize = 4 << 10;
 /// Bytes read in a search for a batch. One read usually reaches from an index entry to the next.
 const WINDOW_BYTES: u64 = REMOTE_INDEX_INTERVAL_BYTES * 3 / 2;
+const WINDOW_BYTES_MAX: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub struct RemoteRead {
@@ -32,6 +41,8 @@ pub struct RemoteRead {
     pub log_start: Offset,
     pub query: LogQuery,
     pub bytes_per_second: u64,
+    /// Memory for the indexes of the shard's views. Those of searches in flight stay beyond it.
+    pub views_bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -46,7 +57,10 @@ pub enum ReaderOutput {
 struct SegmentView {
     log: Log,
     object: Arc<ChunkedObject>,
+    name: SegmentName,
     memory_bytes: usize,
+    window_bytes: u64,
+    served_bytes: u64,
     /// Orders the views by their last use.
     used: u64,
 }
@@ -68,6 +82,8 @@ pub struct RemoteReader {
     /// The reads that wait for a `.meta` object, by its key.
     loading: BTreeMap<String, Vec<(u64, Box<RemoteRead>)>>,
     requests: BTreeMap<u64, ReaderRequest>,
+    dropped: VecDeque<SegmentName>,
+    views_bytes_max: usize,
     last_number: u64,
     pub outputs: VecDeque<ReaderOutput>,
 }
@@ -83,6 +99,7 @@ impl RemoteReader {
             );
             return self.end(id, Err(problem));
         }
+        self.views_bytes_max = read.views_bytes_max;
         self.run(id, read);
     }
 
@@ -119,7 +136,8 @@ impl RemoteReader {
             return self.loading.entry(key).or_default().push((id, read));
         };
         let (keys, next) = (read.keys.clone(), read.next);
-        let log = &mut self.views.get_mut(&key).expect("it is loaded").log;
+        let SegmentView { log, window_bytes, served_bytes, .. } =
+            self.views.get_mut(&key).expect("it is loaded");
         log.set_view_start(read.log_start);
         let bytes_per_second = read.bytes_per_second;
         let (request, ranges) = match read.query.step(log) {
@@ -128,7 +146,7 @@ impl RemoteReader {
                 ranges => (ReaderRequest::Ranges(id, done), ranges),
             },
             Ok(ReadStep::Load(load @ Load::Bytes { position, len, .. })) => {
-                let end = object.bytes.min(position.get() + WINDOW_BYTES.max(len as u64));
+                let end = object.bytes.min(position.get() + (len as u64).max(*window_bytes));
                 (
                     ReaderRequest::Window(id, read, load),
                     core::iter::once(position.get()..end).collect(),
@@ -140,7 +158,13 @@ impl RemoteReader {
         let is_for_search = matches!(request, ReaderRequest::Window(..));
         let is_near_end =
             ranges.iter().any(|it: &Range<u64>| it.end + NEAR_END_BYTES >= object.bytes);
-        let next = next.filter(|_| is_near_end).and_then(|next| self.load(&keys, next));
+        if !is_for_search {
+            *served_bytes += ranges.iter().map(|it| it.end - it.start).sum::<u64>();
+        }
+        let earned = SMALL_SEGMENT_BYTES.max(served_bytes.saturating_mul(SERVED_SHARE));
+        let next = next
+            .filter(|it| is_near_end && it.bytes <= earned)
+            .and_then(|next| self.load(&keys, next));
         let read = RangeRead { object, ranges, is_for_search, next, bytes_per_second };
         self.ask(request, BucketOp::Read(Box::new(read)));
     }
@@ -172,7 +196,9 @@ impl RemoteReader {
         }
     }
 
-    fn add_view(&mut self, keys: &PartitionKeys, segment: &RemoteSegment, meta: SegmentMeta) {
+    fn add_view(&mut self, keys: &PartitionKeys, segment: &RemoteSegment, mut meta: SegmentMeta) {
+        let stride =
+            if self.dropped.contains(&segment.name) { meta.thin(THIN_ENTRIES_MAX) } else { 1 };
         let SegmentMeta { base_offset, end_offset, bytes, indexes, aborted, .. } = meta;
         let memory_bytes =
             VIEW_BYTES_MIN + 2 * (indexes[0].len() + indexes[1].len()) + size_of_val(&*aborted);
@@ -183,19 +209,30 @@ impl RemoteReader {
         });
         let searched: BTreeSet<String> = searched.map(|[_, key]| key).collect();
         let is_idle = |(key, _): &(&String, &SegmentView)| !searched.contains(*key);
-        while total > VIEWS_BYTES_MAX
+        while total > self.views_bytes_max
             && let Some((oldest, _)) =
                 self.views.iter().filter(is_idle).min_by_key(|(_, view)| view.used)
         {
-            total -= self.views.remove(&oldest.clone()).expect("just found").memory_bytes;
+            let view = self.views.remove(&oldest.clone()).expect("just found");
+            total -= view.memory_bytes;
+            self.dropped.truncate(DROPPED_MAX - 1);
+            self.dropped.push_front(view.name);
         }
         let sealed = SealedSegment::new(base_offset, end_offset, Position::new(bytes));
         let log = Log::remote_view(sealed, [&indexes[0], &indexes[1]], aborted);
         let [key, meta_key] = keys.segment(segment.name);
         let (chunk_bytes, crcs) = (meta.chunk_bytes.into(), meta.chunk_crcs);
         let object = Arc::new(ChunkedObject { key, bytes, chunk_bytes, crcs });
-        self.views
-            .insert(meta_key, SegmentView { log, object, memory_bytes, used: self.last_number });
+        let view = SegmentView {
+            log,
+            object,
+            name: segment.name,
+            memory_bytes,
+            window_bytes: WINDOW_BYTES_MAX.min(stride as u64 * WINDOW_BYTES),
+            served_bytes: 0,
+            used: self.last_number,
+        };
+        self.views.insert(meta_key, view);
     }
 }
 
@@ -216,4 +253,132 @@ fn ranges_of(done: &mut ReadDone) -> Vec<Range<u64>> {
         _ => unreachable!("a view has one file and no memory"),
     };
     parts_of(done).into_iter().map(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::MemoryRange;
+    use crate::log::{Read, ReadEnd, ReadLimits, RemoteIndexer};
+    use crate::record::{BatchBuilder, BatchOptions, NewRecord};
+    use crate::tier::{CHUNK_BYTES, ClusterKeys, ObjectVersion};
+    use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicPartition, Uuid};
+
+    /// Segments of 1 GiB, with one record in each batch.
+    const BATCHES: i64 = 1 << 16;
+
+    struct Bench {
+        reader: RemoteReader,
+        batch: Vec<u8>,
+        meta: Vec<u8>,
+        meta_gets: usize,
+    }
+
+    impl Bench {
+        fn new() -> Self {
+            let (mut builder, mut batch) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+            let (timestamp, value) = (Timestamp::new(1), Some(&[0; 16 << 10][..]));
+            builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
+            let (mut header, mut indexer) =
+                (builder.finish(&mut batch).unwrap(), RemoteIndexer::default());
+            for at in 0..BATCHES {
+                (header.base_offset, header.max_timestamp) = (Offset::new(at), Timestamp::new(at));
+                indexer.add(&header, Offset::ZERO);
+            }
+            let (bytes, end_offset) = (batch.len() as u64 * BATCHES as u64, Offset::new(BATCHES));
+            let meta = SegmentMeta {
+                base_offset: Offset::ZERO,
+                end_offset,
+                bytes,
+                chunk_bytes: CHUNK_BYTES,
+                chunk_crcs: vec![0; bytes.div_ceil(CHUNK_BYTES.into()) as usize],
+                indexes: indexer.finish(Offset::ZERO, end_offset, Position::new(bytes)),
+                aborted: Vec::new(),
+                producer_snapshot: Vec::new(),
+            };
+            Self { reader: RemoteReader::default(), batch, meta: meta.encode(), meta_gets: 0 }
+        }
+
+        fn segment(&self, random: u64) -> RemoteSegment {
+            RemoteSegment {
+                name: SegmentName {
+                    base_offset: Offset::ZERO,
+                    leader_epoch: LeaderEpoch::new(0),
+                    random,
+                },
+                end_offset: Offset::new(BATCHES),
+                bytes: self.batch.len() as u64 * BATCHES as u64,
+                first_timestamp: Timestamp::NONE,
+                largest_timestamp: Timestamp::NONE,
+                uploaded_at: Timestamp::NONE,
+            }
+        }
+
+        fn bytes(&self, Range { start, end }: Range<u64>) -> MemoryRange {
+            let (len, mut all) = (self.batch.len() as u64, Vec::new());
+            for offset in start / len..end.div_ceil(len) {
+                all.extend_from_slice(&offset.to_be_bytes());
+                all.extend_from_slice(&self.batch[8..]);
+            }
+            MemoryRange::copy_of(&all[(start % len) as usize..][..(end - start) as usize])
+        }
+
+        /// Fetches 1 MiB, and checks that it begins with the batch of `offset`.
+        fn fetch(&mut self, segment: u64, offset: i64) {
+            let end = ReadEnd { offset: Offset::new(BATCHES), place: None };
+            let limits = ReadLimits {
+                offset: Offset::new(offset),
+                end,
+                bytes_max: 1 << 20,
+                first_whole: true,
+            };
+            let id = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex::new(0) };
+            let read = RemoteRead {
+                keys: ClusterKeys(Uuid::ZERO).partition(id),
+                segment: self.segment(segment),
+                next: Some(self.segment(segment + 1)),
+                log_start: Offset::ZERO,
+                query: LogQuery::Read(Read::new(limits)),
+                bytes_per_second: u64::MAX,
+                views_bytes_max: 4 << 20,
+            };
+            self.reader.start(0, Box::new(read));
+            let mut position = None;
+            while let Some(ReaderOutput::Ask(number, op)) = self.reader.outputs.pop_front() {
+                let done = match op {
+                    BucketOp::Read(it) if it.is_for_search => {
+                        BucketDone::Bytes(self.bytes(it.ranges[0].clone()))
+                    }
+                    BucketOp::Read(it) => {
+                        position = Some(it.ranges[0].start);
+                        BucketDone::Parts(Vec::new())
+                    }
+                    _ => {
+                        self.meta_gets += 1;
+                        BucketDone::Object(Some((self.meta.clone(), ObjectVersion(String::new()))))
+                    }
+                };
+                self.reader.completed(number, Ok(done));
+            }
+            assert_eq!(position, Some(offset as u64 * self.batch.len() as u64));
+        }
+    }
+
+    #[test]
+    fn many_readers_download_each_index_at_most_twice() {
+        let mut bench = Bench::new();
+        for round in 0..5 {
+            (1..=12).for_each(|segment| bench.fetch(segment, 1000 + 63 * round));
+        }
+        assert!(bench.meta_gets <= 24, "{}", bench.meta_gets);
+    }
+
+    #[test]
+    fn only_a_long_read_loads_the_next_index() {
+        let mut bench = Bench::new();
+        bench.fetch(1, BATCHES - 1500);
+        assert!(bench.meta_gets * bench.meta.len() + 2 * CHUNK_BYTES as usize <= 4 << 20);
+        (1..17).for_each(|round| bench.fetch(1, BATCHES - 1500 + 63 * round));
+        assert_eq!(bench.meta_gets, 2);
+    }
 }

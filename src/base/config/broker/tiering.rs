@@ -63,6 +63,8 @@ pub struct CloudSettings {
 pub struct TieringSettings {
     pub location: BucketLocation,
     pub cache_bytes: u64,
+    /// The setting `memory.bytes`, by which the caches of cold reads are sized.
+    pub memory_bytes: u64,
     /// How often a leader looks for segments to upload or delete.
     pub interval: Duration,
     /// How long records may wait in the active segment before it is rolled for an upload.
@@ -77,6 +79,18 @@ pub struct TieringSettings {
     pub page_entries: usize,
 }
 
+impl TieringSettings {
+    /// The memory for downloaded chunks.
+    pub fn chunks_bytes_max(&self) -> u64 {
+        (self.memory_bytes / 4).min(64 << 20)
+    }
+
+    /// One shard's memory for the indexes of uploaded segments. The least holds those of 1 GiB.
+    pub fn views_bytes_max(&self, shards: u16) -> usize {
+        (self.memory_bytes / 8 / u64::from(shards)).clamp(4 << 20, 32 << 20) as usize
+    }
+}
+
 /// `None` if tiered storage is off.
 pub(super) fn read(
     reader: &Reader<'_>,
@@ -88,6 +102,7 @@ pub(super) fn read(
     Ok(Some(TieringSettings {
         location: location(reader)?,
         cache_bytes: reader.whole("remote.log.cache.bytes")?,
+        memory_bytes: reader.whole("memory.bytes")?,
         interval: reader.millis("remote.log.manager.task.interval.ms")?.min(INTERVAL_MAX),
         roll_after: reader.millis("remote.log.upload.interval.max.ms")?,
         upload_bytes_per_second: reader.whole("remote.log.manager.copy.max.bytes.per.second")?,

@@ -83,6 +83,7 @@ impl TieringHost<'_> {
                     log_start: manifest.start,
                     query,
                     bytes_per_second: self.settings.download_bytes_per_second,
+                    views_bytes_max: self.settings.views_bytes_max(self.parts.shards),
                 };
                 self.tiering.read_queue.begin(key, start);
                 self.tiering.reader.start(key, Box::new(read));
