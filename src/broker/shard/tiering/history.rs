@@ -50,7 +50,7 @@ impl TieringHost<'_> {
         let (image, trust) = (&self.parts.image, &self.tiering.trust);
         // A leader of format 10 writes no marks, so no version would qualify.
         let is_wanted = self.tiering.has_backups && image.bucket_has_format_11();
-        if !is_wanted || !self.is_current() || !self.is_owner() || trust.is_behind() {
+        if !is_wanted || !self.is_current() || !self.may_change_bucket() || trust.is_behind() {
             return None;
         }
         let folder = self.keys().history(image.topic_named(OFFSETS_TOPIC)?.id);
