@@ -63,7 +63,8 @@ pub struct RestoreArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum OffsetsOption {
-    /// The newest whose results were all uploaded: a job may repeat records, and skips none
+    /// The newest whose results were all uploaded: a job that writes to tiered topics may repeat
+    /// records, and skips none
     Consistent,
     /// The newest: a job skips the records whose results are lost
     Newest,

@@ -39,6 +39,12 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
         if partitions.iter().any(|it| it.missing_segments > 0) {
             all.push(format!("topic {name} lacks objects, so reads of their segments will fail"));
         }
+        if let later @ 1.. = partitions.iter().map(|it| it.later_segments as u64).sum() {
+            all.push(format!(
+                "topic {name} has {} after the restored records: its manifest may be an older one",
+                units::count(later, "segment")
+            ));
+        }
         if partitions.iter().flat_map(|it| &it.manifest).any(|it| !it.set_aside.is_empty()) {
             all.push(format!(
                 "topic {name} has segments that are not served: see `millstream bucket set-aside`"

@@ -59,6 +59,8 @@ pub struct RestoredPartition {
     pub first_missing: Option<Offset>,
     /// The segments that continue the stored manifest. `manifest` includes them.
     pub adopted_segments: usize,
+    /// The segments in the folder that begin at or after the restored end.
+    pub later_segments: usize,
 }
 
 impl RestoredPartition {
@@ -303,18 +305,17 @@ impl RestorePlan {
         Ok(())
     }
 
-    /// The groups that may have written results to a tiered topic, and lost them with its last
-    /// segments. The bucket does not tell where a group writes, so these are all groups that have
-    /// consumed restored records while another topic is tiered, unless they went back to a
-    /// consistent moment.
+    /// The groups that may have lost results. The bucket does not tell where a group writes, so these
+    /// are all groups that have consumed restored records while there is another topic. A consistent
+    /// moment keeps the results in tiered topics.
     pub fn groups_that_may_skip(&self) -> Vec<&str> {
-        if self.moment.is_some() {
-            return Vec::new();
-        }
-        let tiered = self.image.topics().filter(|it| asks_for_tiering(&it.settings));
-        let tiered: Vec<_> = tiered.map(|it| &*it.name).collect();
+        let keeps_results = |id| {
+            self.moment.is_some()
+                && self.image.topic(id).is_some_and(|it| asks_for_tiering(&it.settings))
+        };
+        let lossy: Vec<_> = self.topics.iter().filter(|it| !keeps_results(it.id)).collect();
         let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {
-            *offset > Offset::ZERO && tiered.iter().any(|other| other != topic)
+            *offset > Offset::ZERO && lossy.iter().any(|other| other.name != *topic)
         };
         let groups = self.offsets.iter().filter(|(_, offsets)| offsets.iter().any(may_skip));
         groups.map(|(group, _)| group.as_str()).collect()

@@ -47,6 +47,7 @@ impl Objects<'_> {
             return Err(format!("the object {key} is missing: {REMEDY}"));
         }
         let found: BTreeSet<_> = names.iter().map(|name| format!("{folder}{name}")).collect();
+        let stored = manifest.as_ref().map(Manifest::names).unwrap_or_default();
         let (mut manifest, mut adopted_segments) = (manifest.filter(|it| !it.is_closed), 0);
         if let Some(manifest) = manifest.as_mut().filter(|_| adopts) {
             let survey = FolderSurvey::run(self.0, keys, &names, manifest, now);
@@ -61,7 +62,21 @@ impl Objects<'_> {
             .collect();
         let (missing_segments, first_missing) =
             (missing.len(), missing.first().map(|it| it.base_offset));
-        Ok(RestoredPartition { manifest, missing_segments, first_missing, adopted_segments })
+        let end = manifest.as_ref().map(|it| it.end).unwrap_or_default();
+        let is_later = |it: &SegmentName| {
+            it.base_offset >= end
+                && !stored.contains(it)
+                && keys.segment(*it).iter().all(|key| found.contains(key))
+        };
+        let later: BTreeSet<_> =
+            names.iter().filter_map(|it| SegmentName::of_object(it)).filter(is_later).collect();
+        Ok(RestoredPartition {
+            manifest,
+            missing_segments,
+            first_missing,
+            adopted_segments,
+            later_segments: later.len(),
+        })
     }
 
     /// Writes a manifest with its adopted segments, unless a broker has changed it since the plan.

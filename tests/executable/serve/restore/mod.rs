@@ -99,10 +99,11 @@ fn a_lost_broker_is_restored_from_its_bucket() {
     it.node.stop();
 
     let (result, node) = restore.execute(&["--offsets", "newest"]);
-    assert_eq!(
-        [&result["groups"], &result["partitions"][2]["end_offset"], &result["warnings"]],
-        [&json!(2), &json!(2048), &json!([])]
-    );
+    assert_eq!([&result["groups"], &result["partitions"][2]["end_offset"]], [2, 2048]);
+    // Either group may have written to the topic `plain`.
+    let warnings = result["warnings"].as_array().unwrap().iter();
+    let warned = warnings.map(|it| it.as_str().unwrap().split(" may skip").next().unwrap());
+    assert_eq!(Vec::from_iter(warned), ["group early", "group late"]);
     it.node = node;
     it.write(MEBIBYTE);
     it.assert_reads_from(0, &[]);
@@ -198,6 +199,9 @@ fn missing_objects_and_an_interruption_are_named() {
     assert!(failure(restore.command(&[])).contains("manifest is damaged: put it back"));
     fs::remove_file(&manifest).unwrap();
     assert!(failure(restore.command(&[])).contains("manifest is missing: put it back"));
+    fs::write(&manifest, millstream::tier::Manifest::default().encode()).unwrap();
+    let warnings = restore.report(&["--read-only"])["warnings"].to_string();
+    assert!(warnings.contains("t has 1 segment after the restored records"), "{warnings}");
     fs::write(&manifest, intact).unwrap();
     fs::remove_dir_all(offsets.parent().unwrap()).unwrap();
     fs::remove_file(segment).unwrap();

@@ -90,6 +90,11 @@ fn the_newest_offsets_need_evidence_or_a_warning() {
                 && it["warnings"] == json!([])
         },
     );
+    let is_warned = || restore.report(&[])["warnings"].to_string().contains("copier may skip");
+    it.node.run(&["topics", "create", "untiered"]);
+    eventually(is_warned, |it| *it);
+    it.node.run(&["topics", "delete", "untiered", "--yes"]);
+    eventually(is_warned, |it| !it);
     it.node.stop();
     assert_eq!(restore.report(&[])["moment"]["repeated"], json!([]));
 
