@@ -40,6 +40,19 @@ fn without_leading_zeros(mut number: &str) -> &str {
     number
 }
 
+/// The first address of a host, and the first after it. Together with the lowest address of each
+/// family, those of all ACLs stand for every client that the ACLs can tell apart.
+pub fn host_bounds(host: &str) -> impl Iterator<Item = IpAddr> {
+    let single = || host.parse().ok().map(|it: IpAddr| it.to_canonical().into());
+    host_range(host).or_else(single).into_iter().flat_map(|range| {
+        let after = match range.broadcast() {
+            IpAddr::V4(last) => IpAddr::V4(last.to_bits().saturating_add(1).into()),
+            IpAddr::V6(last) => IpAddr::V6(last.to_bits().saturating_add(1).into()),
+        };
+        [range.network(), after]
+    })
+}
+
 pub(super) fn includes(host: &str, client: IpAddr) -> bool {
     host == WILDCARD
         || host.parse().is_ok_and(|it: IpAddr| it.to_canonical() == client)

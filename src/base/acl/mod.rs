@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 
-pub use self::host::host_range;
+pub use self::host::{host_bounds, host_range};
 pub use self::permission::{AclEffect, AclOperation, AclPattern, AclResource, Permission};
 use crate::planted::{Bug, planted};
 use crate::types::{Requester, Uuid};

@@ -3,18 +3,20 @@
 //! The broker copies a record with its own rights, and the group's topics are not known when its
 //! settings are altered. So the readers of both topics are compared before each batch of letters.
 
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::LetterTopic;
-use crate::acl::{ANY_USER, Acl, AclOperation, AclPattern, AclPolicy, AclResource, Acls, WILDCARD};
+use crate::acl::{
+    ANY_USER, Acl, AclOperation, AclPattern, AclPolicy, AclResource, Acls, WILDCARD, host_bounds,
+};
 use crate::types::{Principal, Requester};
 
 /// The cache is emptied when it has this many entries.
 const CACHED_MAX: usize = 4096;
-/// Stands for the hosts that no ACL names. No client connects from this address.
-const OTHER_HOST: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
+const LOWEST_HOSTS: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
 
 /// Caches the comparisons until the ACLs change, since each one reads all ACLs.
 #[derive(Debug, Default)]
@@ -46,13 +48,12 @@ impl ReaderCheck {
 }
 
 /// Finds a principal that, at some host, may read `target` but not `source`. Clients differ only by
-/// the ACLs that name them, so `User:*` and [`OTHER_HOST`] stand for all others.
+/// the ACLs that name them, so `User:*` and the [`host_bounds`] stand for all others.
 fn outsider(policy: &AclPolicy, acls: &Acls, source: &str, target: &str) -> Option<Principal> {
     let mut hosts = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
-    hosts.entry(ANY_USER).or_default().insert(OTHER_HOST);
+    hosts.entry(ANY_USER).or_default().extend(LOWEST_HOSTS);
     for (_, acl) in acls.iter().filter(|(_, it)| covers(it, source) || covers(it, target)) {
-        let host = acl.host.parse::<IpAddr>().map(|it| it.to_canonical());
-        hosts.entry(&acl.principal).or_default().extend(host);
+        hosts.entry(&acl.principal).or_default().extend(host_bounds(&acl.host));
     }
     hosts.iter().find_map(|(principal, own_hosts)| {
         let principal = Principal::parse(principal)?;
@@ -115,6 +116,11 @@ mod tests {
             ("ALLOW a jobs 10.0.0.1, ALLOW a dlq.x", false, Some("a")),
             ("ALLOW a jobs, ALLOW a dlq.x 10.0.0.1", false, None),
             ("ALLOW a *, DENY * jobs 10.0.0.1", false, Some("a")),
+            ("ALLOW b dlq.x 10.0.0.0/8", false, Some("b")),
+            ("ALLOW b *, DENY b jobs 10.0.0.0/8", false, Some("b")),
+            ("ALLOW b dlq.x 10.0.0.0/8, ALLOW b jobs 10.0.0.0/9", false, Some("b")),
+            ("ALLOW b dlq.x 10.0.0.0/9, ALLOW b jobs 10.0.0.0/8", false, None),
+            ("ALLOW b dlq.x, ALLOW b jobs 0.0.0.0/0", false, Some("b")),
         ] {
             let mut acls = Acls::default();
             for (id, rule) in (1..).zip(rules.split(", ")) {
