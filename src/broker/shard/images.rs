@@ -120,7 +120,13 @@ impl Shard {
     /// cluster node serves, and always on a controller without the broker role.
     pub fn image_with_alterations(&self) -> Option<&Arc<Image>> {
         let is_current = self.parts.settings.cluster.as_ref()?.is_broker && self.parts.serving;
-        self.node.as_ref().filter(|_| !is_current)?.authorizing_image(ApiKey::Vote)
+        self.node.as_ref().filter(|_| !is_current)?.altering_image()
+    }
+
+    /// False until a new or restored node has caught up: it may lack alterations that were in force.
+    pub fn knows_alterations(&self) -> bool {
+        self.parts.serving
+            || self.node.as_ref().is_some_and(|it| it.authorizing_image(ApiKey::Vote).is_some())
     }
 
     fn drop_topic(&mut self, now: Now, topic: Uuid) {

@@ -113,6 +113,7 @@ pub(super) struct Published {
     settings: Weak<BrokerSettings>,
     /// The images with the ACLs and with the alterations, and the journal's image.
     images: [Option<Weak<Image>>; 3],
+    knows_alterations: bool,
     /// The last settings that were built from an image, since most images alter none.
     altered: Option<(Alterations, Arc<BrokerSettings>)>,
 }
@@ -244,7 +245,7 @@ impl Pump {
             (self.altered_settings(), self.core.shard.id() == ShardId::FIRST);
         // Without the broker role, only the first core knows the alterations.
         if is_first || settings.cluster.as_ref().is_none_or(|it| it.is_broker) {
-            self.core.security.apply(&settings);
+            self.core.security.apply(&settings, !is_for_controller);
         }
         if is_first && !is_for_controller {
             self.core.security.warn_of_unread();
@@ -261,10 +262,12 @@ impl Pump {
         let images = [shard.image_with_acls(), shard.image_with_alterations(), Some(shard.image())];
         let known_images = known.images.each_ref().map(|it| it.as_ref().map(Weak::as_ptr));
         if known.settings.as_ptr() == Arc::as_ptr(settings)
+            && known.knows_alterations == shard.knows_alterations()
             && known_images == images.map(|it| it.map(Arc::as_ptr))
         {
             return;
         }
+        known.knows_alterations = shard.knows_alterations();
         known.settings = Arc::downgrade(settings);
         known.images = images.map(|it| it.map(Arc::downgrade));
         self.core.security.note_credentials(&shard.image().carried);
@@ -272,7 +275,7 @@ impl Pump {
         let settings = self.altered_settings();
         let carried = self.core.shard.image_with_acls().map(|it| &it.carried);
         self.core.security.publish(&settings, carried);
-        if self.core.shard.image().at.index > 0 {
+        if self.published.knows_alterations {
             self.core.security.note_alterations_read();
         }
     }

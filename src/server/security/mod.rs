@@ -322,10 +322,12 @@ impl Security {
     }
 
     /// Loads the stored alterations of `settings` before a core accepts clients, so that no client
-    /// meets the file's settings instead.
-    pub(crate) fn apply(&self, settings: &Arc<BrokerSettings>) {
+    /// meets the file's settings instead. A controller's listener opens before they `are_current`.
+    pub(crate) fn apply(&self, settings: &Arc<BrokerSettings>, are_current: bool) {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner).0 = Arc::clone(settings);
-        self.note_alterations_read();
+        if are_current {
+            self.note_alterations_read();
+        }
         self.renew();
     }
 

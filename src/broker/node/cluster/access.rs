@@ -75,6 +75,12 @@ impl ClusterNode {
         self.access.previous.as_ref().filter(|_| !self.has_loaded_acls()).unwrap_or(self.image())
     }
 
+    /// The newest image with this node's altered settings. Those of a backup are still newer than
+    /// the file's.
+    pub fn altering_image(&self) -> Option<&Arc<Image>> {
+        self.authorizing_image(ApiKey::Vote).or(self.access.previous.as_ref())
+    }
+
     /// Exchanges the controller listener's authorizer with `other`. The audit buffer stays with
     /// `other`. Call before and after a request.
     pub fn exchange_authorizer(&mut self, other: &mut Authorizer) {

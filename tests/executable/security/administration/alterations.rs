@@ -69,9 +69,17 @@ fn the_admin_port_takes_no_password_before_the_alterations_are_known() {
         Ok(text[9..12].to_owned())
     };
     let listen = format!("admin.listen={address}");
-    cluster.launch(1, &[NODES_ARE_SUPER_USERS, "admin.login.enable=true", &listen]);
+    let settings = [NODES_ARE_SUPER_USERS, "admin.login.enable=true", &listen];
+    cluster.launch(1, &settings);
     assert_eq!(eventually(status, Result::is_ok).unwrap(), "503");
     cluster.launch(0, &[NODES_ARE_SUPER_USERS]);
     cluster.await_serving();
     assert_eq!(status().unwrap(), "200");
+    drop(cluster);
+
+    // One of three new controllers has a listener, but no metadata.
+    let mut cluster = Cluster::stopped(&[BOTH_ROLES; 3]);
+    cluster.launch(0, &settings);
+    assert!(admits_bob(cluster.0[0].controller));
+    assert_eq!(eventually(status, Result::is_ok).unwrap(), "503");
 }
