@@ -13,7 +13,7 @@ use super::question::Consent;
 use super::topics::check_partitions;
 use super::{Bootstrap, CliError};
 use crate::client::groups::delete_offsets;
-use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups};
+use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups, visibility};
 
 /// Show the offsets of topics, and delete offsets that groups have committed
 #[derive(Debug, Args)]
@@ -89,7 +89,12 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
             let mut cluster = isolation.apply(bootstrap.cluster()?);
             let found = match topics.names().next() {
                 Some(_) => topics.resolve(&mut cluster, topic)?,
-                None => cluster.topics()?.into_iter().filter(|topic| !topic.is_internal).collect(),
+                None => {
+                    if let Some(gap) = visibility::topic_gap(&mut cluster)? {
+                        eprintln!("millstream: {gap}");
+                    }
+                    cluster.topics()?.into_iter().filter(|topic| !topic.is_internal).collect()
+                }
             };
             let mut rows = Vec::new();
             for topic in found {

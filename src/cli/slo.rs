@@ -65,6 +65,8 @@ pub fn run(args: &SloArgs) -> Result<(), CliError> {
     // A closed stdout must not hide the verdict.
     if args.check && chosen.iter().any(|it| it.budget_left() < 0.0) {
         Err(CliError::Refuted)
+    } else if args.check && !all.gaps.is_empty() {
+        Err(CliError::Message("the objectives cannot be judged without all brokers".to_owned()))
     } else {
         printed
     }

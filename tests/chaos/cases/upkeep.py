@@ -89,6 +89,8 @@ def objectives(cluster):
     met = json.loads(cluster.run("slo", "--topic", "met", "--check", "--json"))["objectives"][0]
     expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
     check_admin_port(first)
+    second.kill()
+    expect("a verdict without a broker", "cannot be judged" in cluster.refusal("slo", "--topic", "met", "--check"), True)
     return "three causes named"
 
 
