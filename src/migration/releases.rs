@@ -62,13 +62,10 @@ pub fn features_beyond_millstream(levels: &BTreeMap<String, i16>) -> Vec<Obstacl
         let range = supported.iter().find(|it| it.name == name);
         let (min, max) = range.map_or((0, 0), |it| (it.level_min, it.level_max));
         let problem = format!("{name} has level {level}, and this release supports {min} to {max}");
-        let set = format!("while Kafka runs, run `millstream cluster set-feature {name}");
-        let later = "use a later release of Millstream";
-        let cure = match name.as_str() {
-            _ if *level < min => format!("{set}={min}`"),
-            // Kafka refuses to lower these, or loses metadata by it.
-            METADATA_VERSION | KRAFT_VERSION => later.to_owned(),
-            _ => format!("{later}; or, if no client needs that level, {set}={max} --downgrade`"),
+        let cure = match *level < min {
+            true => format!("while Kafka runs, run `millstream cluster set-feature {name}={min}`"),
+            // Only a future Kafka has such a level, so no test can show that a downgrade is safe.
+            false => "use a later release of Millstream".to_owned(),
         };
         (*level > 0 && !(min..=max).contains(level))
             .then(|| Obstacle::new(ObstacleKind::Feature, problem, cure))
@@ -99,10 +96,10 @@ mod tests {
     }
 
     #[test]
-    fn a_downgrade_is_offered_only_if_kafka_can_make_it() {
+    fn an_unknown_level_needs_a_later_release() {
         for name in [METADATA_VERSION, KRAFT_VERSION, GROUP_VERSION] {
             let found = features_beyond_millstream(&[(name.to_owned(), 99)].into());
-            assert_eq!(found[0].cure.contains("downgrade"), name == GROUP_VERSION, "{found:?}");
+            assert_eq!(found[0].cure, "use a later release of Millstream");
         }
     }
 }

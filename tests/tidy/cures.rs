@@ -24,8 +24,8 @@ const ACTIONS: [&str; 14] = [
     " start Kafka",
     " let Kafka",
 ];
-/// The headings that name no test.
-const WITHOUT_TEST: [&str; 2] = ["no change", "no tested release of Kafka has this obstacle"];
+/// The heading that names no test.
+const WITHOUT_TEST: &str = "no change";
 
 fn collect_texts(tokens: TokenStream, texts: &mut BTreeSet<String>) {
     for token in tokens {
@@ -69,7 +69,7 @@ pub fn faults(mut printed: BTreeSet<String>, table: &str) -> Vec<String> {
             heading = line;
             continue;
         };
-        if !WITHOUT_TEST.contains(&heading) && !is_test(heading) {
+        if heading != WITHOUT_TEST && !is_test(heading) {
             faults.push(format!("no such test: {heading}"));
         }
         if !printed.remove(text) {

@@ -59,6 +59,25 @@ def lone_kafka(cluster):
 
 
 @case("long")
+def cure_of_a_low_level(cluster):
+    """Kafka 3.7 runs at a metadata.version below ours, and raises it."""
+    cluster.settings |= ALONE | PATIENT | LENIENT
+    node = cluster.add(1, controllers=[1], kind=KafkaNode)
+    node.settings["controller.quorum.voters"] = f"1@{node.settings.pop('controller.quorum.bootstrap.servers')}"
+    node.settings["advertised.listeners"], node.release = None, "3.7.2"
+    node.format("--release-version", "3.3-IV2")
+    cluster.start(node)
+    records = [str(number) for number in range(100)]
+    admin.create(cluster, "kept", [[1]])
+    admin.write(cluster, "kept", *records)
+    [upgrade] = cure(node, "metadata.version has level 6", "set-feature")
+    cluster.run(*upgrade[1:])
+    take_over(cluster, node)
+    expect("the records", admin.read(cluster, "kept"), records)
+    return "100 records kept"
+
+
+@case("long")
 def cure_of_tiered_topics(cluster):
     """A topic that Kafka has tiered is copied and loses its remote segments, and the plugin is removed."""
     node, plugin = lone_kafka(cluster), "remote.log.storage.manager.class.name"
