@@ -64,7 +64,7 @@ def cure_of_a_low_level(cluster):
     cluster.settings |= ALONE | PATIENT | LENIENT
     node = cluster.add(1, controllers=[1], kind=KafkaNode)
     node.settings["controller.quorum.voters"] = f"1@{node.settings.pop('controller.quorum.bootstrap.servers')}"
-    node.settings["advertised.listeners"], node.release = None, "3.7.2"
+    node.settings["advertised.listeners"], node.release = f"PLAINTEXT://{node.bootstrap}", "3.7.2"
     node.format("--release-version", "3.3-IV2")
     cluster.start(node)
     records = [str(number) for number in range(100)]

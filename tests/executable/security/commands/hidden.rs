@@ -46,9 +46,9 @@ fn a_filtered_list_of_topics_is_not_taken_as_complete() {
     ] {
         broker.fails(&anonymous(line), "ACLs hide 1 topic");
     }
+    assert!(broker.succeeds(&anonymous("offsets list 2>&1")).contains("ACLs hide 1 topic"));
     let reset = anonymous("groups reset-offsets g --all-topics --to beginning 2>&1");
     assert!(broker.succeeds(&reset).contains("offsets in hidden topics stay as they are"));
-    assert!(broker.succeeds(&anonymous("offsets list 2>&1")).contains("ACLs hide 1 topic"));
     broker.succeeds(&anonymous("cluster elect-leaders shown"));
 
     broker
