@@ -4,11 +4,26 @@
 use super::manifest::NUMBERS_BELOW;
 use super::{
     BucketError, Manifest, ObjectStore, ObjectVersion, PartitionKeys, Precondition, RemoteSegment,
+    SegmentName,
 };
-use crate::types::Offset;
+use crate::types::{LeaderEpoch, Offset};
 
 /// The writer of a manifest that an operator has released. Any leader may claim such a manifest.
 pub(super) const NO_WRITER: u64 = 0;
+
+/// The first of the adjacent segments of which the last begins before `offset` and ends after it.
+fn first_of_run_across<'a>(
+    sorted: impl DoubleEndedIterator<Item = &'a RemoteSegment>,
+    offset: Offset,
+) -> Option<SegmentName> {
+    let mut earlier = sorted.rev();
+    let last = earlier.find(|it| it.name.base_offset < offset && offset < it.end_offset)?;
+    Some(earlier.fold(last.name, |first, it| {
+        let precedes =
+            it.end_offset == first.base_offset && it.name.leader_epoch <= first.leader_epoch;
+        if precedes { it.name } else { first }
+    }))
+}
 
 impl Manifest {
     /// Whether each offset from `from` to `end` is below the log start or in a served segment.
@@ -29,22 +44,54 @@ impl Manifest {
     /// A later version of the manifest can have added only segments of this or a later epoch. Of two
     /// segments at one offset, that of the earlier leader is a failed upload.
     pub fn adopt(&mut self, unnamed: &[RemoteSegment], limit: Option<Offset>) -> usize {
-        let (before, mut epoch) = (self.segments.len(), self.leader_epoch);
+        self.adopt_since(self.leader_epoch, unnamed, limit)
+    }
+
+    /// Like [`Manifest::adopt`], with the segments of all leaders since that of the newest segment.
+    pub(super) fn adopt_from_earlier_leaders(
+        &mut self,
+        unnamed: &[RemoteSegment],
+        limit: Offset,
+    ) -> usize {
+        let epoch = self.segments.last().map(|it| it.name.leader_epoch).unwrap_or_default();
+        self.adopt_since(epoch, unnamed, Some(limit))
+    }
+
+    fn adopt_since(
+        &mut self,
+        mut epoch: LeaderEpoch,
+        unnamed: &[RemoteSegment],
+        limit: Option<Offset>,
+    ) -> usize {
+        let (before, from) = (self.segments.len(), self.end);
         let mut sorted = unnamed.to_vec();
         sorted.sort_by_key(|it| {
             (it.name.base_offset.max(self.start), core::cmp::Reverse(it.name.leader_epoch))
         });
-        for segment in sorted {
-            let end_offset = limit.map_or(segment.end_offset, |it| it.min(segment.end_offset));
-            if segment.name.base_offset.max(self.start) == self.end
-                && segment.name.leader_epoch >= epoch
-                && end_offset > self.end
-            {
-                self.segments.push(RemoteSegment { end_offset, ..segment });
-                (self.end, epoch) = (end_offset, segment.name.leader_epoch);
+        sorted.iter_mut().for_each(|it| {
+            it.end_offset = limit.map_or(it.end_offset, |end| end.min(it.end_offset))
+        });
+        loop {
+            for segment in &sorted {
+                if segment.name.base_offset.max(self.start) == self.end
+                    && segment.name.leader_epoch >= epoch
+                    && segment.end_offset > self.end
+                {
+                    self.segments.push(*segment);
+                    (self.end, epoch) = (segment.end_offset, segment.name.leader_epoch);
+                }
             }
+            // A leader that has adopted before went on at its local start, within a segment.
+            let later = sorted
+                .iter()
+                .filter(|it| it.name.leader_epoch > epoch && it.name.base_offset > from);
+            let Some(first) = first_of_run_across(later, self.end) else {
+                return self.segments.len() - before;
+            };
+            (self.end, epoch) = (first.base_offset, first.leader_epoch);
+            self.segments.retain(|it| it.name.base_offset < self.end);
+            self.segments.last_mut().expect("it begins in an adopted one").end_offset = self.end;
         }
-        self.segments.len() - before
     }
 
     /// Serves a segment again if it begins in a hole, up to the hole's end. Returns whether it does.

@@ -72,6 +72,28 @@ fn a_cut_keeps_the_objects_of_the_records_that_it_gives_up() {
 }
 
 #[test]
+fn adoption_follows_a_later_leader_that_began_within_a_segment() {
+    let mut old = manifest(&[0]);
+    let unnamed = [(4, 10, 20), (4, 20, 30), (5, 15, 25), (5, 25, 35), (5, 35, 45)].map(
+        |(epoch, base, end)| {
+            let name = SegmentName {
+                base_offset: Offset::new(base),
+                leader_epoch: LeaderEpoch::new(epoch),
+                random: 1,
+            };
+            RemoteSegment { name, end_offset: Offset::new(end), ..old.segments[0] }
+        },
+    );
+    let ends = |it: &Manifest| Vec::from_iter(it.segments.iter().map(|it| it.end_offset.get()));
+    let mut claimed = Manifest { leader_epoch: LeaderEpoch::new(6), ..old.clone() };
+    assert_eq!(claimed.adopt(&unnamed, None), 0);
+    assert_eq!(claimed.adopt_from_earlier_leaders(&unnamed, Offset::new(20)), 1);
+    let mut short = old.clone();
+    assert_eq!((short.adopt(&unnamed[..3], None), ends(&short)), (2, vec![10, 20, 30]));
+    assert_eq!((old.adopt(&unnamed, None), ends(&old)), (4, vec![10, 15, 25, 35, 45]));
+}
+
+#[test]
 fn a_damaged_impossible_or_later_manifest_is_refused() {
     let intact = manifest(&[1, 2]).encode();
     for at in 0..intact.len() {

@@ -189,14 +189,19 @@ fn reach_local_log(
     if planted(Bug::TrustOldManifest) {
         next.end = start;
     }
-    let count = next.adopt(unnamed, Some(start));
+    // Before tiering was turned on, each replica applied retention by itself.
+    let may_skip = facts.permits.hole || start <= facts.partition.tier.untiered_start;
+    let mut count = next.adopt(unnamed, Some(start));
+    // A leader that had the records itself may have claimed the earlier version. The uploads of the
+    // leaders before it are committed records too, unless the log was cut since.
+    if !may_skip && !facts.permits.cut && next.set_aside.is_empty() {
+        count += next.adopt_from_earlier_leaders(unnamed, start);
+    }
     if count > 0 {
         notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
     }
     let from = core::mem::replace(&mut next.end, start);
     if from < start {
-        // Before tiering was turned on, each replica applied retention by itself.
-        let may_skip = facts.permits.hole || start <= facts.partition.tier.untiered_start;
         may_skip.then_some(()).ok_or(TierConflict::Hole { from, end: start })?;
         notes.push(format!(
             "the offsets from {from} to {start} are neither uploaded nor in the leader's log, so \
