@@ -1,4 +1,4 @@
-//! Turns the definitions in `schema/kafka/` into Rust at build time.
+//! Turns the definitions in `schema/kafka/` and `schema/millstream/` into Rust at build time.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -8,10 +8,10 @@ mod compile;
 
 /// The repository's root, relative to the manifest of the crate being built.
 const ROOT: &str = "../..";
-const DEFINITIONS: &str = "schema/kafka";
+const DEFINITIONS: [&str; 2] = ["schema/kafka", "schema/millstream"];
 
 fn main() -> ExitCode {
-    println!("cargo::rerun-if-changed={ROOT}/{DEFINITIONS}");
+    DEFINITIONS.iter().for_each(|folder| println!("cargo::rerun-if-changed={ROOT}/{folder}"));
     match generate() {
         Ok(faults) if faults.is_empty() => ExitCode::SUCCESS,
         Ok(faults) => {
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(error) => {
-            println!("cargo::error=generating from {DEFINITIONS}: {error}");
+            println!("cargo::error=generating from {DEFINITIONS:?}: {error}");
             ExitCode::FAILURE
         }
     }
@@ -30,8 +30,9 @@ fn main() -> ExitCode {
 /// Writes the generated files, or returns the errors in the definitions.
 fn generate() -> io::Result<Vec<compile::Fault>> {
     env::set_current_dir(ROOT)?;
+    let [kafka, own] = DEFINITIONS.map(fs::read_dir);
     let mut paths: Vec<PathBuf> =
-        fs::read_dir(DEFINITIONS)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
+        kafka?.chain(own?).map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
     paths.sort();
     let (mut modules, mut faults) = (Vec::new(), Vec::new());

@@ -12,4 +12,4 @@ pub mod record;
 pub mod spread;
 pub mod trace;
 
-use millstream_wire::{prng, types};
+use millstream_wire::{prng, protocol, types};

@@ -6,9 +6,9 @@ use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
     &["types", "limits", "prng", "planted"],
-    &["acl", "secrets", "spread"],
+    &["acl", "protocol", "secrets", "spread"],
     &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
-    &["protocol", "log", "wal"],
+    &["log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
     &["store", "controller", "coordinator", "replication", "membership", "peers", "balance"],
     &["tier"],

@@ -21,8 +21,6 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// The literal resource name that matches all resources, and the host that matches all hosts.
 pub const WILDCARD: &str = "*";
 pub const ANY_USER: &str = "User:*";
-/// A pseudo-setting of all brokers: the number of topics that the asking client may not describe.
-pub const HIDDEN_TOPICS: &str = "millstream.hidden.topics";
 
 /// One rule: a principal at a host is allowed or denied an operation on some resources.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

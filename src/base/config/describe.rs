@@ -19,15 +19,6 @@ pub const NO_EFFECT: &str = "No effect here: ";
 pub const MAINTENANCE: &str = "maintenance.enable";
 /// A read-only broker setting that reports the Millstream version.
 pub const VERSION: &str = "millstream.version";
-/// Prefix of the read-only pseudo-settings through which a broker gives its figures to the console
-/// and to commands. The rest of the name is the query, and the values of the response, joined, are
-/// a JSON document.
-pub const FIGURES: &str = "millstream.figures/";
-/// Names of two read-only pseudo-settings that report a shortage of memory for transactional ids.
-/// The first counts ids that expired early, the second counts rejected requests. DescribeConfigs
-/// returns them only if the request asks for exactly these two names.
-pub const ID_SHORTAGE: [&str; 2] =
-    ["millstream.transactional.ids.expired.early", "millstream.transactional.ids.refused"];
 
 /// The source of a value, in descending order of precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

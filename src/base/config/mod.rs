@@ -45,9 +45,8 @@ pub use definitions::{
     topic_settings, undeclared_broker_settings,
 };
 pub use describe::{
-    Described, FIGURES, ID_SHORTAGE, MAINTENANCE, NO_EFFECT, Source, Synonym, VERSION,
-    describe_broker, describe_broker_defaults, describe_client_metrics, describe_group,
-    describe_topic,
+    Described, MAINTENANCE, NO_EFFECT, Source, Synonym, VERSION, describe_broker,
+    describe_broker_defaults, describe_client_metrics, describe_group, describe_topic,
 };
 pub use error::{Notice, Place, SettingError, SettingErrors};
 pub use group::{

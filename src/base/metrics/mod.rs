@@ -12,7 +12,13 @@ pub use self::attainment::{Attainment, ByCause, Circumstances, DelayCause};
 pub use self::histogram::Histogram;
 pub use self::slow::{SlowRequest, SlowRequests, add_by_stall};
 pub use self::times::{Stall, Stamps, Times};
+use crate::protocol::ApiKey;
 use crate::types::{ClientFault, Instant};
+
+#[inline]
+fn ordinal(key: i16) -> usize {
+    ApiKey::from_key(key).expect("only known APIs are counted").ordinal()
+}
 
 /// Request metrics for one API.
 #[derive(Clone, Debug, Default)]
@@ -111,7 +117,7 @@ pub struct Metrics {
     pub dead_letters_dropped: u64,
     pub dead_letter_failures: u64,
     pub tier: TierMetrics,
-    /// Indexed by API key. An entry is allocated on the API's first request.
+    /// Indexed by the ordinal of the API. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was returned.
     errors: BTreeMap<i16, u64>,
@@ -152,7 +158,7 @@ impl Metrics {
 
     /// The metrics of each API that has been used, by API key.
     pub fn apis(&self) -> impl Iterator<Item = (i16, &ApiMetrics)> {
-        (0..).zip(&self.apis).filter_map(|(key, api)| Some((key, api.as_deref()?)))
+        ApiKey::all().zip(&self.apis).filter_map(|(key, api)| Some((key.key(), api.as_deref()?)))
     }
 
     /// The error codes that were returned, with their counts.
@@ -199,7 +205,7 @@ impl Metrics {
     }
 
     fn api(&mut self, key: i16) -> &mut ApiMetrics {
-        let at = usize::try_from(key).expect("keys of known APIs are not negative");
+        let at = ordinal(key);
         if self.apis.len() <= at {
             self.apis.resize(at + 1, None);
         }

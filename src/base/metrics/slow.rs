@@ -81,7 +81,7 @@ impl SlowRequests {
         if now >= self.next {
             return true;
         }
-        let slowest = self.by_api.get(api as usize).and_then(|api| api.now.get(KEPT - 1));
+        let slowest = self.by_api.get(super::ordinal(api)).and_then(|api| api.now.get(KEPT - 1));
         slowest.is_none_or(|last| nanos > last.times.own())
     }
 
@@ -93,7 +93,7 @@ impl SlowRequests {
                 api.before = std::mem::take(&mut api.now);
             }
         }
-        let at = usize::try_from(request.api).expect("keys of known APIs are not negative");
+        let at = super::ordinal(request.api);
         if self.by_api.len() <= at {
             self.by_api.resize(at + 1, Slowest::default());
         }

@@ -21,14 +21,14 @@ use crate::handlers::{
     api_versions, consumer_group_describe, consumer_group_heartbeat, control, create_partitions,
     create_topics, delegation_tokens, delete_groups, delete_records, delete_topics,
     describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
-    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
-    describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
-    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
-    list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, raft_voters, refusals, share_delivery,
-    share_groups, share_state, streams_group_describe, streams_group_heartbeat, sync_group,
-    telemetry, topology_description, txn_offset_commit, unregister_broker, unregister_controller,
-    update_features, write_txn_markers,
+    describe_node, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, describe_user_scram_credentials, elect_leaders, end_txn, fetch,
+    find_coordinator, heartbeat, init_producer_id, join_group, leave_group, list_config_resources,
+    list_groups, list_offsets, list_partition_reassignments, list_transactions, metadata,
+    offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce, raft_voters,
+    refusals, share_delivery, share_groups, share_state, streams_group_describe,
+    streams_group_heartbeat, sync_group, telemetry, topology_description, txn_offset_commit,
+    unregister_broker, unregister_controller, update_features, write_txn_markers,
 };
 use crate::peers::ServedVersions;
 use crate::protocol::ApiKey;
@@ -357,6 +357,10 @@ static TABLE: &[Row] = &[
         .needs(DescribeConfigs, Topic)
         .local(1..=4, describe_configs::handle)
         .and_controller(control::describe_configs),
+    row(ApiKey::DescribeNode, Neither, Unaudited)
+        .repeatable()
+        .needs(Describe, Cluster)
+        .local(0..=0, describe_node::handle),
     row(ApiKey::AlterConfigs, Changes, Audited)
         .needs(AlterConfigs, Topic)
         .forwarded(0..=2, alter_configs::handle)
@@ -544,11 +548,11 @@ static TABLE: &[Row] = &[
     of_nodes(ApiKey::Envelope).controller(0..=0, Route::Envelope),
 ];
 
-/// The rows indexed by API key, since each request looks up its row several times.
-static ROWS: [Option<&Row>; 128] = {
-    let (mut rows, mut index) = ([None; 128], 0);
+/// The rows indexed by the API's ordinal, since each request looks up its row several times.
+static ROWS: [Option<&Row>; ApiKey::COUNT] = {
+    let (mut rows, mut index) = ([None; ApiKey::COUNT], 0);
     while index < TABLE.len() {
-        let place = &mut rows[TABLE[index].api.key() as usize];
+        let place = &mut rows[TABLE[index].api.ordinal()];
         assert!(place.is_none(), "an API has one row");
         *place = Some(&TABLE[index]);
         index += 1;
@@ -558,7 +562,7 @@ static ROWS: [Option<&Row>; 128] = {
 
 #[inline]
 fn row_of(api: ApiKey) -> Option<&'static Row> {
-    *ROWS.get(api.key() as usize)?
+    ROWS[api.ordinal()]
 }
 
 #[inline]

@@ -2,6 +2,7 @@
 //! count towards latency objectives, and queries for the broker's figures.
 
 use super::context::{Context, Frame};
+use crate::protocol::FigureQuery;
 use crate::store::Reply;
 use crate::types::Uuid;
 
@@ -45,7 +46,7 @@ pub struct AcknowledgedTopic {
 #[derive(Debug)]
 pub struct FigureOrder {
     pub reply: Reply,
-    pub query: String,
+    pub query: FigureQuery,
 }
 
 /// The shard empties these lists after the request that has filled them.

@@ -1,8 +1,9 @@
-//! Reads the figures that Millstream brokers offer through DescribeConfigs.
+//! Reads the figures that Millstream brokers offer through DescribeNode.
 
 use serde::de::DeserializeOwned;
 
-use crate::client::{ClientError, Cluster, nodes};
+use crate::client::{ClientError, Cluster, nodes, queries};
+use crate::protocol::NodeQuery;
 use crate::runtime::FigureQuery;
 
 /// The answers of all running brokers to one query.
@@ -23,12 +24,7 @@ pub fn ask<T: DeserializeOwned>(
     node: (i32, &str),
     query: &FigureQuery,
 ) -> Result<Option<T>, ClientError> {
-    let document = nodes::figures(cluster, node, &query.to_string())?;
-    let malformed = |error| ClientError::Malformed {
-        address: node.1.to_owned(),
-        reason: format!("figures: {error}"),
-    };
-    (!document.is_empty()).then(|| serde_json::from_str(&document).map_err(malformed)).transpose()
+    queries::ask(cluster, Some(node), &NodeQuery::Figures(query.clone()))
 }
 
 /// # Errors

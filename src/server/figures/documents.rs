@@ -1,7 +1,6 @@
 //! The queries for a broker's figures, and the JSON documents that answer them. Nodes of different
 //! releases read each other's documents, so fields are only ever added, with a default.
 
-use core::fmt;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -11,53 +10,6 @@ use crate::metrics::{Attainment, DelayCause, Histogram};
 /// The part of the requests that may miss an objective such as `ack.max<1s`. Without any allowance,
 /// there would be no burn rate.
 const ALLOWANCE_MIN: f64 = 1e-6;
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum FigureQuery {
-    /// A [`Status`](crate::Status).
-    Status,
-    /// A [`NodeHistory`] of this many minutes.
-    History(u32),
-    /// An [`ObjectiveFigures`].
-    Objectives,
-    /// A [`TopicLoad`] for each topic, by name.
-    Topics,
-    /// A [`TopicFigures`].
-    Topic(String),
-    /// A [`GroupLag`] for each group that the node coordinates, by id.
-    Groups,
-    /// A [`GroupFigures`].
-    Group(String),
-}
-
-impl FigureQuery {
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        Some(match text.split_once('/').unwrap_or((text, "")) {
-            ("status", "") => Self::Status,
-            ("history", minutes) => Self::History(minutes.parse().ok()?),
-            ("objectives", "") => Self::Objectives,
-            ("topics", "") => Self::Topics,
-            ("topic", name) => Self::Topic(name.to_owned()),
-            ("groups", "") => Self::Groups,
-            ("group", id) => Self::Group(id.to_owned()),
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for FigureQuery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Status => f.write_str("status"),
-            Self::History(minutes) => write!(f, "history/{minutes}"),
-            Self::Objectives => f.write_str("objectives"),
-            Self::Topics => f.write_str("topics"),
-            Self::Topic(name) => write!(f, "topic/{name}"),
-            Self::Groups => f.write_str("groups"),
-            Self::Group(id) => write!(f, "group/{id}"),
-        }
-    }
-}
 
 /// The buckets of a [`Histogram`] that are not empty, each with its index.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

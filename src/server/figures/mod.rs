@@ -1,5 +1,5 @@
 //! The thread that keeps a broker's history and answers queries for its figures, which arrive as
-//! DescribeConfigs requests. Answers are reused for a while, so viewers share their cost.
+//! DescribeNode requests. Answers are reused for a while, so viewers share their cost.
 
 mod documents;
 mod groups;
@@ -16,15 +16,15 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 pub use self::documents::{
-    ConnectedClient, FigureQuery, GroupFigures, GroupLag, HistoryPoint, NodeHistory,
-    ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
-    TopicFigures, TopicLoad,
+    ConnectedClient, GroupFigures, GroupLag, HistoryPoint, NodeHistory, ObjectiveFigures,
+    ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause, TopicFigures, TopicLoad,
 };
 use self::history::TICK_MILLIS;
 pub(crate) use self::history::{BrokerPulse, History};
 use self::topics::TopicMeter;
 use crate::clock;
 use crate::observer::Observer;
+pub use crate::protocol::FigureQuery;
 use crate::request::FigureOrder;
 use crate::shard::ReportScope;
 use crate::status::Status;
@@ -84,7 +84,7 @@ impl FigureKeeper {
             }
             match orders.recv_timeout(tick.saturating_duration_since(Instant::now())) {
                 Ok((FigureOrder { reply, query }, doorbell)) => {
-                    let document = FigureQuery::parse(&query).and_then(|query| self.answer(query));
+                    let document = self.answer(query);
                     doorbell.ring(Done::Figures { reply, document });
                 }
                 Err(RecvTimeoutError::Timeout) => {}

@@ -549,6 +549,10 @@ impl Cluster {
         request: &R,
     ) -> Result<Answer, ClientError> {
         let answer = self.connect(address, lookup_timeout)?.call_at_most(version_max, request);
+        // Kafka never lists our own APIs, and its connection stays usable.
+        if matches!(answer, Err(ClientError::Unsupported { api, .. }) if api.is_own()) {
+            return answer;
+        }
         answer.inspect_err(|_| self.give_up(address))
     }
 

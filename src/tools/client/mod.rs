@@ -28,6 +28,7 @@ mod partitioner;
 mod patience;
 pub mod placement;
 mod producer;
+pub mod queries;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;

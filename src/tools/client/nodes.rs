@@ -7,10 +7,10 @@ use super::admin::{outcome, persist};
 use super::cluster::join;
 use super::configs::{self, Resource};
 use super::log_directories::{self, LogDirectory};
+use super::queries::{self, ShortageCounts};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{Answer, ClientError, Cluster};
-use crate::config::{FIGURES, ID_SHORTAGE, MAINTENANCE, VERSION};
-use crate::protocol::Array;
+use crate::config::{MAINTENANCE, VERSION};
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -21,6 +21,7 @@ use crate::protocol::messages::describe_configs::{
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use crate::protocol::{Array, NodeQuery};
 use crate::types::CollectTree as _;
 
 /// Timeout for querying one node. It is short because a status is needed most when nodes are
@@ -210,7 +211,14 @@ pub fn own_settings(
     (node, address): (i32, &str),
     names: Option<&[&str]>,
 ) -> Result<BTreeMap<String, String>, ClientError> {
-    let answer = describe_node(cluster, (node, address), names)?;
+    let resources = [DescribeConfigsResource {
+        resource_type: Resource::Broker(node).kind(),
+        resource_name: &node.to_string(),
+        configuration_keys: names.map(Array::new),
+    }];
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
+    let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
     let mut values = BTreeMap::new();
     for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
         answer.check(result.error_code, || format!("could not describe node {node}"))?;
@@ -222,46 +230,6 @@ pub fn own_settings(
         values.extend(set.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     Ok(values)
-}
-
-fn describe_node(
-    cluster: &mut Cluster,
-    (node, address): (i32, &str),
-    names: Option<&[&str]>,
-) -> Result<Answer, ClientError> {
-    let name = node.to_string();
-    let resources = [DescribeConfigsResource {
-        resource_type: Resource::Broker(node).kind(),
-        resource_name: &name,
-        configuration_keys: names.map(Array::new),
-    }];
-    let request =
-        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
-    cluster.ask_at_most(address, i16::MAX, &request)
-}
-
-/// Returns a broker's JSON document for `query`. It is empty if the broker offers no figures.
-///
-/// # Errors
-///
-/// Fails if the broker does not respond, or refuses the query.
-pub fn figures(
-    cluster: &mut Cluster,
-    node: (i32, &str),
-    query: &str,
-) -> Result<String, ClientError> {
-    let answer = describe_node(cluster, node, Some(&[&format!("{FIGURES}{query}")]))?;
-    let mut document = String::new();
-    for result in answer.decode::<DescribeConfigsResponse<'_>>()?.results {
-        if result.error_code != 0 {
-            let what = format!("could not read the figures of node {}", node.0);
-            return Err(ClientError::refused(what, result.error_code, result.error_message));
-        }
-        document.extend(
-            result.configs.iter().filter(|it| it.name == FIGURES).filter_map(|it| it.value),
-        );
-    }
-    Ok(document)
 }
 
 /// Asks a broker listener or a controller listener which program the node runs.
@@ -315,7 +283,7 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
 /// Reads the two counters of `NodeDetails::id_shortage` from a broker. Returns `None` if both are
 /// zero or the broker does not report them (Kafka, and earlier Millstream releases).
 fn id_shortage(cluster: &mut Cluster, node: i32, address: &str) -> Option<[u64; 2]> {
-    let values = own_settings(cluster, (node, address), Some(&ID_SHORTAGE)).ok()?;
-    let count = |name| values.get(name)?.parse().ok();
-    Some([count(ID_SHORTAGE[0])?, count(ID_SHORTAGE[1])?]).filter(|counts| *counts != [0, 0])
+    let it: ShortageCounts =
+        queries::ask(cluster, Some((node, address)), &NodeQuery::IdShortage).ok()??;
+    Some([it.expired_early, it.refused]).filter(|counts| *counts != [0, 0])
 }

@@ -4,19 +4,16 @@
 use core::fmt;
 use std::collections::BTreeSet;
 
-use super::configs::Resource;
+use super::queries::{self, HiddenCount};
 use super::{ClientError, Cluster, TopicInfo, acls, denial};
-use crate::acl::{AclPattern, AclResource, HIDDEN_TOPICS};
-use crate::protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
-};
+use crate::acl::{AclPattern, AclResource};
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
 };
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ErrorCode, NodeQuery};
 use crate::types::Uuid;
 
 /// Stands for all names that no ACL mentions. It is not a valid topic name, so it creates no topic.
@@ -78,22 +75,14 @@ pub fn all_topics(cluster: &mut Cluster) -> Result<Vec<TopicInfo>, ClientError> 
 ///
 /// Fails if no broker responds.
 pub fn topic_gap(cluster: &mut Cluster) -> Result<Option<ListGap>, ClientError> {
-    let resources = [DescribeConfigsResource {
-        resource_type: Resource::Broker(0).kind(),
-        resource_name: "",
-        configuration_keys: Some(Array::new(&[HIDDEN_TOPICS])),
-    }];
-    let request =
-        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
-    let answer = cluster.ask_any(&request)?;
-    let response: DescribeConfigsResponse<'_> = answer.decode()?;
-    let mut settings = response.results.iter().flat_map(|it| it.configs);
-    match settings.find(|it| it.name == HIDDEN_TOPICS).map(|it| it.value?.parse().ok()) {
-        Some(Some(0)) => Ok(None),
-        Some(Some(count)) => Ok(Some(ListGap::HiddenTopics(count))),
-        Some(None) => Ok(Some(ListGap::NoClusterAccess)),
+    match queries::ask(cluster, None, &NodeQuery::HiddenTopics) {
+        Ok(Some(HiddenCount { count })) => Ok((count > 0).then_some(ListGap::HiddenTopics(count))),
         // Kafka and earlier releases do not count hidden topics.
-        None => probe_topics(cluster),
+        Ok(None) => probe_topics(cluster),
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            Ok(Some(ListGap::NoClusterAccess))
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -4,47 +4,64 @@ use core::ops::RangeInclusive;
 include!(concat!(env!("OUT_DIR"), "/api_keys.rs"));
 
 struct Api {
-    key: ApiKey,
+    api: ApiKey,
+    key: i16,
     name: &'static str,
     versions: RangeInclusive<i16>,
     flexible_from: Option<i16>,
 }
 
-const KEY_MAX: usize = APIS[APIS.len() - 1].key as usize;
-
-/// Maps each API key to its index in `APIS`.
-static PLACES: [Option<u8>; KEY_MAX + 1] = {
-    let mut places = [None; KEY_MAX + 1];
-    let mut place = 0;
-    while place < APIS.len() {
-        places[APIS[place].key as usize] = Some(place as u8);
-        place += 1;
+/// Kafka's APIs, indexed by key.
+static BY_KEY: [Option<ApiKey>; 128] = {
+    let (mut all, mut at) = ([None; 128], 0);
+    while APIS[at].key < OWN_KEY_MIN {
+        all[APIS[at].key as usize] = Some(APIS[at].api);
+        at += 1;
     }
-    places
+    all
 };
 
 impl ApiKey {
+    pub const COUNT: usize = APIS.len();
+
     /// Looks up an API by its key; `None` if the key is unknown.
     #[inline]
     pub fn from_key(key: i16) -> Option<Self> {
-        let place = (*PLACES.get(usize::try_from(key).ok()?)?)?;
-        Some(APIS[usize::from(place)].key)
+        BY_KEY
+            .get(usize::from(key.cast_unsigned()))
+            .map_or_else(|| Self::from_high_key(key), |it| *it)
+    }
+
+    #[cold]
+    fn from_high_key(key: i16) -> Option<Self> {
+        Self::all().find(|api| api.key() == key)
     }
 
     /// All APIs in the order of their keys.
     pub fn all() -> impl ExactSizeIterator<Item = Self> {
-        APIS.iter().map(|api| api.key)
+        APIS.iter().map(|it| it.api)
     }
 
     /// The key on the wire.
     #[inline]
     pub const fn key(self) -> i16 {
-        self as i16
+        self.row().key
     }
 
-    fn row(self) -> &'static Api {
-        let place = PLACES[self as usize].expect("each API has a place");
-        &APIS[usize::from(place)]
+    /// The position in [`ApiKey::all`]. Tables are indexed by it, since the keys have a large gap.
+    #[inline]
+    pub const fn ordinal(self) -> usize {
+        self as usize
+    }
+
+    /// Whether Kafka lacks this API.
+    pub fn is_own(self) -> bool {
+        self.key() >= OWN_KEY_MIN
+    }
+
+    #[inline]
+    const fn row(self) -> &'static Api {
+        &APIS[self.ordinal()]
     }
 
     /// The name as Kafka spells it.

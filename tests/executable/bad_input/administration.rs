@@ -4,11 +4,12 @@ use millstream::protocol::messages::{
     alter_client_quotas, alter_configs, alter_partition_reassignments, alter_replica_log_dirs,
     alter_user_scram_credentials, create_acls, create_delegation_token, create_partitions,
     delete_acls, describe_acls, describe_client_quotas, describe_delegation_token,
-    describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
-    describe_transactions, describe_user_scram_credentials, elect_leaders, expire_delegation_token,
-    get_telemetry_subscriptions, incremental_alter_configs, list_config_resources,
-    list_partition_reassignments, list_transactions, push_telemetry, renew_delegation_token,
-    sasl_authenticate, sasl_handshake, unregister_broker, unregister_controller, update_features,
+    describe_log_dirs, describe_node, describe_producers, describe_quorum,
+    describe_topic_partitions, describe_transactions, describe_user_scram_credentials,
+    elect_leaders, expire_delegation_token, get_telemetry_subscriptions, incremental_alter_configs,
+    list_config_resources, list_partition_reassignments, list_transactions, push_telemetry,
+    renew_delegation_token, sasl_authenticate, sasl_handshake, unregister_broker,
+    unregister_controller, update_features,
 };
 use millstream::protocol::{ApiKey, Array};
 use millstream_testing::client::request;
@@ -57,6 +58,7 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
             DescribeProducers: describe_producers::DescribeProducersRequest,
             DescribeQuorum: describe_quorum::DescribeQuorumRequest,
             DescribeTopicPartitions: describe_topic_partitions::DescribeTopicPartitionsRequest,
+            DescribeNode: describe_node::DescribeNodeRequest,
             DescribeTransactions: describe_transactions::DescribeTransactionsRequest,
             DescribeUserScramCredentials:
                 describe_user_scram_credentials::DescribeUserScramCredentialsRequest,

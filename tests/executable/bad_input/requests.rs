@@ -30,8 +30,12 @@ const NAME: &str = "a-topic-with-a-name";
 
 /// The APIs and versions that a broker advertises.
 fn served(broker: &Target) -> Vec<(ApiKey, i16)> {
-    let versions = ApiVersionsRequest::default();
-    let rows = broker.connect().ask(0, &versions, |answer| {
+    let versions = ApiVersionsRequest {
+        client_software_name: "millstream",
+        client_software_version: "1",
+        ..Default::default()
+    };
+    let rows = broker.connect().ask(3, &versions, |answer| {
         let row = |row: millstream::protocol::messages::api_versions::ApiVersion| {
             (row.api_key, row.min_version, row.max_version)
         };

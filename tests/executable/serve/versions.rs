@@ -48,7 +48,11 @@ fn features_with_level_0_are_offered_from_version_4_on() {
 fn released_api_versions_stay_served() {
     let folder = Folder::on_disk();
     let broker = started(&folder, &["--cores", "1"]);
-    let frame = ask(broker.address, 4, &request());
+    let frame = ask(
+        broker.address,
+        4,
+        &ApiVersionsRequest { client_software_name: "millstream", ..request() },
+    );
     let response: ApiVersionsResponse<'_> = decode(&frame, 4);
     let served = response.api_keys.iter().map(|api| {
         let name = ApiKey::from_key(api.api_key).unwrap();

@@ -104,10 +104,10 @@ fn error_codes_are_kafkas() {
 
 #[test]
 fn each_api_has_a_request_and_a_response_of_the_same_versions() {
-    assert_eq!(ApiKey::all().len(), 91);
+    assert_eq!(ApiKey::all().len(), 92);
     for api in ApiKey::all() {
         assert_eq!(ApiKey::from_key(api.key()), Some(api));
-        for role in ["Request", "Response"] {
+        for role in ["Request", "Response"].into_iter().filter(|_| !api.is_own()) {
             let name = format!("{api}{role}");
             let message = MESSAGES.iter().find(|message| message.name == name).unwrap();
             assert_eq!(message.versions, api.versions(), "{name}");

@@ -57,7 +57,10 @@ fn listeners_advertise_their_rows() {
         node.settle();
         let response: ApiVersionsResponse<'_> = decode(node.responses(client)[0], 0);
         let advertised = response.api_keys.iter().map(|it| (it.api_key, it.max_version));
-        let rows = rows(listener).into_iter().map(|(api, versions)| (api.key(), *versions.end()));
+        let rows = rows(listener)
+            .into_iter()
+            .filter(|(api, _)| !api.is_own())
+            .map(|(api, versions)| (api.key(), *versions.end()));
         assert_eq!(Vec::from_iter(advertised), Vec::from_iter(rows), "{name}");
     }
 }

@@ -567,6 +567,7 @@ pub fn empty_requests() -> Vec<Vec<u8>> {
         messages::renew_delegation_token::RenewDelegationTokenRequest<'_>,
         messages::share_acknowledge::ShareAcknowledgeRequest<'_>,
         messages::share_fetch::ShareFetchRequest<'_>,
+        messages::describe_node::DescribeNodeRequest<'_>,
         messages::unregister_broker::UnregisterBrokerRequest,
         messages::unregister_controller::UnregisterControllerRequest,
         messages::update_features::UpdateFeaturesRequest<'_>,

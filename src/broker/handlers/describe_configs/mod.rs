@@ -5,9 +5,7 @@
 //! `RUST_LOG` is read once at startup. Unlike in Kafka, the response size is bounded, and only the
 //! first occurrence of a repeated resource is described.
 
-mod figures;
-mod hidden_topics;
-mod id_shortage;
+mod queries;
 mod unused;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,19 +50,7 @@ struct Known<'a> {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    match DescribeConfigsRequest::decode(frame.body, frame.version) {
-        Ok(request)
-            if id_shortage::is_asked(ctx, &request)
-                && ctx.holds_on_cluster(frame.requester, AclOperation::DescribeConfigs) =>
-        {
-            id_shortage::handle(ctx, frame)
-        }
-        Ok(request) if let Some(query) = figures::query(ctx, &request) => {
-            figures::handle(ctx, frame, query)
-        }
-        Ok(request) if hidden_topics::is_asked(&request) => hidden_topics::handle(ctx, frame),
-        _ => serve(ctx, frame, ctx.settings),
-    }
+    queries::handle(ctx, frame).unwrap_or_else(|| serve(ctx, frame, ctx.settings))
 }
 
 /// Handles the request on the controller listener. Dynamic settings are read from the cluster's

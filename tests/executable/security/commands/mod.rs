@@ -4,6 +4,7 @@ mod acls;
 mod connecting;
 mod hidden;
 mod load;
+mod queries;
 mod suggest;
 mod users;
 

@@ -1,0 +1,147 @@
+//! DescribeNode, by which the console and the commands read a broker's figures. It needs only the
+//! client's listener and credentials, so no admin port has to be reachable.
+
+use super::refusals::Reason;
+use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
+use crate::partitions::{Answer, CoordinatorRequest};
+use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
+use crate::protocol::{ErrorCode, Message as _, NodeQuery};
+use crate::request::FigureOrder;
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::coordinator_topics::CoordinatorKind;
+
+const DOCUMENT_BYTES_MAX: usize = 32 << 20;
+const DENIED: Reason<'static> =
+    (ErrorCode::ClusterAuthorizationFailed, "a broker's figures need DESCRIBE on the cluster");
+const UNANSWERED: Reason<'static> =
+    (ErrorCode::InvalidRequest, "the query is unknown, or the broker is too busy to answer it");
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NodeAnswer<'a> {
+    Figures(&'a str),
+    IdShortage([u64; 2]),
+    /// `None` if the client may not describe the cluster.
+    HiddenTopics(Option<usize>),
+    Refused(Reason<'static>),
+}
+
+/// Encodes an answer for the API by which the query came.
+type Encoder = fn(&mut Context<'_>, Caller, NodeAnswer<'_>);
+
+#[derive(Debug)]
+struct PendingQuery {
+    caller: Caller,
+    encode: Encoder,
+}
+
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = DescribeNodeRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a DescribeNode request that cannot be decoded");
+    };
+    if ![-1, ctx.identity.node.get()].contains(&request.node_id) {
+        let reason = (ErrorCode::InvalidRequest, "this address belongs to another node");
+        encode(ctx, Caller::of(frame), NodeAnswer::Refused(reason));
+        return Handled::Responded;
+    }
+    answer(ctx, frame, NodeQuery::of(&request), encode)
+}
+
+/// `query` is `None` if this release does not know it.
+pub(super) fn answer(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    query: Option<NodeQuery>,
+    encode: Encoder,
+) -> Handled {
+    let (caller, who) = (Caller::of(frame), frame.requester);
+    let answer = match query {
+        // With DESCRIBE on the cluster, DescribeLogDirs already names the topics.
+        Some(NodeQuery::HiddenTopics) => {
+            let image = ctx.image;
+            let mut sees = |kind, name: &str| ctx.sees(who, AclOperation::Describe, kind, name);
+            NodeAnswer::HiddenTopics(sees(AclResource::Cluster, CLUSTER_NAME).then(|| {
+                image.topics().filter(|topic| !sees(AclResource::Topic, &topic.name)).count()
+            }))
+        }
+        Some(NodeQuery::IdShortage) if ctx.may_on_cluster(who, AclOperation::DescribeConfigs) => {
+            let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
+                (Some(id), CoordinatorRequest::Transactions(Box::new(TransactionRequest::Shortage)))
+            });
+            let api = CallingApi::Transactions(Box::new(PendingQuery { caller, encode }));
+            return ctx.call_coordinators(caller, questions, api).into();
+        }
+        Some(NodeQuery::IdShortage) => {
+            NodeAnswer::Refused((DENIED.0, "these counts need DESCRIBE_CONFIGS on the cluster"))
+        }
+        _ if !ctx.may_on_cluster(who, AclOperation::Describe) => NodeAnswer::Refused(DENIED),
+        Some(NodeQuery::Figures(query)) => {
+            let order = FigureOrder { reply: ctx.reply(0), query };
+            ctx.watch.figure_orders.push(order);
+            return Handled::wait_for(PendingQuery { caller, encode });
+        }
+        None => NodeAnswer::Refused(UNANSWERED),
+    };
+    encode(ctx, caller, answer);
+    Handled::Responded
+}
+
+fn encode(ctx: &mut Context<'_>, to: Caller, answer: NodeAnswer<'_>) {
+    let text;
+    let document = match answer {
+        NodeAnswer::Figures(document) if document.len() > DOCUMENT_BYTES_MAX => {
+            Err((ErrorCode::MessageTooLarge, "the figures are larger than 32 MiB"))
+        }
+        NodeAnswer::Figures(document) => Ok(document),
+        NodeAnswer::IdShortage([early, refused]) => {
+            text = format!(r#"{{"expired_early":{early},"refused":{refused}}}"#);
+            Ok(&*text)
+        }
+        NodeAnswer::HiddenTopics(Some(count)) => {
+            text = format!(r#"{{"count":{count}}}"#);
+            Ok(&*text)
+        }
+        NodeAnswer::HiddenTopics(None) => Err(DENIED),
+        NodeAnswer::Refused(reason) => Err(reason),
+    };
+    let (code, error_message) = document.err().unzip();
+    let response = DescribeNodeResponse {
+        error_code: code.map_or(0, ErrorCode::code),
+        error_message,
+        document: document.unwrap_or_default().as_bytes(),
+        ..Default::default()
+    };
+    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+}
+
+impl Pending for PendingQuery {
+    fn answered(&mut self, ctx: &mut Context<'_>, _: u32, answer: Answer, _: i32) -> Step {
+        let Answer::Figures(document) = answer else {
+            unreachable!("figures were answered by {answer:?}")
+        };
+        let answer =
+            document.as_deref().map_or(NodeAnswer::Refused(UNANSWERED), NodeAnswer::Figures);
+        (self.encode)(ctx, self.caller, answer);
+        Step::Responded
+    }
+
+    /// A connection that has a query pending sends no further ones, since each may yield megabytes.
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(2 << 20)
+    }
+}
+
+impl Respond<TransactionResponse> for PendingQuery {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let (mut expired_early, mut refused) = (0, 0);
+        // Skip error answers: they come from coordinators that are still loading or have moved.
+        for answer in answers {
+            if let TransactionResponse::Shortage(shortage) = answer {
+                expired_early += shortage.expired_early;
+                refused += shortage.refused;
+            }
+        }
+        (self.encode)(ctx, to, NodeAnswer::IdShortage([expired_early, refused]));
+    }
+}
