@@ -7,9 +7,9 @@ mod figures;
 mod layers;
 mod manual;
 mod purity;
-mod shard;
 mod sizes;
 mod source;
+mod spread;
 mod text;
 
 use source::Source;
@@ -34,8 +34,8 @@ fn layers_purity_unsafe_code_function_sizes_and_names_follow_the_rules() {
 }
 
 #[test]
-fn few_files_have_methods_of_the_shard() {
-    assert_eq!(shard::spread(&source::all()), [""; 0]);
+fn few_files_have_the_methods_of_one_type() {
+    assert_eq!(spread::findings(&source::all()), [""; 0]);
 }
 
 #[test]
@@ -159,11 +159,13 @@ fn the_rules_find_what_they_look_for() {
 }
 
 #[test]
-fn the_rule_for_the_shard_finds_an_eleventh_file_and_a_borrower() {
+fn the_rule_for_types_finds_a_file_too_many_and_a_borrower() {
     let file = |text: &str| Source::from_text("src/broker/shard/example.rs", text);
-    let impls: Vec<_> = (0..11).map(|_| file("impl Shard { fn f(other: &Shard) {} }")).collect();
-    assert_eq!(shard::spread(&impls[..10]).len(), 0);
-    assert_eq!(shard::spread(&impls).len(), 1);
+    for (name, max) in [("Shard", 10), ("Store", 5), ("Other", 10)] {
+        let text = format!("impl {name} {{ fn f(other: &{name}) {{}} }}");
+        let impls: Vec<_> = (0..=max).map(|_| file(&text)).collect();
+        assert_eq!([&impls[..max], &impls].map(|it| spread::findings(it).len()), [0, 1], "{name}");
+    }
     let borrower = file("fn f(it: &mut Shard) {} struct Host<'a>(&'a super::Shard);");
-    assert_eq!(shard::spread(&[borrower]).len(), 2);
+    assert_eq!(spread::findings(&[borrower]).len(), 2);
 }
