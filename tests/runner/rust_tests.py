@@ -27,9 +27,7 @@ def build() -> int:
     command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics"]
     with open(MESSAGES, "wb") as messages:
         # The pattern adds the targets that have `test = false`.
-        code = subprocess.call(command, stdout=messages) or subprocess.call([*command, "--test", "*"], stdout=messages)
-    # Only cargo can run the examples in doc comments.
-    return code or subprocess.call([*CARGO_TEST, "--doc", "--quiet"])
+        return subprocess.call(command, stdout=messages) or subprocess.call([*command, "--test", "*"], stdout=messages)
 
 
 def executables() -> dict[str, tuple[str, Path]]:

@@ -53,6 +53,14 @@ fn a_module_with_a_folder_is_its_mod_rs() {
     check(text::files_beside_their_folders);
 }
 
+/// `tests/run` leaves out `cargo test --doc`, which compiles each crate once more.
+#[test]
+fn doc_comments_have_no_rust_examples() {
+    let count = |text| text::rust_examples(&Source::from_text("src/lib.rs", text)).len();
+    assert_eq!(["/// ```\n/// f();\n/// ```", "//! ```text\n//! ```"].map(count), [1, 0]);
+    check(text::rust_examples);
+}
+
 #[test]
 fn nothing_is_left_over() {
     check(text::left_overs);

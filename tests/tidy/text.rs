@@ -146,3 +146,12 @@ pub fn dependencies_without_reason() -> Vec<String> {
     }
     findings
 }
+
+pub fn rust_examples(source: &Source) -> Vec<String> {
+    let lines = source.text.lines().map(str::trim);
+    let fences = lines.filter_map(|it| it.strip_prefix("/// ```").or(it.strip_prefix("//! ```")));
+    let examples = fences.step_by(2).filter(|language| *language != "text");
+    examples
+        .map(|_| format!("{}: nothing runs this example; make it a test", source.path))
+        .collect()
+}
