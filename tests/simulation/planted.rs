@@ -1,6 +1,8 @@
 //! Planted bugs: each must be caught by a property that is relevant to it, and the same seed must
 //! pass without the bug.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -81,7 +83,8 @@ pub(crate) fn are_caught(name: &str, seeds: usize) -> Result<bool, String> {
         selected(name)?.into_iter().partition(is_for_unit_tests);
     elsewhere.iter().for_each(|bug| println!("{bug:?} is left to unit tests"));
     let (start, caught) = (Instant::now(), AtomicUsize::new(0));
-    parallel(bugs.iter(), |worker, bug| match hunt(worker, *bug, seeds) {
+    let controls = Mutex::default();
+    parallel(bugs.iter(), |worker, bug| match hunt(worker, *bug, seeds, &controls) {
         Ok(line) => {
             caught.fetch_add(1, Ordering::Relaxed);
             println!("{line}");
@@ -93,8 +96,14 @@ pub(crate) fn are_caught(name: &str, seeds: usize) -> Result<bool, String> {
     Ok(caught == bugs.len())
 }
 
-/// The text of a catch begins with its line for planted.txt.
-fn hunt(worker: &mut Worker, bug: Bug, seeds: usize) -> Result<String, String> {
+/// The text of a catch begins with its line for planted.txt. `controls` has the cases that were
+/// begun without a bug. Many bugs share one, and its failure fails the first of them.
+fn hunt(
+    worker: &mut Worker,
+    bug: Bug,
+    seeds: usize,
+    controls: &Mutex<BTreeSet<String>>,
+) -> Result<String, String> {
     let mut plan = plan_of(bug)?;
     for seed in (plan.seed..).take(seeds) {
         plan.seed = seed;
@@ -107,7 +116,11 @@ fn hunt(worker: &mut Worker, bug: Bug, seeds: usize) -> Result<String, String> {
             println!("  not counted: {line}");
             continue;
         }
-        return match worker.run(&Case::of(plan)) {
+        let control = Case::of(plan);
+        if !controls.lock().expect("no thread panics with it").insert(control.to_string()) {
+            return Ok(line);
+        }
+        return match worker.run(&control) {
             Ok(_) => Ok(line),
             Err(failure) => Err(format!("{line}\n  and without the bug: {failure}")),
         };
