@@ -641,7 +641,7 @@ fn offered(
 }
 
 fn broker_apis(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let cluster = ctx.cluster;
+    let cluster = &ctx.view.cluster;
     api_versions::list(ctx, frame, offered(cluster.controller_versions.as_ref()))
 }
 

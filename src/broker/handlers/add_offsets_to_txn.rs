@@ -87,6 +87,6 @@ impl Respond<TransactionResponse> for OffsetsAdded {
             |error| transaction_error_code(error, ApiKey::AddOffsetsToTxn, to.version).code();
         let error_code = only(answers).granted().err().map_or(0, code);
         let response = AddOffsetsToTxnResponse { error_code, ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -87,7 +87,7 @@ fn deny(
         return None;
     }
     let topics = transaction.topics.iter().zip(denials).map(|(topic, denial)| {
-        let error = |index| match ctx.topics.partition(topic.name, index) {
+        let error = |index| match ctx.view.topics.partition(topic.name, index) {
             Some(_) => denial.unwrap_or(ErrorCode::OperationNotAttempted),
             None => denial.unwrap_or(ErrorCode::UnknownTopicOrPartition),
         };
@@ -111,14 +111,14 @@ fn look_up(
         questions.len() - 1
     };
     let all = transaction.topics.iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |index| ctx.topics.partition(topic.name, index))
+        topic.partitions.into_iter().map(move |index| ctx.view.topics.partition(topic.name, index))
     });
     let all: Option<Vec<TopicPartition>> = all.collect();
     let are_known = all.is_some();
     let to_add = all.filter(|_| !transaction.verify_only);
     let added =
         to_add.map(|partitions| ask(ProducerRequest::Add { producer, partitions, protocol }));
-    let mut decided_by = |name, index| match (ctx.topics.partition(name, index), added) {
+    let mut decided_by = |name, index| match (ctx.view.topics.partition(name, index), added) {
         (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
         _ if !are_known => Err(ErrorCode::OperationNotAttempted),
         (_, Some(question)) => Ok(question),
@@ -169,6 +169,6 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
             results_by_topic_v3_and_below: Array::new(&topics),
             ..Default::default()
         };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -90,7 +90,7 @@ impl Pending for AlterClientQuotas {
             .collect();
         let entries = Array::new(&entries);
         let response = AlterClientQuotasResponse { entries, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

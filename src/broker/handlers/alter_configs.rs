@@ -211,7 +211,7 @@ impl Pending for AlterConfigs {
                 .collect();
             let responses = Array::new(&responses);
             let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
-            ctx.responder.respond(correlation_id, self.version, &response, []);
+            ctx.state.responder.respond(correlation_id, self.version, &response, []);
             return Step::Responded;
         }
         let responses: Vec<_> = rows
@@ -226,7 +226,7 @@ impl Pending for AlterConfigs {
             .collect();
         let response =
             AlterConfigsResponse { responses: Array::new(&responses), ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

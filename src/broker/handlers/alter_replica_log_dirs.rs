@@ -74,7 +74,7 @@ impl Pending for AlterReplicaLogDirs {
             .collect();
         let results = Array::new(&results);
         let response = AlterReplicaLogDirsResponse { results, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

@@ -75,7 +75,7 @@ impl AlterCredentials {
             }));
         let results = Array::new(&results);
         let response = AlterUserScramCredentialsResponse { results, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
     }
 }
 

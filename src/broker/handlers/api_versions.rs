@@ -62,7 +62,7 @@ pub(crate) fn list(
     }
     let cluster_id = ctx.image.cluster_id.to_string();
     let other_cluster = request.cluster_id.is_some_and(|expected| expected != cluster_id);
-    let other_node = request.node_id >= 0 && request.node_id != ctx.identity.node.get();
+    let other_node = request.node_id >= 0 && request.node_id != ctx.view.identity.node.get();
     let error_code = if frame.version >= 5 && (other_cluster || other_node) {
         ErrorCode::RebootstrapRequired.code()
     } else {
@@ -75,10 +75,11 @@ pub(crate) fn list(
 
 fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
     let cluster = ctx
+        .view
         .settings
         .cluster
         .as_ref()
-        .filter(|_| redirects_brokers(ctx.settings, frame.listener))?;
+        .filter(|_| redirects_brokers(&ctx.view.settings, frame.listener))?;
     let mut for_nodes =
         cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
     let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);
@@ -88,7 +89,11 @@ fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
 /// Clients keep the features with the highest epoch that any broker has given them. In a cluster
 /// the epoch is therefore the offset of the last applied metadata record, as on Kafka's nodes.
 fn features_epoch(ctx: &Context<'_>) -> i64 {
-    if ctx.cluster.is_member { ctx.cluster.applied.get() - 1 } else { ctx.image.at.index as i64 }
+    if ctx.view.cluster.is_member {
+        ctx.view.cluster.applied.get() - 1
+    } else {
+        ctx.image.at.index as i64
+    }
 }
 
 fn respond(
@@ -107,20 +112,21 @@ fn respond(
         .collect();
     keys.sort_by_key(|it| it.api_key);
     let image = std::sync::Arc::clone(ctx.image);
-    let supported: Vec<SupportedFeatureKey<'_>> = known_features(ctx.settings.cluster.is_some())
-        .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
-        .filter(|feature| feature.level_min > 0 || frame.version >= LEVEL_0_VERSION)
-        .map(|feature| SupportedFeatureKey {
-            name: feature.name,
-            min_version: feature.level_min,
-            max_version: feature.level_max,
-        })
-        .chain(listener_hint.map(|name| SupportedFeatureKey {
-            name,
-            min_version: 1,
-            max_version: 1,
-        }))
-        .collect();
+    let supported: Vec<SupportedFeatureKey<'_>> =
+        known_features(ctx.view.settings.cluster.is_some())
+            .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
+            .filter(|feature| feature.level_min > 0 || frame.version >= LEVEL_0_VERSION)
+            .map(|feature| SupportedFeatureKey {
+                name: feature.name,
+                min_version: feature.level_min,
+                max_version: feature.level_max,
+            })
+            .chain(listener_hint.map(|name| SupportedFeatureKey {
+                name,
+                min_version: 1,
+                max_version: 1,
+            }))
+            .collect();
     let finalized: Vec<FinalizedFeatureKey<'_>> = image
         .features
         .iter()

@@ -150,5 +150,5 @@ fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &ConsumerGroupDescr
         .collect();
     let response =
         ConsumerGroupDescribeResponse { groups: Array::new(&groups), ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

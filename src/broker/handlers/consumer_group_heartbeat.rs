@@ -79,7 +79,7 @@ fn admit(
 impl Context<'_> {
     /// Whether both the broker's settings and the cluster's features enable the consumer protocol.
     pub(super) fn serves_consumer_groups(&self) -> bool {
-        self.settings.consumer_groups.served && self.has_feature(GROUP_VERSION)
+        self.view.settings.consumer_groups.served && self.has_feature(GROUP_VERSION)
     }
 
     /// Checks that `who` may describe all of a group's `topics`.
@@ -122,7 +122,7 @@ fn respond(
                 error_message: Some(message.as_str()).filter(|message| !message.is_empty()),
                 ..Default::default()
             };
-            return ctx.responder.respond(correlation_id, version, &response, []);
+            return ctx.state.responder.respond(correlation_id, version, &response, []);
         }
     };
     let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
@@ -148,5 +148,5 @@ fn respond(
         assignment: beat.assignment.as_ref().map(|_| assignment),
         ..Default::default()
     };
-    ctx.responder.respond(correlation_id, version, &response, []);
+    ctx.state.responder.respond(correlation_id, version, &response, []);
 }

@@ -11,7 +11,8 @@ use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::Mutations;
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_partitions_error_code;
 use crate::types::NodeId;
 
@@ -72,7 +73,7 @@ impl Pending for CreatePartitions {
             results.iter().any(|result| matches!(result, Err(CreatePartitionsError::Exhausted(_))));
         let created = results.iter().flatten().filter(|_| !self.validate_only);
         let waits = exhausted || self.version < THROTTLED_FROM;
-        *ctx.mutations = Mutations { partitions: created.sum(), waits };
+        ctx.state.mutations = Mutations { partitions: created.sum(), waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_partitions_error_code);
         let rows = self.names.iter().zip(results.iter().map(|result| result.as_ref().err()));
@@ -85,7 +86,7 @@ impl Pending for CreatePartitions {
             .collect();
         let results = Array::new(&results);
         let response = CreatePartitionsResponse { results, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

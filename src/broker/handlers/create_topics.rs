@@ -13,7 +13,8 @@ use crate::protocol::messages::create_topics::{
     CreateTopicsResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::Mutations;
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_topic_error_code;
 use crate::types::NodeId;
 
@@ -101,7 +102,7 @@ impl Pending for CreateTopics {
         let created = results.iter().flatten().filter(|_| !self.validate_only);
         let partitions = created.map(|created| created.partitions as usize).sum();
         let waits = exhausted || self.version < THROTTLED_FROM;
-        *ctx.mutations = Mutations { partitions, waits };
+        ctx.state.mutations = Mutations { partitions, waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
         let rows: Vec<_> = results
@@ -109,7 +110,7 @@ impl Pending for CreateTopics {
             .zip(&self.names)
             .map(|(result, (_, is_shown))| match result {
                 Ok(created) if *is_shown => {
-                    ctx.topics.describe(ctx.settings, &created.settings, |_| true)
+                    ctx.view.topics.describe(&ctx.view.settings, &created.settings, |_| true)
                 }
                 _ => Vec::new(),
             })
@@ -143,7 +144,7 @@ impl Pending for CreateTopics {
             .collect();
         let topics = Array::new(&topics);
         let response = CreateTopicsResponse { topics, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

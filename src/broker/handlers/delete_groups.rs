@@ -88,6 +88,6 @@ impl Respond for DeleteShareGroups {
         });
         let results: Vec<_> = results.collect();
         let response = DeleteGroupsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

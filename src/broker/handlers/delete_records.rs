@@ -51,7 +51,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a DeleteRecords request that cannot be decoded");
     };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let until = ctx.cluster.is_member.then(|| ctx.now.instant.after(timeout));
+    let until = ctx.view.cluster.is_member.then(|| ctx.now.instant.after(timeout));
     let author = ChangeAuthor::of(ctx, frame);
     let mut call = PartitionCall::new(DeleteRecords { version: frame.version, until, author });
     let mut seen = BTreeSet::new();
@@ -81,8 +81,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPartition, ErrorCode> {
-    let id = ctx.topics.partition(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let entry = ctx.topics.by_name(topic).expect("it has partitions");
+    let id =
+        ctx.view.topics.partition(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let entry = ctx.view.topics.by_name(topic).expect("it has partitions");
     if entry.is_internal() {
         return Err(ErrorCode::InvalidTopicException);
     }

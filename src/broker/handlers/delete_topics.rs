@@ -12,7 +12,8 @@ use crate::protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::Mutations;
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::delete_topic_error_code;
 use crate::types::{Requester, Uuid};
 
@@ -57,7 +58,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let may_delete_all = ctx.holds_on_cluster(who, AclOperation::Delete);
     let screening = Screening::apply(ctx, &mut permitted, named, |ctx, topic| {
         let reason = if may_delete_all { None } else { objection(ctx, who, topic) };
-        reason.map(|it| if ctx.settings.topic_creation.deletion { it } else { DISABLED })
+        reason.map(|it| if ctx.view.settings.topic_creation.deletion { it } else { DISABLED })
     });
     for index in screening.refused_with(DENIED) {
         let (name, id) = &mut topics[index];
@@ -111,7 +112,7 @@ impl Pending for DeleteTopics {
             results.iter().any(|result| matches!(result, Err(DeleteTopicError::Exhausted(_))));
         let deleted = results.iter().flatten().map(|deleted| deleted.partitions);
         let waits = exhausted || self.version < THROTTLED_FROM;
-        *ctx.mutations = Mutations { partitions: deleted.sum(), waits };
+        ctx.state.mutations = Mutations { partitions: deleted.sum(), waits };
         for deleted in results.iter().flatten() {
             let description = || format!("deleted topic {}", deleted.name);
             self.author.record(ctx, ErrorCode::None.code(), description);
@@ -136,7 +137,7 @@ impl Pending for DeleteTopics {
             .collect();
         let responses = Array::new(&responses);
         let response = DeleteTopicsResponse { responses, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

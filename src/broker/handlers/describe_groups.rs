@@ -70,7 +70,7 @@ impl Respond for DescribeGroups {
             })
             .collect();
         let response = DescribeGroupsResponse { groups: Array::new(&groups), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 

@@ -61,8 +61,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     for (topic, partitions) in wanted {
         operation.topics.push((topic.to_owned(), operation.items.len()));
         for partition in partitions {
-            let Some(id) = ctx.topics.partition(topic, partition) else { continue };
-            let known = ctx.topics.by_id(id.topic).expect("it has this partition");
+            let Some(id) = ctx.view.topics.partition(topic, partition) else { continue };
+            let known = ctx.view.topics.by_id(id.topic).expect("it has this partition");
             let state = &known.topic.partitions[partition as usize];
             let (log_directory, next_log_directory) =
                 (state.log_directory, state.next_log_directory);
@@ -93,7 +93,7 @@ fn size(answer: Answer) -> Option<PartitionSize> {
 
 impl DescribeLogDirs {
     fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
-        let broker = ctx.image.brokers.get(&ctx.identity.node);
+        let broker = ctx.image.brokers.get(&ctx.view.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
         let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
         let partitions: Vec<_> = directories.iter().map(|it| self.partitions_in(it.id)).collect();
@@ -114,23 +114,28 @@ impl DescribeLogDirs {
                 let log_dir = directory.path.as_str();
                 return DescribeLogDirsResult { error_code, log_dir, ..Default::default() };
             }
-            let found = ctx.store.directories().find(|it| it.directory.id == directory.id);
+            let found =
+                ctx.service.store().directories().find(|it| it.directory.id == directory.id);
             let space = found.and_then(|found| found.space);
-            let is_full = ctx.leading.space.is_full(directory.id)
-                || ctx.store.refusing_directories(ctx.now.instant).any(|id| id == directory.id);
+            let is_full = ctx.service.leading().space.is_full(directory.id)
+                || ctx
+                    .service
+                    .store()
+                    .refusing_directories(ctx.now.instant)
+                    .any(|id| id == directory.id);
             DescribeLogDirsResult {
                 log_dir: &directory.path,
                 topics: Array::new(topics),
                 total_bytes: space.map_or(-1, |space| bytes(space.total_bytes)),
                 usable_bytes: space.map_or(-1, |it| if is_full { 0 } else { bytes(it.free_bytes) }),
-                is_cordoned: ctx.settings.is_cordoned(&directory.path),
+                is_cordoned: ctx.view.settings.is_cordoned(&directory.path),
                 ..Default::default()
             }
         });
         let results: Vec<_> = results.collect();
         let results = Array::new(&results);
         let response = DescribeLogDirsResponse { results, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
     }
 
     /// Returns the partitions in a directory, grouped by topic.
@@ -172,7 +177,7 @@ fn is_retired(ctx: &Context<'_>, directory: &DirectoryState) -> bool {
     let path = directory.path.trim_end_matches('/');
     let mut states = ctx.image.topics().flat_map(|topic| &topic.partitions);
     !directory.is_online
-        && ctx.settings.log_directories.iter().all(|it| it.trim_end_matches('/') != path)
+        && ctx.view.settings.log_directories.iter().all(|it| it.trim_end_matches('/') != path)
         && states.all(|state| state.log_directory != directory.id)
 }
 

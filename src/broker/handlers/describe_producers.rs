@@ -47,7 +47,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 call.add_done((partition, Some(Err((error, "the client may not read the topic")))));
                 continue;
             }
-            let Some(id) = ctx.topics.partition(topic, partition) else {
+            let Some(id) = ctx.view.topics.partition(topic, partition) else {
                 let unknown = (ErrorCode::UnknownTopicOrPartition, "there is no such partition");
                 call.add_done((partition, Some(Err(unknown))));
                 continue;

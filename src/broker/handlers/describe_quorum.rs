@@ -20,18 +20,18 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeQuorum request that cannot be decoded");
     };
-    if ctx.cluster.is_member {
+    if ctx.view.cluster.is_member {
         let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER));
         return ctx.respond(
             frame,
             &DescribeQuorumResponse { error_code, error_message, ..Default::default() },
         );
     }
-    let (node, at, now) = (ctx.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
+    let (node, at, now) = (ctx.view.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
     // Metadata entries are numbered from 1 but Kafka offsets from 0, so the number of the last
     // entry equals the log end offset.
     let end = at.index as i64;
-    let first = ctx.store.directories().next();
+    let first = ctx.service.store().directories().next();
     let voters = [ReplicaState {
         replica_id: node,
         replica_directory_id: first.map_or(Uuid::ZERO, |first| first.directory.id),
@@ -74,7 +74,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             partitions: Array::new(partitions),
         })
         .collect();
-    let endpoint = ctx.image.endpoint(ctx.identity.node, frame.listener);
+    let endpoint = ctx.image.endpoint(ctx.view.identity.node, frame.listener);
     let listener = endpoint.map(|it| Listener { name: LISTENER, host: &it.host, port: it.port });
     let nodes = [Node { node_id: node, listeners: Array::new(listener.as_slice()) }];
     let (topics, nodes) = (Array::new(&topics), Array::new(&nodes));

@@ -65,7 +65,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         true => (names.into_iter().collect(), Vec::new()),
         false => names.into_iter().partition(|it| ctx.may(who, describe, AclResource::Topic, it)),
     };
-    let most = ctx.settings.network.partitions_described_max;
+    let most = ctx.view.settings.network.partitions_described_max;
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut left = asked.min(most).max(1);
     let mut shown = Vec::new();

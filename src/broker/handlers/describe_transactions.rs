@@ -39,10 +39,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let api = DescribeTransactions { requester, ids, denied };
     let questions: Vec<_> = api.ids.iter().cloned().map(TransactionRequest::Describe).collect();
-    if ctx.topics.by_name(TRANSACTIONS_TOPIC).is_some() {
+    if ctx.view.topics.by_name(TRANSACTIONS_TOPIC).is_some() {
         return ctx.ask_transactions(Caller::of(frame), questions, api).into();
     }
-    let errors = questions.iter().map(|it| it.check(&ctx.settings.transactions).err());
+    let errors = questions.iter().map(|it| it.check(&ctx.view.settings.transactions).err());
     let errors = errors.map(|error| error.unwrap_or(TransactionError::NotFound));
     let answers = errors.map(TransactionResponse::Refused).collect();
     api.go_on(ctx, answers, Caller::of(frame)).into()
@@ -76,7 +76,7 @@ impl Respond<TransactionResponse> for DescribeTransactions {
         let states: Vec<_> = states.chain(denied).collect();
         let transaction_states = Array::new(&states);
         let response = DescribeTransactionsResponse { transaction_states, ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 

@@ -49,6 +49,6 @@ impl Respond<TransactionResponse> for EndTxn {
                 ..Default::default()
             },
         };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let keys: Vec<AuthorizedKey> = keys.collect();
     if let Ok(kind) = kind
         && keys.iter().any(|(_, denial)| denial.is_none())
-        && ctx.topics.by_name(kind.topic_name()).is_none()
+        && ctx.view.topics.by_name(kind.topic_name()).is_none()
     {
         ctx.create_coordinator_topic(kind);
         let listener = Arc::clone(frame.listener);
@@ -111,7 +111,7 @@ fn respond(
     keys: &[AuthorizedKey],
     result: &Result<CoordinatorKind, (ErrorCode, String)>,
 ) {
-    let (image, topics, own) = (ctx.image, ctx.topics, ctx.identity.node);
+    let (image, topics, own) = (ctx.image, &ctx.view.topics, ctx.view.identity.node);
     let none = |error: ErrorCode, message| Coordinator {
         node_id: -1,
         port: -1,
@@ -143,13 +143,13 @@ fn respond(
             port,
             ..Default::default()
         };
-        return ctx.responder.respond(correlation_id, version, &response, []);
+        return ctx.state.responder.respond(correlation_id, version, &response, []);
     }
     let coordinators: Vec<Coordinator<'_>> =
         keys.iter().map(|key| Coordinator { key: &key.0, ..coordinator_of(key) }).collect();
     let coordinators = Array::new(&coordinators);
     let response = FindCoordinatorResponse { coordinators, ..Default::default() };
-    ctx.responder.respond(correlation_id, version, &response, []);
+    ctx.state.responder.respond(correlation_id, version, &response, []);
 }
 
 fn leader_of<'a>(

@@ -30,6 +30,6 @@ impl Respond for Heartbeat {
         };
         let error_code = result.err().map_or(0, |error| group_error_code(error).code());
         let response = HeartbeatResponse { error_code, ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

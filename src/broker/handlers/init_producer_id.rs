@@ -64,7 +64,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             ctx.respond(frame, &refused(ErrorCode::CoordinatorLoadInProgress))
         }
         None => {
-            let deadline = ctx.cluster.is_member.then(|| ctx.now.instant.after(BRIEF_PATIENCE));
+            let deadline =
+                ctx.view.cluster.is_member.then(|| ctx.now.instant.after(BRIEF_PATIENCE));
             ctx.command(Command::AllocateProducerIds);
             Handled::wait_for(InitProducerId { version: frame.version, deadline })
         }
@@ -103,7 +104,7 @@ impl Pending for InitProducerId {
             ctx.producer_ids.refill(first);
             ctx.producer_ids.take().expect("a block has ids")
         });
-        write(ctx.responder, correlation_id, self.version, id);
+        write(&mut ctx.state.responder, correlation_id, self.version, id);
         Step::Responded
     }
 
@@ -114,7 +115,7 @@ impl Pending for InitProducerId {
     fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
         let response =
             ctx.producer_ids.take().map_or(refused(ErrorCode::CoordinatorLoadInProgress), granted);
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }
@@ -130,7 +131,7 @@ impl Respond<TransactionResponse> for InitTransactions {
         self.author.record(ctx, response.error_code, || {
             format!("fenced any earlier producer of transactional id {}", self.id)
         });
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 

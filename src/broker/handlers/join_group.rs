@@ -68,7 +68,7 @@ impl Respond for JoinGroup {
                     member_id: &member_id,
                     ..Default::default()
                 };
-                ctx.responder.respond(to.correlation_id, to.version, &response, []);
+                ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
             }
         }
     }
@@ -95,5 +95,5 @@ fn respond_joined(ctx: &mut Context<'_>, joined: &Joined, to: Caller) {
         members: Array::new(&members),
         ..Default::default()
     };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

@@ -74,6 +74,6 @@ impl Respond for LeaveGroup {
         let members = if to.version < BATCHED_FROM { &[][..] } else { &members };
         let members = Array::new(members);
         let response = LeaveGroupResponse { error_code, members, ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -57,6 +57,6 @@ impl Respond for ListGroups {
             .collect();
         let groups = Array::new(&listed);
         let response = ListGroupsResponse { error_code, groups, ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

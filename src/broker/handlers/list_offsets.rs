@@ -121,7 +121,7 @@ impl ListOffsets {
         if timestamp < 0 && !known {
             return Some(Err(ErrorCode::UnsupportedVersion));
         }
-        let entry = ctx.topics.by_name(topic).filter(|entry| {
+        let entry = ctx.view.topics.by_name(topic).filter(|entry| {
             usize::try_from(wanted.partition_index)
                 .is_ok_and(|index| index < entry.topic.partitions.len())
         });

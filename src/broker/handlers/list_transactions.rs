@@ -89,7 +89,7 @@ impl Respond<TransactionResponse> for ListTransactions {
             ctx.sees(&self.requester, AclOperation::Describe, AclResource::TransactionalId, id)
         });
         let bytes: usize = states.iter().map(|state| state.transactional_id.len()).sum();
-        if bytes > ctx.settings.storage.memory_bytes / LISTING_SHARE {
+        if bytes > ctx.view.settings.storage.memory_bytes / LISTING_SHARE {
             (error_code, states) = (ErrorCode::MessageTooLarge, Vec::new());
         }
         let unknown: Vec<&str> = self.unknown_states.iter().map(String::as_str).collect();
@@ -99,6 +99,6 @@ impl Respond<TransactionResponse> for ListTransactions {
             transaction_states: Array::new(&states),
             ..Default::default()
         };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

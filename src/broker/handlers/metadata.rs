@@ -37,8 +37,8 @@ const LISTENER_NOT_FOUND_FROM: i16 = 6;
 /// broker can forward them to the real controller. This broker names itself if it can, so that a
 /// client sees its own changes in this broker's next responses.
 pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
-    let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
-    nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()
+    let mut nodes = std::iter::once(&ctx.view.identity.node).chain(ctx.image.brokers.keys());
+    nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.view.identity.node).get()
 }
 
 /// Returns the brokers to report on a listener: normally the unfenced ones. If every broker is
@@ -91,7 +91,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let (version, listener) = (frame.version, Arc::clone(frame.listener));
     let (who, refused) = (frame.requester, BTreeMap::new());
     let mut query = MetadataQuery { version, listener, operations, wanted, refused, view: None };
-    let creates = request.allow_auto_topic_creation && ctx.settings.topic_creation.automatic;
+    let creates = request.allow_auto_topic_creation && ctx.view.settings.topic_creation.automatic;
     let mut topics = if creates { query.missing(ctx.image) } else { Vec::new() };
     topics.retain(|NewTopic { name, .. }| {
         let is_allowed = ctx.sees(who, AclOperation::Describe, AclResource::Topic, name)
@@ -140,7 +140,7 @@ impl Pending for Metadata {
             };
             if self.query.refused.len() < REPORTED_MAX {
                 let (topic, problem) = (topic.clone(), format!("{error}{remedy}"));
-                ctx.outbound.events.push(Event::TopicNotCreated { topic, problem });
+                ctx.service.outbound().events.push(Event::TopicNotCreated { topic, problem });
             }
             self.query.refused.insert(topic, code);
         }
@@ -205,11 +205,11 @@ impl MetadataQuery {
 
     fn respond(&mut self, ctx: &mut Context<'_>, who: &Requester, correlation_id: i32) {
         self.view = ctx.has_authorizer().then(|| self.view_of(ctx, who));
-        if let Some(frame) = ctx.shared_responses.find(self, ctx.image) {
-            return ctx.responder.repeat(correlation_id, frame);
+        if let Some(frame) = ctx.state.shared_responses.find(self, ctx.image) {
+            return ctx.state.responder.repeat(correlation_id, frame);
         }
         self.build(ctx, correlation_id);
-        ctx.shared_responses.offer(self, ctx.image, ctx.responder);
+        ctx.state.shared_responses.offer(self, ctx.image, &mut ctx.state.responder);
     }
 
     fn build(&self, ctx: &mut Context<'_>, correlation_id: i32) {
@@ -273,7 +273,7 @@ impl MetadataQuery {
             },
             ..Default::default()
         };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
     }
 
     fn topic<'a>(

@@ -124,7 +124,7 @@ impl CommitOutline {
         (name, id): (&str, Option<Uuid>),
         partitions: impl Iterator<Item = CommitPartition>,
     ) -> Option<CommitTopic> {
-        let topics = ctx.topics;
+        let topics = &ctx.view.topics;
         let entry = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));
         let refusal = self.denial.or_else(|| match (entry, id) {
             (None, Some(_)) => Some(ErrorCode::UnknownTopicId),
@@ -209,6 +209,6 @@ impl Respond for CommitOutline {
             })
             .collect();
         let response = OffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

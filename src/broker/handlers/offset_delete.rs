@@ -45,7 +45,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     for topic in request.topics {
         let denial = ctx.denial(who, AclOperation::Read, AclResource::Topic, topic.name);
         let indexes = || topic.partitions.iter().map(|partition| partition.partition_index);
-        let exists = |index: i32| ctx.topics.partition(topic.name, index).is_some();
+        let exists = |index: i32| ctx.view.topics.partition(topic.name, index).is_some();
         let refused =
             |index| denial.or((!exists(index)).then_some(ErrorCode::UnknownTopicOrPartition));
         let partitions = indexes().map(|index| (index, refused(index))).collect();
@@ -75,7 +75,7 @@ impl Respond for OffsetDelete {
                 self.author
                     .record(ctx, error_code, || format!("deleted offsets of group {}", self.group));
                 let response = OffsetDeleteResponse { error_code, ..Default::default() };
-                return ctx.responder.respond(to.correlation_id, to.version, &response, []);
+                return ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
             }
         };
         let mut results = deleted.iter().flat_map(|topic| &topic.partitions);
@@ -111,6 +111,6 @@ impl Respond for OffsetDelete {
             })
             .collect();
         let response = OffsetDeleteResponse { topics: Array::new(&topics), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

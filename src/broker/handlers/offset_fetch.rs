@@ -102,7 +102,7 @@ fn look_up(ctx: &Context<'_>, version: i16, group: &OffsetFetchRequestGroup<'_>)
         let topics = topics.iter().map(|topic| {
             let name = match version {
                 ..TOPIC_IDS_FROM => topic.name,
-                _ => ctx.topics.by_id(topic.topic_id).map_or("", |entry| &entry.topic.name),
+                _ => ctx.view.topics.by_id(topic.topic_id).map_or("", |entry| &entry.topic.name),
             };
             let partitions = topic.partition_indexes.iter().map(PartitionIndex::new).collect();
             FetchTopic { name: name.to_owned(), id: topic.topic_id, partitions }
@@ -137,7 +137,8 @@ impl Respond for OffsetFetch {
         if to.version >= TOPIC_IDS_FROM {
             for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut().ok()) {
                 for topic in topics.iter_mut().filter(|topic| topic.id == Uuid::ZERO) {
-                    topic.id = ctx.topics.by_name(&topic.name).map_or(Uuid::ZERO, |e| e.topic.id);
+                    topic.id =
+                        ctx.view.topics.by_name(&topic.name).map_or(Uuid::ZERO, |e| e.topic.id);
                 }
                 // These versions name topics by id only, so omit deleted topics, which have no id.
                 topics.retain(|topic| topic.id != Uuid::ZERO);
@@ -190,7 +191,7 @@ impl OffsetFetch {
             error_code: if per_partition { 0 } else { code },
             ..Default::default()
         };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 
     fn respond_all(&self, ctx: &mut Context<'_>, groups: &[FetchedGroup], to: Caller) {
@@ -228,7 +229,7 @@ impl OffsetFetch {
             })
             .collect();
         let response = OffsetFetchResponse { groups: Array::new(&groups), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         for wanted in topic.partitions {
             let partition = wanted.partition;
             let refused = |error| EpochItem { partition, result: Some(Err(error)) };
-            match ctx.topics.partition(topic.topic, partition) {
+            match ctx.view.topics.partition(topic.topic, partition) {
                 _ if !is_allowed => call.add_done(refused(ErrorCode::TopicAuthorizationFailed)),
                 _ if is_misplaced => call.add_done(refused(ErrorCode::ClusterAuthorizationFailed)),
                 None => call.add_done(refused(ErrorCode::UnknownTopicOrPartition)),

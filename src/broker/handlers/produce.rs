@@ -139,10 +139,11 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
     // Check for room for all batches up front, so that a request is never appended only in part.
-    if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
+    if !(ctx.service.store_mut().has_room(bytes) && ctx.service.outbound().may_lend(bytes)) {
         return Handled::NoRoom;
     }
     let in_cluster = ctx
+        .view
         .cluster
         .is_member
         .then(|| ClusterProduce::new(ctx.now.instant, frame, request.acks, request.timeout_ms));
@@ -205,9 +206,9 @@ fn hold(
     unverified: Option<&TransactionalWrite>,
     reply: Reply,
 ) {
-    ctx.votes.count(ctx.placement.owner(route.1));
+    ctx.votes.count(ctx.view.placement.owner(route.1));
     let header = batch.header;
-    ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
+    ctx.service.append_order().wait(route, reply, Some(batch), unverified.cloned());
     if let Some(transaction) = unverified.cloned() {
         ctx.partitions().verify_batch(route, reply, VerificationRequest { transaction, header });
     }
@@ -226,7 +227,7 @@ impl Produce {
         data: &TopicProduceData<'_>,
         may_transact: &mut Option<bool>,
     ) -> bool {
-        let (who, topics) = (frame.requester, ctx.topics);
+        let (who, topics) = (frame.requester, &ctx.view.topics);
         let may_transact = request.transactional_id.is_none_or(|id| {
             *may_transact.get_or_insert_with(|| {
                 let mut batches = request.topic_data.iter().flat_map(|it| it.partition_data);
@@ -271,7 +272,7 @@ impl Produce {
         data: &TopicProduceData<'_>,
         transaction: Option<&TransactionalWrite>,
     ) {
-        let topics = ctx.topics;
+        let topics = &ctx.view.topics;
         let (entry, unknown) = if frame.version >= TOPIC_IDS_FROM {
             (topics.by_id(data.topic_id), ErrorCode::UnknownTopicId)
         } else {
@@ -331,15 +332,15 @@ impl Produce {
             _ => Acks::Leader,
         };
         let reply = Reply { acks, ..ctx.reply(item) };
-        let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
+        let rules = entry.rules(&ctx.view.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
-            ctx.votes.count(ctx.placement.owner(id));
-            let copy = ctx.outbound.copy(bytes);
-            ctx.append_order.wait(route, reply, None, transaction.cloned());
+            ctx.votes.count(ctx.view.placement.owner(id));
+            let copy = ctx.service.outbound().copy(bytes);
+            ctx.service.append_order().wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
-            ctx.outbound.prepare(job);
+            ctx.service.outbound().prepare(job);
             None
         };
         if Job::is_needed_for(bytes, &rules, entry.compression()) {
@@ -355,8 +356,8 @@ impl Produce {
             Ok(validated) => validated,
             Err(invalid) => return refused(ctx, invalid),
         };
-        let unverified =
-            transaction.filter(|_| may_need_verification(ctx.store, id, validated.header));
+        let unverified = transaction
+            .filter(|_| may_need_verification(ctx.service.store(), id, validated.header));
         if let Some(compression) = entry.compression()
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
@@ -365,8 +366,8 @@ impl Produce {
                 Err(invalid) => refused(ctx, invalid),
             };
         }
-        if unverified.is_some() || ctx.append_order.holds_back(route) {
-            let body = ctx.outbound.copy(validated.stored_section);
+        if unverified.is_some() || ctx.service.append_order().holds_back(route) {
+            let body = ctx.service.outbound().copy(validated.stored_section);
             hold(ctx, route, Prepared { header: validated.header, body }, unverified, reply);
             return None;
         }
@@ -402,19 +403,19 @@ impl Produce {
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let (header, body) = (validated.header, validated.stored_section);
         let route = ctx.route(id);
-        if route != Some(ctx.shard) {
-            let body = ctx.outbound.copy(body);
+        if route != Some(ctx.view.shard) {
+            let body = ctx.service.outbound().copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
-            ctx.outbound.ask_elsewhere(route, id, ask, reply);
+            ctx.service.outbound().ask_elsewhere(route, id, ask, reply);
             return None;
         }
-        let Some(slot) = ctx.store.slot(id) else {
+        let Some(slot) = ctx.service.store().slot(id) else {
             return Some(self.outcome(Err(AppendError::NotHere)));
         };
         let batch = Batch { header: &header, body, log_append_time };
         let is_silent = self.is_silent();
         let answer_to = if is_silent { ctx.silent_reply(connection) } else { reply };
-        match ctx.store.append(slot, &batch, Some(answer_to), ctx.now) {
+        match ctx.service.store_mut().append(slot, &batch, Some(answer_to), ctx.now) {
             Outcome::Answered(answer) => Some(self.outcome(answer)),
             Outcome::Pending if is_silent => {
                 ctx.silent_appends += 1;
@@ -422,8 +423,8 @@ impl Produce {
             }
             Outcome::Pending => None,
             Outcome::NoRoom => {
-                let body = ctx.outbound.copy(body);
-                ctx.store.queue(id, header, body, log_append_time, reply);
+                let body = ctx.service.outbound().copy(body);
+                ctx.service.store_mut().queue(id, header, body, log_append_time, reply);
                 None
             }
         }
@@ -437,12 +438,12 @@ impl Produce {
         unverified: Option<&TransactionalWrite>,
         reply: Reply,
     ) -> Option<Result<Appended, Box<Refusal>>> {
-        if unverified.is_some() || ctx.append_order.holds_back(route) {
-            ctx.outbound.keep(&prepared.body);
+        if unverified.is_some() || ctx.service.append_order().holds_back(route) {
+            ctx.service.outbound().keep(&prepared.body);
             hold(ctx, route, prepared, unverified, reply);
             return None;
         }
-        let ask = prepared.into_ask(ctx.topics, route.1, ctx.now.timestamp);
+        let ask = prepared.into_ask(&ctx.view.topics, route.1, ctx.now.timestamp);
         match ctx.ask_for(route.1, ask, reply)? {
             Answer::Appended(answer) => Some(self.outcome(answer)),
             other => unreachable!("an append was answered by {other:?}"),
@@ -548,7 +549,7 @@ impl Produce {
         use ErrorCode::{
             KafkaStorageError, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut,
         };
-        ctx.watch.acknowledged.clear();
+        ctx.state.watch.acknowledged.clear();
         for (at, target) in self.topics.iter().enumerate() {
             let TopicRef::Known(topic) = &target.topic else { continue };
             let end = self.topics.get(at + 1).map_or(self.items.len(), |next| next.items_start);
@@ -568,12 +569,12 @@ impl Produce {
                 counts = true;
             }
             let acknowledged = AcknowledgedTopic { id: topic.id, is_refused, awaits_followers };
-            ctx.watch.acknowledged.extend(counts.then_some(acknowledged));
+            ctx.state.watch.acknowledged.extend(counts.then_some(acknowledged));
         }
     }
 
     pub(crate) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
-        if ctx.topics.has_objectives() {
+        if ctx.view.topics.has_objectives() {
             self.note_acknowledged(ctx);
         }
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
@@ -611,7 +612,7 @@ impl Produce {
             node_endpoints,
             ..Default::default()
         };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        ctx.state.responder.respond(correlation_id, version, &response, []);
     }
 }
 

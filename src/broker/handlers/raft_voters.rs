@@ -14,7 +14,7 @@ const STANDALONE: &str =
     "this broker is standalone: restart it with a CONTROLLER listener to found a cluster";
 
 fn refusal(ctx: &Context<'_>) -> (i16, Option<&'static str>) {
-    match ctx.cluster.is_member {
+    match ctx.view.cluster.is_member {
         true => (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER)),
         false => (ErrorCode::UnsupportedVersion.code(), Some(STANDALONE)),
     }

@@ -55,10 +55,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     for (item, (partition, call)) in rows.into_iter().enumerate() {
         let key = ShareKey { group: Arc::clone(&group), partition };
         let asked = call.and_then(|call| {
-            let id = CoordinatorKind::ShareStates.partition_of(ctx.topics, &key.to_string());
+            let id = CoordinatorKind::ShareStates.partition_of(&ctx.view.topics, &key.to_string());
             let id = id.ok_or(ShareFailure::NOT_COORDINATOR)?;
             let request = CoordinatorRequest::ShareStates(Box::new(ShareRequest { key, call }));
-            ctx.outbound.ask_host(id, request, ctx.reply(item));
+            ctx.ask_host(id, request, item);
             pending.waiting += 1;
             Ok(None)
         });
@@ -198,7 +198,7 @@ impl PendingStateRequest {
                     $api::$topic { topic_id: *topic_id, partitions: Array::new(rows) }
                 }));
                 let response = $api::$response { results: Array::new(&results) };
-                ctx.responder.respond(correlation_id, self.version, &response, []);
+                ctx.state.responder.respond(correlation_id, self.version, &response, []);
             }};
         }
         match self.api {

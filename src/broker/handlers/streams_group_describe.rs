@@ -246,5 +246,5 @@ fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &StreamsGroupDescri
         .collect();
     let response =
         StreamsGroupDescribeResponse { groups: Array::new(&groups), ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

@@ -106,7 +106,7 @@ fn admit(
 impl Context<'_> {
     /// Whether both the broker's settings and the cluster's features enable streams groups.
     pub(super) fn serves_streams_groups(&self) -> bool {
-        self.settings.streams_groups.served && self.has_feature(STREAMS_VERSION)
+        self.view.settings.streams_groups.served && self.has_feature(STREAMS_VERSION)
     }
 }
 
@@ -242,7 +242,7 @@ impl Pending for StreamsGroupHeartbeat {
             // `Exists` means that a concurrent heartbeat created the topic.
             let error = result.as_ref().err();
             let error = error.filter(|error| !matches!(error, CreateTopicError::Exists(_)))?;
-            ctx.outbound.events.push(Event::TopicNotCreated {
+            ctx.service.outbound().events.push(Event::TopicNotCreated {
                 topic: topic.name.clone(),
                 problem: error.to_string(),
             });
@@ -273,7 +273,7 @@ fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
         error_message: Some(refused.message.as_str()).filter(|message| !message.is_empty()),
         ..Default::default()
     };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }
 
 /// Returns Kafka's code for a streams status.
@@ -344,7 +344,7 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
         partitions_by_user_endpoint: endpoints.map(|_| (&described).into()),
         ..Default::default()
     };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }
 
 /// Lists a few names. All of a topology's names may exceed the length of a protocol string.

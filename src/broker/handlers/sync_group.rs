@@ -45,6 +45,6 @@ impl Respond for SyncGroup {
                 ..Default::default()
             },
         };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

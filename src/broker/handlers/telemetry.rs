@@ -48,7 +48,7 @@ pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
         subscription_id: subscribed.id,
         accepted_compression_types: Array::new(&accepted),
         push_interval_ms: subscribed.interval_ms,
-        telemetry_max_bytes: ctx.settings.network.telemetry_bytes_max,
+        telemetry_max_bytes: ctx.view.settings.network.telemetry_bytes_max,
         // Ask for cumulative values. Only the latest push is kept, so deltas between two scrapes
         // would be lost.
         delta_temporality: false,
@@ -63,7 +63,7 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a PushTelemetry request that cannot be decoded");
     };
     let codec = u8::try_from(request.compression_type).ok().and_then(Codec::from_id);
-    let bytes_max = ctx.settings.network.telemetry_bytes_max;
+    let bytes_max = ctx.view.settings.network.telemetry_bytes_max;
     let subscribed = subscribed(ctx, frame, request.client_instance_id);
     let error = if request.client_instance_id == Uuid::ZERO {
         ErrorCode::InvalidRequest
@@ -79,7 +79,7 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if let (ErrorCode::None, Some(codec)) = (error, codec)
         && !subscribed.metrics.is_empty()
     {
-        ctx.pushed_metrics.push(PushedMetrics {
+        ctx.state.pushed_metrics.push(PushedMetrics {
             principal: frame.requester.principal.clone(),
             prefixes: subscribed.metrics,
             client_id: frame.client_id.unwrap_or_default().to_owned(),
@@ -108,8 +108,8 @@ fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subsc
     };
     let mut subscribed = Subscribed { id: 0, interval_ms: INTERVAL_MS, metrics: Vec::new() };
     let mut told = String::new();
-    ctx.subscriptions.update(ctx.image);
-    for (name, Subscription { given, settings }) in &ctx.subscriptions.by_name {
+    ctx.state.subscriptions.update(ctx.image);
+    for (name, Subscription { given, settings }) in &ctx.state.subscriptions.by_name {
         if !settings.matches(attribute) {
             continue;
         }

@@ -21,6 +21,6 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         error_message: denial.is_none().then_some("The broker stores no topology descriptions."),
         ..Default::default()
     };
-    ctx.responder.respond(frame.correlation_id, frame.version, &response, []);
+    ctx.state.responder.respond(frame.correlation_id, frame.version, &response, []);
     Handled::Responded
 }

@@ -153,5 +153,5 @@ fn write(
     });
     let topics: Vec<_> = topics.collect();
     let response = TxnOffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

@@ -12,7 +12,7 @@ use crate::types::NodeId;
 /// Handles the request on a standalone broker, where it always fails. Unlike in Kafka, the broker
 /// does not unregister itself.
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let own = ctx.identity.node;
+    let own = ctx.view.identity.node;
     let running = ControlError::InvalidRequest("the broker is running: stop it first");
     serve(ctx, frame, |id| Err(if id == own { running } else { ControlError::UnknownBroker }))
 }

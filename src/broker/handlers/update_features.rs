@@ -80,7 +80,7 @@ impl Pending for UpdateFeatures {
             results: if first.is_none() { Array::new(&results) } else { Array::EMPTY },
             ..Default::default()
         };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

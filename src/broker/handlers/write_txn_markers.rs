@@ -51,7 +51,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             transaction_version: written.transaction_version,
         };
         let is_forbidden = !is_allowed || (marker.committed && ctx.is_on_client_listener(frame));
-        let mut send = |name, index| match ctx.topics.partition(name, index) {
+        let mut send = |name, index| match ctx.view.topics.partition(name, index) {
             _ if is_forbidden => Some(ErrorCode::ClusterAuthorizationFailed),
             None => Some(ErrorCode::UnknownTopicOrPartition),
             _ if written.producer_id < 0 => Some(ErrorCode::InvalidRequest),
@@ -79,7 +79,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 /// audited. The client id is believed only with CLUSTER_ACTION, which can act as any principal anyway.
 fn is_from_coordinator(ctx: &mut Context<'_>, frame: &Frame<'_>) -> bool {
     let is_of_broker = |id: &str| id == peers::CLIENT_ID || id.ends_with(KAFKA_CLIENT_ID_END);
-    ctx.cluster.is_member
+    ctx.view.cluster.is_member
         && frame.client_id.is_some_and(is_of_broker)
         && !ctx.is_on_client_listener(frame)
         && ctx.sees(
@@ -141,6 +141,6 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
             })
             .collect();
         let response = WriteTxnMarkersResponse { markers: Array::new(&markers) };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

@@ -2,13 +2,14 @@
 //! its metadata changes here. In a cluster, the changes are copied from the cluster's metadata log
 //! instead (`member.rs`).
 
-use super::{Boot, Journal, LocalState, policy};
+use super::{Boot, Journal, policy};
 use crate::config::BrokerSettings;
 use crate::controller::{self, Answer, Command, Decision, TokenSweep};
 use crate::metadata::Broker;
+use crate::partitions::ShardView;
 use crate::prng::Prng;
 use crate::request::Identity;
-use crate::store::Reply;
+use crate::store::{Reply, Store};
 use crate::types::{BrokerEpoch, Instant, Now, Uuid};
 
 /// The outcome of [`Director::propose`].
@@ -46,12 +47,13 @@ impl Director {
         &mut self,
         reply: Option<Reply>,
         command: &Command,
-        local: LocalState<'_>,
+        view: &ShardView,
+        store: &mut Store,
     ) -> Proposal {
         if self.journal.is_closing() {
             return Proposal::Dropped;
         }
-        let policy = policy(local.identity.node, local.settings, local.store);
+        let policy = policy(view.identity.node, &view.settings, store);
         let Decision { mut records, answer } =
             controller::decide(self.journal.head(), &policy, &mut self.prng, command);
         let is_start = matches!(command, Command::StartBroker { .. });
@@ -65,7 +67,7 @@ impl Director {
         if records.is_empty() && !must_wait {
             return Proposal::Answered(answer);
         }
-        if !self.journal.write(local.store, records, reply.map(|reply| (reply, answer))) {
+        if !self.journal.write(store, records, reply.map(|reply| (reply, answer))) {
             // The sender of a swap repeats it, so queued swaps would pile up.
             if let Command::SwapBucketSetting(_) = command {
                 return Proposal::Dropped;
@@ -73,7 +75,7 @@ impl Director {
             // Discard the decision; the command is decided again when there is room.
             self.waiting.push((reply, command.clone()));
         } else if is_start {
-            self.journal.check_acls(local.settings.security.authorizer.as_ref());
+            self.journal.check_acls(view.settings.security.authorizer.as_ref());
         }
         Proposal::Pending
     }

@@ -9,9 +9,7 @@ mod member;
 
 use crate::config::BrokerSettings;
 use crate::controller::{Candidate, Policy};
-use crate::metadata::{Image, Topic};
-use crate::partitions::Topics;
-use crate::request::{ClusterView, Identity};
+use crate::metadata::Topic;
 use crate::store::Store;
 use crate::types::{NodeId, TopicPartition};
 
@@ -21,19 +19,6 @@ pub use self::cluster::{ClusterNode, Deferred, NodeOutput, NodeRequest, QUORUM_D
 pub use self::director::{Director, Proposal};
 pub use self::journal::{JOURNAL_DISK, Journal, JournalOutput, JournalStart};
 pub use self::member::{MemberOutput, Membership, NodeParts};
-
-/// The state of the first shard that the machines of this module borrow for one call.
-#[derive(Debug)]
-pub struct LocalState<'a> {
-    pub identity: &'a Identity,
-    pub settings: &'a BrokerSettings,
-    /// The image that the first shard has applied.
-    pub image: &'a Image,
-    /// The view most recently sent to the shards.
-    pub view: &'a ClusterView,
-    pub topics: &'a Topics,
-    pub store: &'a mut Store,
-}
 
 /// The name of a file while it is being written.
 fn temporary(name: &str) -> String {

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Partitions;
 use super::follower_session::FollowerSessions;
 use super::questions::{Answer, AskError, FollowerRead};
 use super::serving::{bounds, check_epoch, check_last_fetched};
+use super::{PartitionService, Partitions};
 use crate::log::{Part, ReadEnd, ReadLimits};
 use crate::metadata::METADATA_VERSION;
 use crate::planted::{Bug, planted};
@@ -15,7 +15,7 @@ use crate::replication::{
     ReplicationThrottle, SpaceWatch,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
-use crate::types::{Instant, Offset, TopicPartition};
+use crate::types::{Instant, Offset, TopicPartition, Uuid};
 
 /// The first `metadata.version` whose followers send their broker epoch: 3.5-IV1.
 const BROKER_EPOCHS_FROM: i16 = 10;
@@ -99,6 +99,38 @@ impl Leading {
     }
 }
 
+impl PartitionService {
+    #[inline]
+    pub(crate) fn has_news_for_followers(&self) -> bool {
+        self.store.has_news_for_followers()
+            || !self.leading.sessions.woken.is_empty()
+            || !self.leading.wakes.is_empty()
+            || !self.leading.answers.is_empty()
+    }
+
+    /// Reports each log directory that has begun (`true`) or ceased to refuse this shard's appends.
+    #[inline]
+    pub(crate) fn report_refusals(&mut self, now: Instant, mut report: impl FnMut(Uuid, bool)) {
+        for id in self.store.refusing_directories(now) {
+            if self.leading.space.found_full(now, id) {
+                report(id, true);
+            }
+        }
+        while let Some(id) = self.leading.space.next_recovered(now) {
+            report(id, false);
+        }
+    }
+
+    /// Updates a replica's `lacks_space` flag from its log directory. Returns whether the flag
+    /// changed.
+    pub(crate) fn note_space(&mut self, slot: u32) -> bool {
+        let partition = self.store.partition_mut(slot);
+        let is_full = self.leading.space.is_full(partition.log.log_directory().id);
+        partition.replica.has_refused_leader_only &= is_full;
+        std::mem::replace(&mut partition.replica.lacks_space, is_full) != is_full
+    }
+}
+
 impl Partitions<'_> {
     /// Calls `input` on a partition's leader state. Afterwards updates the high watermark, answers
     /// DeleteRecords requests that have finished, and queues any proposed ISR change. Returns
@@ -118,8 +150,8 @@ impl Partitions<'_> {
         let partition = self.store.partition(slot);
         let facts = LeaderFacts {
             now: self.now.instant,
-            image: self.image,
-            lag_max: self.settings.replication.lag_time_max,
+            image: &self.view.image,
+            lag_max: self.view.settings.replication.lag_time_max,
             log_start: partition.log.start_offset(),
             log_end: partition.end().offset,
             high_watermark: partition.high_watermark().offset,
@@ -193,8 +225,11 @@ impl Partitions<'_> {
     /// Whether the copy for a new replica has to wait. `None` if no throttle of moves applies to it.
     fn is_move_paused(&mut self, slot: u32, replica: MovingReplica) -> Option<bool> {
         let now = self.now.instant;
-        let rate = MoveThrottle::rate(&self.settings.balancing, self.store.is_yielding(now))?;
-        self.image.partition(replica.0).filter(|it| it.adding_replicas.contains(&replica.1))?;
+        let rate = MoveThrottle::rate(&self.view.settings.balancing, self.store.is_yielding(now))?;
+        self.view
+            .image
+            .partition(replica.0)
+            .filter(|it| it.adding_replicas.contains(&replica.1))?;
         let end = self.store.partition(slot).log.appended_bytes();
         Some(self.leading.moves.pause(now, rate, replica, end).is_some())
     }
@@ -210,9 +245,15 @@ impl Partitions<'_> {
         if !leadership.has_follower(follower.node) {
             return Err(AskError::UnknownLeaderEpoch);
         }
-        let broker_epoch = self.image.brokers.get(&follower.node).ok_or(AskError::NotHere)?.epoch;
-        let may_omit_epoch =
-            || self.image.features.get(METADATA_VERSION).is_some_and(|it| *it < BROKER_EPOCHS_FROM);
+        let broker_epoch =
+            self.view.image.brokers.get(&follower.node).ok_or(AskError::NotHere)?.epoch;
+        let may_omit_epoch = || {
+            self.view
+                .image
+                .features
+                .get(METADATA_VERSION)
+                .is_some_and(|it| *it < BROKER_EPOCHS_FROM)
+        };
         let is_registered = follower.broker_epoch == broker_epoch
             || (follower.broker_epoch.get() < 0 && may_omit_epoch());
         if !is_registered {
@@ -242,7 +283,7 @@ impl Partitions<'_> {
         let wake = |watcher| FollowerWake { watcher, id, is_urgent: false };
         self.leading.wakes.extend(displaced.map(wake));
         partition.replica.is_followed = true;
-        if self.settings.replication.is_rack_aware {
+        if self.view.settings.replication.is_rack_aware {
             partition.replica.followed_high_watermark = Some(bounds.high_watermark);
         }
         let has_all = read.position.offset.min(bounds.high_watermark) == partition.end().offset;

@@ -18,12 +18,10 @@ mod serving;
 mod tiered;
 mod topics;
 mod verification;
+mod view;
 
-use crate::balance::Placement;
-use crate::config::BrokerSettings;
-use crate::metadata::Image;
 use crate::store::{Reply, Store};
-use crate::types::{NodeId, Now, ShardId, TopicPartition};
+use crate::types::{ConnectionId, Now, TopicPartition};
 
 pub use self::append_order::AppendOrder;
 pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
@@ -43,32 +41,91 @@ pub(crate) use self::topics::is_internal;
 pub use self::topics::{TopicEntry, Topics};
 pub(crate) use self::verification::may_need_verification;
 pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
+pub use self::view::{ClusterView, Identity, ShardView};
 
 /// Identifies a pending request. Ids are not reused, so a late answer cannot reach the wrong
 /// request.
 pub type OperationId = u64;
 
-/// The partition service of one shard: the shard's state, borrowed while one input is handled.
+/// The partitions of one shard, and the work that is queued for them and for other shards.
+#[derive(Debug)]
+pub struct PartitionService {
+    store: Store,
+    outbound: Outbound,
+    append_order: AppendOrder,
+    leading: Leading,
+}
+
+impl PartitionService {
+    pub(crate) fn new(store: Store, outbound: Outbound) -> Self {
+        Self { store, outbound, append_order: AppendOrder::default(), leading: Leading::default() }
+    }
+
+    /// Serves requests at the time `now`.
+    #[inline]
+    pub(crate) fn at<'a>(&'a mut self, now: Now, view: &'a ShardView) -> Partitions<'a> {
+        let Self { store, outbound, append_order, leading } = self;
+        Partitions { now, view, store, outbound, append_order, leading }
+    }
+
+    #[inline]
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    #[inline]
+    pub(crate) fn store_mut(&mut self) -> &mut Store {
+        &mut self.store
+    }
+
+    #[inline]
+    pub(crate) fn leading(&self) -> &Leading {
+        &self.leading
+    }
+
+    #[inline]
+    pub(crate) fn leading_mut(&mut self) -> &mut Leading {
+        &mut self.leading
+    }
+
+    #[inline]
+    pub(crate) fn outbound(&mut self) -> &mut Outbound {
+        &mut self.outbound
+    }
+
+    #[inline]
+    pub(crate) fn append_order(&mut self) -> &mut AppendOrder {
+        &mut self.append_order
+    }
+
+    /// Whether a batch of the connection waits to be appended.
+    pub(crate) fn has_batches_of(&self, connection: ConnectionId) -> bool {
+        self.append_order.has(connection)
+    }
+
+    /// Whether the partition is idle, and no search for a record will deliver its result here.
+    pub(crate) fn is_at_rest(&self, slot: u32) -> bool {
+        self.store.is_at_rest(slot) && self.outbound.record_searches == 0
+    }
+}
+
+/// A [`PartitionService`] while one input is handled.
 #[derive(Debug)]
 pub struct Partitions<'a> {
-    pub now: Now,
-    pub shard: ShardId,
-    pub node: NodeId,
-    pub placement: &'a Placement,
-    pub settings: &'a BrokerSettings,
-    pub image: &'a Image,
-    pub store: &'a mut Store,
-    pub outbound: &'a mut Outbound,
-    pub append_order: &'a mut AppendOrder,
-    pub leading: &'a mut Leading,
+    now: Now,
+    view: &'a ShardView,
+    store: &'a mut Store,
+    outbound: &'a mut Outbound,
+    append_order: &'a mut AppendOrder,
+    leading: &'a mut Leading,
 }
 
 impl Partitions<'_> {
     /// Asks the shard that owns a partition. Returns the answer if this shard has it at once;
     /// otherwise the answer goes to `reply`.
     pub fn ask(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
-        let route = self.placement.route(id);
-        if route == Some(self.shard) {
+        let route = self.view.placement.route(id);
+        if route == Some(self.view.shard) {
             return self.serve(id, ask, reply);
         }
         self.outbound.ask_elsewhere(route, id, ask, reply);

@@ -148,16 +148,17 @@ impl Partitions<'_> {
         let is_valid = check_last_fetched(partition, last_fetched_epoch, offset).is_ok()
             && (partition.log.start_offset()..=partition.end().offset).contains(&offset);
         if let Some(leadership) = self.leading.leaderships.by_partition.get(&partition.id) {
-            let nearer = leadership.follower_in_rack(self.image, rack, offset);
+            let nearer = leadership.follower_in_rack(&self.view.image, rack, offset);
             if let Some(follower) =
-                nearer.filter(|_| is_valid && self.settings.replication.is_rack_aware)
+                nearer.filter(|_| is_valid && self.view.settings.replication.is_rack_aware)
             {
                 let bounds = bounds(partition);
                 return Some(Answer::Read(Err(AskError::Nearer { bounds, follower })));
             }
         } else {
-            let state = self.image.partition(partition.id);
-            let is_in_sync = state.is_some_and(|it| it.in_sync_replicas.contains(&self.node))
+            let state = self.view.image.partition(partition.id);
+            let is_in_sync = state
+                .is_some_and(|it| it.in_sync_replicas.contains(&self.view.identity.node))
                 && self.store.has_session(self.now.instant);
             if !is_valid || !is_in_sync || self.store.is_truncating(slot) {
                 return not_here(read, false);
@@ -168,7 +169,7 @@ impl Partitions<'_> {
     }
 
     fn is_offline(&self, id: TopicPartition) -> bool {
-        self.image.partition(id).is_some_and(|state| self.image.is_offline(state))
+        self.view.image.partition(id).is_some_and(|state| self.view.image.is_offline(state))
     }
 
     /// Reads for a consumer. If `current` is `Some`, only the leader serves the read, and the value

@@ -60,7 +60,7 @@ impl Partitions<'_> {
         request: VerificationRequest,
     ) {
         let key = self.append_order.begin_verification(route, reply);
-        let reply = Reply::new(self.shard, Destination::Verification, key);
+        let reply = Reply::new(self.view.shard, Destination::Verification, key);
         self.outbound.ask_host(route.1, CoordinatorRequest::Verify(Box::new(request)), reply);
     }
 }

@@ -113,7 +113,7 @@ impl Context<'_> {
     /// Whether an authorizer is configured. If not, every check passes.
     #[inline]
     pub(crate) fn has_authorizer(&self) -> bool {
-        self.settings.security.authorizer.is_some()
+        self.view.settings.security.authorizer.is_some()
     }
 
     /// Checks a permission without which the request, or a part of it, is refused.
@@ -158,7 +158,7 @@ impl Context<'_> {
     /// Records a topic that a request has created as a side effect. In a cluster, the controller
     /// records it.
     pub(crate) fn audit_implicit_creation(&mut self, who: &Requester, api: ApiKey, topic: &str) {
-        if !self.cluster.is_member {
+        if !self.view.cluster.is_member {
             self.audit_change_by(who, api.name(), || format!("created topic {topic}"));
         }
     }
@@ -170,12 +170,12 @@ impl Context<'_> {
 
     /// Whether the ACLs have changed since `grant`, so that its request must be authorized again.
     pub(crate) fn is_outdated(&self, grant: &Grant) -> bool {
-        self.authorizer.is_loading || !Arc::ptr_eq(&grant.acls, self.image.carried.acls())
+        self.state.authorizer.is_loading || !Arc::ptr_eq(&grant.acls, self.image.carried.acls())
     }
 
     /// The filter for topics that a coordinator finds for `who`. `None` if nothing is hidden.
     pub(crate) fn topic_screen(&self, who: &Requester) -> Option<TopicScreen> {
-        let settings = self.settings.security.authorizer.as_ref()?;
+        let settings = self.view.settings.security.authorizer.as_ref()?;
         (settings.enforces && !settings.policy.is_super_user(who)).then(|| TopicScreen {
             requester: who.clone(),
             allows_without_acl: settings.policy.allows_without_acl,
@@ -239,7 +239,7 @@ impl Context<'_> {
 
     /// Whether changes are recorded.
     pub(crate) fn has_audit_file(&self) -> bool {
-        self.settings.security.audit.file.is_some()
+        self.view.settings.security.audit.file.is_some()
     }
 
     /// Records a change in the audit log. `description` must not contain a secret.
@@ -256,7 +256,7 @@ impl Context<'_> {
     ) {
         if self.has_audit_file() {
             let event = AuditEvent::Change { api, description: bounded(&description()).to_owned() };
-            self.authorizer.audit.record(self.now.instant, who, event);
+            self.state.authorizer.audit.record(self.now.instant, who, event);
         }
     }
 
@@ -268,12 +268,12 @@ impl Context<'_> {
         (resource, name): (AclResource, Option<&str>),
         on_denial: OnDenial,
     ) -> bool {
-        let security = &self.settings.security;
+        let security = &self.view.settings.security;
         let Some(settings) = &security.authorizer else { return true };
         let rules = (settings, self.image.carried.acls());
         let is_listing = on_denial == OnDenial::Hides;
         let is_allowed =
-            self.authorizer.decide(rules, who, operation, (resource, name), is_listing);
+            self.state.authorizer.decide(rules, who, operation, (resource, name), is_listing);
         let outcome = match on_denial {
             OnDenial::Hides => return is_allowed || !settings.enforces,
             OnDenial::FallsBack if !is_allowed => return false,
@@ -285,7 +285,7 @@ impl Context<'_> {
         // An empty name stands for any resource, which `*` would overstate.
         let name = bounded(name.unwrap_or_default()).to_owned();
         let event = AuditEvent::Access { outcome, operation, resource, name };
-        self.authorizer.audit.record(self.now.instant, who, event);
+        self.state.authorizer.audit.record(self.now.instant, who, event);
         outcome != AccessOutcome::Denied
     }
 }

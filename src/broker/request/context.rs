@@ -5,29 +5,20 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use std::sync::Arc;
 
-use super::authorizer::Authorizer;
-use super::responder::Responder;
-use super::shared_responses::SharedResponses;
-use super::subscriptions::{PushedMetrics, Subscriptions};
-use super::watch::{RequestWatch, UsedTopics};
-use crate::balance::{Placement, ShardVotes};
+use super::state::RequestState;
+use super::watch::UsedTopics;
+use crate::balance::ShardVotes;
 use crate::calls;
 use crate::calls::ProducerIds;
-use crate::config::{BrokerSettings, Endpoint};
 use crate::controller::{self, Allowance, Command};
 use crate::metadata::Image;
 use crate::partitions::{
-    Answer, AppendOrder, Ask, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
+    Answer, Ask, CoordinatorRequest, OperationId, PartitionService, Partitions, ShardView,
 };
-use crate::peers::ServedVersions;
 use crate::prng::Prng;
 use crate::protocol::{ApiKey, Response};
-use crate::secrets::SecretSource;
-use crate::store::{Acks, Destination, Reply, Store};
-use crate::types::{
-    Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, Requester, ShardId,
-    TopicPartition,
-};
+use crate::store::{Acks, Destination, Reply};
+use crate::types::{ClientFault, ConnectionId, Instant, Now, Requester, ShardId, TopicPartition};
 
 /// The software name and version that a client reports (KIP-511).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,88 +27,29 @@ pub struct Software {
     pub version: Box<str>,
 }
 
-/// This broker's node id, endpoints and rack.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Identity {
-    pub node: NodeId,
-    /// The advertised endpoint of each listener.
-    pub endpoints: Vec<Endpoint>,
-    pub rack: Option<String>,
-    /// The endpoints at which other nodes reach this node's controller.
-    pub controller_endpoints: Vec<Endpoint>,
-    /// The address at which this process reaches its own controller listener.
-    pub own_controller: Option<Address>,
-}
-
-/// Cluster state that is not part of the metadata image. The first shard reports it to all shards.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClusterView {
-    /// False for a standalone broker.
-    pub is_member: bool,
-    /// The active controller.
-    pub controller: Option<(NodeId, Address)>,
-    /// The versions of the controller that last answered this node; `None` before that.
-    pub controller_versions: Option<ServedVersions>,
-    /// After this time the controller may have fenced this broker. `None` for a standalone broker.
-    pub session_until: Option<Instant>,
-    /// All shards have applied the metadata log up to this offset.
-    pub applied: Offset,
-}
-
-impl ClusterView {
-    pub fn new(is_member: bool) -> Self {
-        let session_until = is_member.then_some(Instant::new(0));
-        Self {
-            is_member,
-            controller: None,
-            controller_versions: None,
-            session_until,
-            applied: Offset::new(0),
-        }
-    }
-}
-
 /// A handler's view of its shard.
 pub struct Context<'a> {
     pub now: Now,
-    pub shard: ShardId,
-    pub placement: &'a Placement,
-    pub identity: &'a Identity,
-    pub settings: &'a BrokerSettings,
-    /// The current cluster metadata.
+    pub view: &'a ShardView,
+    /// The metadata that the request is served from. Handlers must not use the image of `view`,
+    /// because the controller listener has another one.
     pub image: &'a Arc<Image>,
-    pub cluster: &'a ClusterView,
-    /// The topics with their settings resolved.
-    pub topics: &'a Topics,
-    /// The partitions of this shard.
-    pub store: &'a mut Store,
-    /// Queues of messages for other shards, workers and the controller.
-    pub outbound: &'a mut Outbound,
-    /// Batches that wait for earlier batches of their connection.
-    pub append_order: &'a mut AppendOrder,
-    /// The fetch sessions of this shard.
-    pub sessions: &'a mut FetchSessions,
-    pub leading: &'a mut Leading,
-    /// Client metrics subscriptions.
-    pub subscriptions: &'a mut Subscriptions,
-    /// Metrics pushed by clients, which the shard forwards.
-    pub pushed_metrics: &'a mut Vec<PushedMetrics>,
-    pub watch: &'a mut RequestWatch,
+    pub service: &'a mut PartitionService,
+    pub state: &'a mut RequestState,
     /// Allocated producer ids that are not in use yet.
     pub producer_ids: &'a mut ProducerIds,
-    /// The buffer for the response.
-    pub responder: &'a mut Responder,
-    pub shared_responses: &'a mut SharedResponses,
-    pub authorizer: &'a mut Authorizer,
     /// Generates random ids. They are predictable, so they must not be used as secrets.
     pub prng: &'a mut Prng,
-    pub secrets: &'a mut SecretSource,
+    /// Echoed in the response.
+    pub correlation_id: i32,
+    /// The version of request and response.
+    pub version: i16,
+    /// The size of the request's body, for [`Pending::memory_bytes`]. 0 once the request has waited.
+    pub body_bytes: usize,
     /// Fetch size limit that follows from the client's quota.
     pub fetch_bytes_max: u64,
     /// Number of partitions that the client's quota lets it create or delete.
     pub allowance: Allowance,
-    /// Output: the partitions that the request created or deleted.
-    pub mutations: &'a mut Mutations,
     /// Output: the client's software, which the shard stores in the session.
     pub introduced: Option<Box<Software>>,
     /// Output: the number of appends that the request started but does not wait for, and that are
@@ -130,16 +62,6 @@ pub struct Context<'a> {
     pub fetch_session: Option<i32>,
     /// The id that the request gets if it has to wait.
     pub operation: OperationId,
-}
-
-/// A request's use of the partition mutation quota (KIP-599).
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Mutations {
-    /// Number of partitions created or deleted.
-    pub partitions: usize,
-    /// Whether to throttle the client if its quota is exhausted. Set if the quota rejected part of
-    /// the request, or if the request's version predates the quota.
-    pub waits: bool,
 }
 
 /// The outcome of handling a request. `P` is the state of a pending request. Produce and Fetch keep
@@ -184,36 +106,68 @@ pub struct Frame<'a> {
     pub body: &'a [u8],
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    /// The context of a request that no quota limits.
+    #[inline]
+    pub(crate) fn new(
+        now: Now,
+        view: &'a ShardView,
+        service: &'a mut PartitionService,
+        state: &'a mut RequestState,
+        producer_ids: &'a mut ProducerIds,
+        prng: &'a mut Prng,
+        (operation, correlation_id, version): (OperationId, i32, i16),
+    ) -> Self {
+        Self {
+            now,
+            view,
+            image: &view.image,
+            service,
+            state,
+            producer_ids,
+            prng,
+            correlation_id,
+            version,
+            body_bytes: 0,
+            fetch_bytes_max: u64::MAX,
+            allowance: Allowance::UNLIMITED,
+            introduced: None,
+            silent_appends: 0,
+            votes: ShardVotes::default(),
+            fetch_session: None,
+            operation,
+        }
+    }
+
+    /// A new context for a request of the controller listener, which is served from `image`.
+    pub(crate) fn for_controller<'b>(
+        &'b mut self,
+        frame: &Frame<'_>,
+        image: &'b Arc<Image>,
+    ) -> Context<'b> {
+        let Self { now, view, service, state, producer_ids, prng, .. } = self;
+        let request = (0, frame.correlation_id, frame.version);
+        Context { image, ..Context::new(*now, view, service, state, producer_ids, prng, request) }
+    }
+
     /// The partitions of this shard.
     #[inline]
     pub(crate) fn partitions(&mut self) -> Partitions<'_> {
-        Partitions {
-            now: self.now,
-            shard: self.shard,
-            node: self.identity.node,
-            placement: self.placement,
-            settings: self.settings,
-            image: self.image,
-            store: self.store,
-            outbound: self.outbound,
-            append_order: self.append_order,
-            leading: self.leading,
-        }
+        self.service.at(self.now, self.view)
     }
 
     /// Returns the address to which another component sends its result for part number `item` of
     /// the current request.
     pub fn reply(&self, item: usize) -> Reply {
         let item = u32::try_from(item).expect("fewer items than bytes in a frame");
-        Reply::to_request(self.shard, self.operation, item)
+        Reply::to_request(self.view.shard, self.operation, item)
     }
 
     /// Returns the reply address for an append that no request waits for.
     pub(crate) fn silent_reply(&self, connection: ConnectionId) -> Reply {
         Reply {
             acks: Acks::Leader,
-            ..Reply::new(self.shard, Destination::Connection, connection.get())
+            ..Reply::new(self.view.shard, Destination::Connection, connection.get())
         }
     }
 
@@ -227,10 +181,10 @@ impl Context<'_> {
     /// Like [`Context::ask`], but a later answer goes to `reply`.
     pub fn ask_for(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
         let route = self.route(id);
-        if route == Some(self.shard) {
+        if route == Some(self.view.shard) {
             return self.partitions().serve(id, ask, reply);
         }
-        self.outbound.ask_elsewhere(route, id, ask, reply);
+        self.service.outbound().ask_elsewhere(route, id, ask, reply);
         None
     }
 
@@ -239,14 +193,14 @@ impl Context<'_> {
     /// shard.
     #[inline]
     pub(crate) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
-        self.placement.route(id).inspect(|owner| self.votes.count(*owner))
+        self.view.placement.route(id).inspect(|owner| self.votes.count(*owner))
     }
 
     /// Whether a request with this replica id comes from a follower. A standalone broker has no
     /// followers.
     #[inline]
     pub(crate) fn is_replica(&self, replica_id: i32) -> bool {
-        replica_id >= 0 && self.cluster.is_member
+        replica_id >= 0 && self.view.cluster.is_member
     }
 
     /// Whether a request claims to be from a follower but arrived on a client listener.
@@ -257,7 +211,7 @@ impl Context<'_> {
     /// Whether this node is in a cluster and the request arrived on a listener that brokers must
     /// not use.
     pub(crate) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
-        calls::broker::refuses_brokers(self.settings, self.image, frame.listener)
+        calls::broker::refuses_brokers(&self.view.settings, self.image, frame.listener)
     }
 
     /// Returns how many partitions the client's quota lets this request create or delete. `version`
@@ -267,10 +221,21 @@ impl Context<'_> {
         if frame.version >= version { self.allowance } else { Allowance::UNLIMITED }
     }
 
+    /// Sends part number `item` of the request to the coordinator of the partition `id`.
+    pub(crate) fn ask_host(
+        &mut self,
+        id: TopicPartition,
+        request: CoordinatorRequest,
+        item: usize,
+    ) {
+        let reply = self.reply(item);
+        self.service.outbound().ask_host(id, request, reply);
+    }
+
     /// Sends a command to the controller. The result is delivered to the pending request.
     pub fn command(&mut self, command: Command) {
         let reply = self.reply(0);
-        self.outbound.commands.push((reply, command));
+        self.service.outbound().commands.push((reply, command));
     }
 
     /// Writes the response to the current request.
@@ -279,7 +244,7 @@ impl Context<'_> {
         frame: &Frame<'_>,
         response: &M,
     ) -> Handled<P> {
-        self.responder.respond(frame.correlation_id, frame.version, response, []);
+        self.state.responder.respond(frame.correlation_id, frame.version, response, []);
         Handled::Responded
     }
 }

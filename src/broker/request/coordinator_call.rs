@@ -91,7 +91,7 @@ impl Context<'_> {
             let item = call.answers.len();
             call.answers.push(None);
             call.waiting += 1;
-            self.outbound.ask_host(id, request, self.reply(item));
+            self.ask_host(id, request, item);
         }
         if call.waiting > 0 { Some(Box::new(call)) } else { call.respond(self) }
     }
@@ -131,7 +131,7 @@ impl Context<'_> {
         requests: impl IntoIterator<Item = TransactionRequest>,
         api: impl Respond<TransactionResponse> + 'static,
     ) -> NextWait {
-        let topics = self.topics;
+        let topics = &self.view.topics;
         let questions = requests.into_iter().map(|request| {
             let key = request.transactional_id().unwrap_or_default();
             let id = CoordinatorKind::Transactions.partition_of(topics, key);

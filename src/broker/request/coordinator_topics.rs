@@ -46,8 +46,8 @@ impl CoordinatorKind {
         self,
         ctx: &Context<'a>,
     ) -> impl Iterator<Item = TopicPartition> + use<'a> {
-        let node = ctx.identity.node;
-        ctx.topics.by_name(self.topic_name()).into_iter().flat_map(move |entry| {
+        let node = ctx.view.identity.node;
+        ctx.view.topics.by_name(self.topic_name()).into_iter().flat_map(move |entry| {
             let all = (0..).map(PartitionIndex::new).zip(&entry.topic.partitions);
             let led = all.filter(move |(_, state)| state.leader == node);
             led.map(|(partition, _)| TopicPartition { topic: entry.topic.id, partition })
@@ -140,13 +140,13 @@ impl CoordinatorKind {
 
 impl Context<'_> {
     pub(crate) fn partition_of_group(&self, group: &str) -> Option<TopicPartition> {
-        CoordinatorKind::Groups.partition_of(self.topics, group)
+        CoordinatorKind::Groups.partition_of(&self.view.topics, group)
     }
 
     /// Asks the controller to create the topic. Pass the answer to
     /// [`Context::coordinator_topic_created`].
     pub(crate) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
-        self.command(kind.creation(self.settings, self.image));
+        self.command(kind.creation(&self.view.settings, self.image));
     }
 
     /// See [`CoordinatorKind::created`].
@@ -155,6 +155,6 @@ impl Context<'_> {
         kind: CoordinatorKind,
         answer: Answer,
     ) -> Result<(), String> {
-        kind.created(answer, &mut self.outbound.events)
+        kind.created(answer, &mut self.service.outbound().events)
     }
 }

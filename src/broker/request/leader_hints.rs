@@ -21,7 +21,7 @@ pub(crate) struct LeaderHints<'a> {
 
 impl<'a> LeaderHints<'a> {
     pub(crate) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
-        Self { image: ctx.image, own: ctx.identity.node, listener, nodes: BTreeMap::new() }
+        Self { image: ctx.image, own: ctx.view.identity.node, listener, nodes: BTreeMap::new() }
     }
 
     /// Returns the leader id and epoch to report with this error, if any.

@@ -13,14 +13,17 @@ pub(crate) mod partition_call;
 pub(crate) mod replicas;
 pub(crate) mod responder;
 pub(crate) mod shared_responses;
+mod state;
 pub(crate) mod subscriptions;
 pub(crate) mod watch;
 
 pub use self::access::{Access, PendingWrites, Subject};
 pub use self::authorizer::Authorizer;
-pub use self::context::{ClusterView, Context, Frame, Handled, Identity, Mutations, Software};
+pub use self::context::{Context, Frame, Handled, Software};
 pub use self::coordinator_topics::CoordinatorKind;
 pub use self::responder::Responder;
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
+pub use self::state::{Mutations, RequestState};
 pub use self::subscriptions::{PushedMetrics, Subscriptions};
 pub use self::watch::{AcknowledgedTopic, FigureOrder, RequestWatch, TopicUse, UsedTopics};
+pub use crate::partitions::{ClusterView, Identity};

@@ -108,7 +108,7 @@ impl<A: PartitionApi> PartitionCall<A> {
         if self.waiting > 0 {
             return Handled::wait_for(self);
         }
-        self.api.respond(&self.items, ctx.responder, correlation_id);
+        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
         Handled::Responded
     }
 }
@@ -127,7 +127,7 @@ impl<A: PartitionApi> Pending for PartitionCall<A> {
         if self.waiting > 0 {
             return Step::Waiting;
         }
-        self.api.respond(&self.items, ctx.responder, correlation_id);
+        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
         Step::Responded
     }
 
@@ -140,7 +140,7 @@ impl<A: PartitionApi> Pending for PartitionCall<A> {
             return Step::Waiting;
         }
         self.api.timed_out(ctx, &self.items);
-        self.api.respond(&self.items, ctx.responder, correlation_id);
+        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
         Step::Responded
     }
 

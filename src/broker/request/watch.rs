@@ -69,7 +69,7 @@ impl Context<'_> {
 
     #[inline(never)]
     fn note_further_use(&mut self, known: &UsedTopics, used: (Uuid, TopicUse)) {
-        let new = &mut self.watch.new_topics;
+        let new = &mut self.state.watch.new_topics;
         if new.last() != Some(&used)
             && known.0.len() + new.len() < USED_TOPICS_MAX
             && !known.has(used)

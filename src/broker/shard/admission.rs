@@ -4,8 +4,9 @@
 use std::net::IpAddr;
 
 use super::connections::Connections;
-use super::{Effects, Message, Parts};
+use super::{Effects, Message};
 use crate::config::NetworkSettings;
+use crate::partitions::Outbound;
 use crate::quota::{Admission, ConnectionLimits, Verdict, Windows};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, ConnectionId, Instant, Now, ShardId};
@@ -70,7 +71,7 @@ impl AdmissionControl {
         (shard, connection): (ShardId, ConnectionId),
         address: IpAddr,
         is_served: bool,
-        parts: &mut Parts,
+        outbound: &mut Outbound,
         effects: &mut Effects,
     ) {
         if is_served {
@@ -81,7 +82,7 @@ impl AdmissionControl {
         }
         self.decide(now, effects);
         if self.admission.is_full() {
-            parts.outbound.events.push(Event::ConnectionsWait);
+            outbound.events.push(Event::ConnectionsWait);
         }
     }
 

@@ -22,51 +22,51 @@ impl Shard {
     /// Processes store events and outbound work until none is left. This runs after every input and
     /// usually finds nothing, so it checks for work before doing anything else.
     pub(super) fn settle(&mut self, now: Now) {
-        while !self.parts.store.events().is_empty() || self.parts.outbound.is_asking() {
+        while !self.service.store_mut().events().is_empty() || self.service.outbound().is_asking() {
             let mut events = std::mem::take(&mut self.store_events);
-            std::mem::swap(&mut events, self.parts.store.events());
+            std::mem::swap(&mut events, self.service.store_mut().events());
             for event in events.drain(..) {
                 self.store_event(now, event);
             }
             self.store_events = events;
-            if !self.parts.outbound.delivery_questions.is_empty() {
+            if !self.service.outbound().delivery_questions.is_empty() {
                 self.with_delivery(now, |host| host.route_questions());
             }
-            if !self.parts.outbound.tier_requests.is_empty() {
+            if !self.service.outbound().tier_requests.is_empty() {
                 self.with_tiering(now, |host| host.take_requests());
             }
-            if !self.parts.outbound.share_questions.is_empty() {
+            if !self.service.outbound().share_questions.is_empty() {
                 self.with_coordinators(now, move |host| host.route_share_calls(now));
             }
-            for (reply, command) in std::mem::take(&mut self.parts.outbound.commands) {
+            for (reply, command) in std::mem::take(&mut self.service.outbound().commands) {
                 self.route_command(now, Some(reply), command);
             }
-            for question in std::mem::take(&mut self.parts.outbound.coordinator_questions) {
+            for question in std::mem::take(&mut self.service.outbound().coordinator_questions) {
                 self.route_to_host(now, question);
             }
         }
-        if self.parts.outbound.has_effects() || !self.parts.pushed_metrics.is_empty() {
-            let Outbound { questions, jobs, events, .. } = &mut self.parts.outbound;
+        if self.service.outbound().has_effects() || !self.request_state.pushed_metrics.is_empty() {
+            let Outbound { questions, jobs, events, .. } = self.service.outbound();
             self.effects.extend(questions.drain(..).map(|question| {
                 let Question { to, id, ask, reply } = question;
                 Effect::Send { to, message: Message::Ask { id, ask, reply } }
             }));
             self.effects.extend(jobs.drain(..).map(|job| Effect::Compute(Box::new(job))));
             self.effects.extend(events.drain(..).map(Effect::Log));
-            let pushed = self.parts.pushed_metrics.drain(..).map(Box::new);
+            let pushed = self.request_state.pushed_metrics.drain(..).map(Box::new);
             self.effects.extend(pushed.map(Effect::ClientMetrics));
         }
-        self.parts.store.take_requests(&mut self.effects.disk_requests);
+        self.service.store_mut().take_requests(&mut self.effects.disk_requests);
         self.effects.submit_disk_requests();
     }
 
     fn route_to_host(&mut self, now: Now, question: CoordinatorQuestion) {
-        match self.parts.placement.route(question.id) {
-            Some(own) if own == self.parts.shard => {
+        match self.view.placement.route(question.id) {
+            Some(own) if own == self.view.shard => {
                 self.with_coordinators(now, move |host| host.asked(now, question));
             }
             Some(other) => self.effects.send(other, Message::AskHost(question)),
-            None => self.parts.outbound.held.push_back(HeldQuestion::Host(question)),
+            None => self.service.outbound().held.push_back(HeldQuestion::Host(question)),
         }
     }
 
@@ -89,8 +89,8 @@ impl Shard {
     /// Passes an input to the share sessions and share partitions, and delivers their answers.
     #[inline(never)]
     pub(super) fn with_delivery(&mut self, now: Now, input: impl FnOnce(&mut DeliveryHost<'_>)) {
-        let Self { delivery, parts, effects, metrics, .. } = self;
-        input(&mut DeliveryHost { now, delivery, parts, effects, metrics });
+        let Self { delivery, view, service, effects, metrics, .. } = self;
+        input(&mut DeliveryHost { now, delivery, view, service, effects, metrics });
         self.delivery.reschedule();
         while let Some((reply, answer)) = self.delivery.answers.pop_front() {
             self.deliver(now, reply, answer);
@@ -100,8 +100,10 @@ impl Shard {
     /// Passes an input to tiered storage, and delivers its answers.
     #[inline(never)]
     pub(super) fn with_tiering(&mut self, now: Now, input: impl FnOnce(&mut TieringHost<'_>)) {
-        let Self { tiering, following, coordinators, parts, effects, metrics, .. } = self;
-        let Some(settings) = parts.settings.tiering.clone() else { return };
+        let Self {
+            tiering, following, coordinators, view, service, prng, effects, metrics, ..
+        } = self;
+        let Some(settings) = view.settings.tiering.clone() else { return };
         let metrics = &mut metrics.tier;
         input(&mut TieringHost {
             now,
@@ -109,13 +111,15 @@ impl Shard {
             tiering,
             following,
             coordinators,
-            parts,
+            view,
+            service,
+            prng,
             effects,
             metrics,
         });
         self.tiering.reschedule();
         while let Some(swap) = self.tiering.next_swap() {
-            match self.parts.cluster.is_member {
+            match self.view.cluster.is_member {
                 true => self.replica_host().swap_bucket_setting(now, &swap),
                 false => self.route_command(now, None, Command::SwapBucketSetting(Box::new(swap))),
             }
@@ -130,7 +134,12 @@ impl Shard {
     }
 
     fn coordinator_host(&mut self) -> CoordinatorHost<'_> {
-        self.coordinators.host(&mut self.parts, &mut self.effects, &mut self.metrics)
+        let Self { coordinators, view, service, producer_ids, effects, metrics, .. } = self;
+        CoordinatorHost { coordinators, view, service, producer_ids, effects, metrics }
+    }
+
+    pub(super) fn start_coordinators(&mut self) {
+        self.coordinators.start_all(&self.view, self.service.store(), &mut self.prng);
     }
 
     /// Unloads the coordinators of partitions that this shard no longer leads in the same epoch.
@@ -147,23 +156,23 @@ impl Shard {
                 self.deliver(now, reply, Answer::Deleted(Ok(start)));
             }
             StoreEvent::Compact(id, step) => {
-                let job = Job::compact(id, self.parts.shard, step);
-                self.parts.outbound.jobs.push(job);
+                let job = Job::compact(id, self.view.shard, step);
+                self.service.outbound().jobs.push(job);
             }
-            StoreEvent::Readable(waiter) if waiter.shard == self.parts.shard => {
+            StoreEvent::Readable(waiter) if waiter.shard == self.view.shard => {
                 self.look_again(now, waiter.fetch);
             }
             StoreEvent::Readable(waiter) => {
                 self.effects.send(waiter.shard, Message::Readable { fetch: waiter.fetch });
             }
             StoreEvent::Read(reply, id, answer) => {
-                let answer = self.parts.partitions(now).read_ended(id, reply, answer);
+                let answer = self.service.at(now, &self.view).read_ended(id, reply, answer);
                 if let Some(answer) = answer {
                     self.deliver(now, reply, answer);
                 }
             }
             StoreEvent::Room => self.wake_without_room(now),
-            StoreEvent::MetadataIsOld if !self.parts.stopping => {
+            StoreEvent::MetadataIsOld if !self.view.stopping => {
                 self.with_journal(now, |it, _| it.write_snapshot())
             }
             StoreEvent::MetadataIsOld => {}
@@ -172,18 +181,18 @@ impl Shard {
             StoreEvent::Drained => self.effects.send(ShardId::FIRST, Message::Drained),
             StoreEvent::Removed => self.partitions_removed(now),
             StoreEvent::Copied(id, target) => {
-                if let Some(command) = moves::completion(&self.parts.image, id, target) {
+                if let Some(command) = moves::completion(&self.view.image, id, target) {
                     self.route_command(now, None, command);
                 }
             }
             StoreEvent::DirectoryFailed(it, error) => {
-                self.effects.log(directories::failure_event(&self.parts.image, &it, error));
+                self.effects.log(directories::failure_event(&self.view.image, &it, error));
                 self.uncoordinate_lost(now);
                 self.effects.send(ShardId::FIRST, Message::DirectoryFailed { id: it.id });
             }
             StoreEvent::Truncated(id) => {
                 if !self.roles().truncated(now, id) {
-                    self.coordinators.start_all(&mut self.parts);
+                    self.start_coordinators();
                 }
             }
             StoreEvent::TransferDurable(id, source) => {
@@ -198,7 +207,7 @@ impl Shard {
 
     /// Routes an answer to the destination in `reply`.
     pub(super) fn deliver(&mut self, now: Now, reply: Reply, answer: Answer) {
-        if reply.shard != self.parts.shard {
+        if reply.shard != self.view.shard {
             self.effects.send(reply.shard, Message::Answer { reply, answer });
             return;
         }
@@ -208,7 +217,7 @@ impl Shard {
                 // The request may be gone.
                 let Some(operation) = self.operations.get_mut(id) else { return };
                 let settled =
-                    operation.answered(&mut self.parts.context(now, id), reply.item, answer);
+                    operation.answered(&mut context!(self, now, id, operation), reply.item, answer);
                 self.settled(now, id, settled);
             }
             Destination::Connection => self.silently_appended(now, ConnectionId::new(reply.key)),
@@ -232,7 +241,7 @@ impl Shard {
 
     /// Routes the controller's answer to the destination in `reply`.
     pub(super) fn deliver_command(&mut self, now: Now, reply: Reply, answer: controller::Answer) {
-        if reply.shard != self.parts.shard {
+        if reply.shard != self.view.shard {
             self.effects.send(reply.shard, Message::Commanded { reply, answer });
             return;
         }
@@ -245,7 +254,7 @@ impl Shard {
         }
         let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };
-        let settled = operation.commanded(&mut self.parts.context(now, id), answer);
+        let settled = operation.commanded(&mut context!(self, now, id, operation), answer);
         match operation.api {
             // Many Metadata requests may wait for the same new topic. Let them go through the
             // backlog, so that their large responses are not all built at once.
@@ -263,14 +272,14 @@ impl Shard {
     ) {
         match result {
             JobResult::Found(found) => {
-                self.parts.outbound.record_searches -= 1;
-                let answer = self.parts.partitions(now).record_found(id, found);
+                self.service.outbound().record_searches -= 1;
+                let answer = self.service.at(now, &self.view).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
             JobResult::NotInBatch(target) => {
-                self.parts.outbound.record_searches -= 1;
+                self.service.outbound().record_searches -= 1;
                 let ask = Ask::Find { target, current_leader_epoch: LeaderEpoch::UNKNOWN };
-                if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+                if let Some(answer) = self.service.at(now, &self.view).serve(id, ask, reply) {
                     self.deliver(now, reply, answer);
                 }
             }
@@ -282,13 +291,13 @@ impl Shard {
                 self.send_letters(now);
             }
             JobResult::Compacted(work) => {
-                if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
+                if let Err(fault) = self.service.store_mut().compaction_computed(id, *work, now) {
                     self.effects.fail(fault);
                 }
             }
             JobResult::Prepared { connection, prepared, working_bytes_max } => {
                 let made = prepared.as_ref().ok().map(|prepared| &prepared.body);
-                self.parts.outbound.prepared(working_bytes_max, made);
+                self.service.outbound().prepared(working_bytes_max, made);
                 self.prepared(now, (connection, id), reply, prepared);
             }
         }
@@ -304,14 +313,14 @@ impl Shard {
         prepared: Result<Prepared, Invalid>,
     ) {
         let invalid = prepared.as_ref().err().copied();
-        if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
-            self.parts.partitions(now).verify_batch(route, reply, request);
+        if let Some(request) = self.service.append_order().job_ended(route, reply, prepared.ok()) {
+            self.service.at(now, &self.view).verify_batch(route, reply, request);
         }
         // Report an invalid batch to its request, unless the client has disconnected.
         if let Some(invalid) = invalid
             && let Some(operation) = self.operations.get_mut(reply.key)
         {
-            let mut context = self.parts.context(now, reply.key);
+            let mut context = context!(self, now, reply.key, operation);
             let settled = operation.refused(&mut context, reply.item, invalid);
             self.settled(now, reply.key, settled);
         }
@@ -325,7 +334,7 @@ impl Shard {
             unreachable!("a verification was answered by {answer:?}")
         };
         let is_granted = matches!(**response, TransactionResponse::Granted(_));
-        let (route, reply) = self.parts.append_order.verification_ended(key, is_granted);
+        let (route, reply) = self.service.append_order().verification_ended(key, is_granted);
         if !is_granted {
             self.deliver(now, reply, answer);
         }
@@ -333,12 +342,12 @@ impl Shard {
     }
 
     fn append_ready(&mut self, now: Now, route: (ConnectionId, TopicPartition)) {
-        while let Some((reply, batch)) = self.parts.append_order.next(route) {
+        while let Some((reply, batch)) = self.service.append_order().next(route) {
             if let Some(operation) = self.operations.get_mut(reply.key) {
                 operation.stamps.prepared = now.instant;
             }
-            let ask = batch.into_ask(&self.parts.topics, route.1, now.timestamp);
-            if let Some(answer) = self.parts.partitions(now).ask(route.1, ask, reply) {
+            let ask = batch.into_ask(&self.view.topics, route.1, now.timestamp);
+            if let Some(answer) = self.service.at(now, &self.view).ask(route.1, ask, reply) {
                 self.deliver(now, reply, answer);
             }
         }
@@ -347,7 +356,7 @@ impl Shard {
     pub(super) fn message(&mut self, now: Now, from: ShardId, message: Message) {
         match message {
             Message::Ask { id, ask, reply } => {
-                if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+                if let Some(answer) = self.service.at(now, &self.view).serve(id, ask, reply) {
                     self.deliver(now, reply, answer);
                 }
             }
@@ -358,7 +367,7 @@ impl Shard {
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
-            Message::Followed(wake) => self.parts.leading.sessions.wake(wake),
+            Message::Followed(wake) => self.service.leading_mut().sessions.wake(wake),
             Message::Command { reply, command } => self.route_command(now, reply, command),
             Message::Commanded { reply, answer } => self.deliver_command(now, reply, answer),
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
@@ -375,16 +384,19 @@ impl Shard {
             Message::DiskStalled(is_stalled) => {
                 self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
             }
-            Message::DirectoryFull { id, is_full } => self.parts.leading.space.count(id, is_full),
-            Message::Yield(until) => self.parts.store.yield_until(until),
+            Message::DirectoryFull { id, is_full } => {
+                self.service.leading_mut().space.count(id, is_full)
+            }
+            Message::Yield(until) => self.service.store_mut().yield_until(until),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
             Message::Used { usage } => {
                 self.throttle.quotas.used_elsewhere(&usage, now.instant);
             }
             Message::Connected { connection, address, is_served } => {
-                let Self { admission, parts, effects, .. } = self;
-                admission.connected(now, (from, connection), address, is_served, parts, effects);
+                let (outbound, effects) = (self.service.outbound(), &mut self.effects);
+                let connection = (from, connection);
+                self.admission.connected(now, connection, address, is_served, outbound, effects);
             }
             Message::Admitted { connection, verdict } => self.admitted(now, connection, verdict),
             Message::Disconnected { connection, address } => {
@@ -402,8 +414,8 @@ impl Shard {
                 self.startup.replay_answered(key, token, result, &mut self.effects)
             }
             Owner::Recovery(key) => {
-                let Self { startup, parts, effects, .. } = self;
-                startup.recovery_answered(now, key, token, result, parts, effects);
+                let Self { startup, service, effects, .. } = self;
+                startup.recovery_answered(now, key, token, result, service.store_mut(), effects);
             }
             Owner::Outside(BOOT_DISK) => {
                 self.with_boot(now, |it, prng| it.disk_answered(prng, token, result))
@@ -424,12 +436,12 @@ impl Shard {
                 self.with_coordinators(now, move |host| host.loading_part_read(now, token, result))
             }
             _ => {
-                if let Err(fault) = self.parts.store.completed(owner, token, result, now) {
+                if let Err(fault) = self.service.store_mut().completed(owner, token, result, now) {
                     self.effects.fail(fault);
                 }
             }
         }
         self.metadata_decided(now);
-        self.startup.progressed(&mut self.parts, &mut self.effects);
+        self.startup.progressed(self.service.store_mut(), &mut self.effects);
     }
 }

@@ -59,12 +59,12 @@ impl Shard {
     }
 
     pub fn id(&self) -> ShardId {
-        self.parts.shard
+        self.view.shard
     }
 
     /// This shard's view of which shard owns each partition.
     pub fn placement(&self) -> &Placement {
-        &self.parts.placement
+        &self.view.placement
     }
 
     pub fn metrics(&self) -> &Metrics {
@@ -78,33 +78,33 @@ impl Shard {
 
     /// The store, for measurements and checks.
     pub fn store(&self) -> &Store {
-        &self.parts.store
+        self.service.store()
     }
 
     /// The store, for a simulation that reads back the remaining data.
     pub fn store_mut(&mut self) -> &mut Store {
-        &mut self.parts.store
+        self.service.store_mut()
     }
 
     /// Bytes of this shard's memory that other cores and threads hold.
     pub fn lent_bytes(&mut self) -> usize {
-        self.parts.outbound.lent_bytes()
+        self.service.outbound().lent_bytes()
     }
 
     /// The image that this shard has applied last.
     pub fn image(&self) -> &Arc<Image> {
-        &self.parts.image
+        &self.view.image
     }
 
     /// The settings, with their dynamic alterations.
     pub fn settings(&self) -> &Arc<BrokerSettings> {
-        &self.parts.settings
+        &self.view.settings
     }
 
     /// The image by which this node authorizes requests; `None` until its ACLs are loaded.
     pub fn image_with_acls(&self) -> Option<&Arc<Image>> {
-        let image = self.cluster_image().or(self.parts.serving.then_some(&self.parts.image));
-        image.filter(|_| !self.parts.authorizer.is_loading)
+        let image = self.cluster_image().or(self.view.serving.then_some(&self.view.image));
+        image.filter(|_| !self.request_state.authorizer.is_loading)
     }
 
     /// Replaces the quota limits.
@@ -119,7 +119,7 @@ impl Shard {
     }
 
     pub fn store_figures(&self) -> &StoreFigures {
-        self.parts.store.figures()
+        self.service.store().figures()
     }
 
     /// Whether another node is at the other end of a connection.
@@ -151,11 +151,11 @@ impl Shard {
     /// Whether `listener` is exempt from connection limits. As in Kafka, the inter-broker listener
     /// is exempt if clients have another listener, so that clients cannot lock out followers.
     pub fn is_kept_for_brokers(&self, listener: &str) -> bool {
-        self.parts.is_kept_for_brokers(listener)
+        self.view.is_kept_for_brokers(listener)
     }
 
     pub fn stage(&self) -> Stage {
-        match (self.parts.stopping, self.parts.serving) {
+        match (self.view.stopping, self.view.serving) {
             (true, _) => Stage::Stopping,
             (false, false) => Stage::Starting,
             (false, true) => Stage::Serving,
@@ -168,10 +168,12 @@ impl Shard {
     }
 
     pub fn report_on(&mut self, now: Now, scope: &ReportScope) -> Report {
+        let lent_bytes = self.lent_bytes();
         let mut reporter = Reporter {
             scope,
             history: &mut self.history,
-            parts: &mut self.parts,
+            view: &self.view,
+            service: &self.service,
             connections: &self.connections,
             operations: &self.operations,
             coordinators: &self.coordinators,
@@ -182,11 +184,11 @@ impl Shard {
             timing: &self.timing,
             tiering: &self.tiering,
         };
-        reporter.report(now)
+        reporter.report(now, lent_bytes)
     }
 
     pub fn pulse(&mut self, now: Now) -> Pulse {
-        let (store, figures) = (&self.parts.store, self.parts.store.figures());
+        let (store, figures) = (self.service.store(), self.service.store().figures());
         let produce = self.metrics.apis().find(|(key, _)| *key == ApiKey::Produce.key());
         Pulse {
             acknowledgements: produce.map(|(_, api)| api.total.clone()).unwrap_or_default(),
@@ -195,16 +197,16 @@ impl Shard {
             sent_bytes: self
                 .metrics
                 .sent_bytes
-                .wrapping_sub(self.parts.leading.bytes_out)
+                .wrapping_sub(self.service.leading().bytes_out)
                 .cast_signed(),
             disks: store.directories().filter_map(|it| it.space).collect(),
-            objectives: self.objectives.tallies(&self.parts),
+            objectives: self.objectives.tallies(&self.view),
             is_yielding: store.is_yielding(now.instant),
         }
     }
 
     pub fn clients_of(&self, topic: &str) -> Vec<TopicClient> {
-        let topic = self.parts.image.topic_named(topic);
+        let topic = self.view.image.topic_named(topic);
         topic.map(|it| pulse::clients_of(&self.connections, it.id)).unwrap_or_default()
     }
 
@@ -218,7 +220,7 @@ impl Shard {
     }
 
     pub fn replication_figures(&self) -> ReplicationFigures {
-        self.following.figures(&self.parts)
+        self.following.figures(&self.view.image, &self.service)
     }
 
     /// The committed cluster image. `None` except on the first shard of a cluster node.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::cluster::ControllerListener;
-use super::{Effect, Exit, Message, Parts, Shard};
+use super::{Effect, Exit, Message, Shard};
 use crate::controller::{Answer, Command, Reachability};
 use crate::gate::{Asked, Refusal, Route};
 use crate::io::DiskQueue;
@@ -13,6 +13,7 @@ use crate::node::{
     Boot, BootOutput, ClusterNode, Director, Journal, JournalOutput, MemberOutput, Membership,
     NodeOutput, NodeParts, Proposal, QUORUM_DISK,
 };
+use crate::partitions::ShardView;
 use crate::peers::Lane;
 use crate::prng::Prng;
 use crate::store::{Owner, Reply, Store};
@@ -21,7 +22,7 @@ use crate::types::{ClientFault, ConnectionId, Now, ShardId, Uuid};
 impl Shard {
     /// Routes a command to the local or remote controller.
     pub(super) fn route_command(&mut self, now: Now, reply: Option<Reply>, command: Command) {
-        let local = match self.parts.cluster.is_member {
+        let local = match self.view.cluster.is_member {
             true => self.errands.forward_command(now, reply, command),
             false => Some(command),
         };
@@ -34,7 +35,7 @@ impl Shard {
         let Some(director) = &mut self.director else {
             return self.effects.send(ShardId::FIRST, Message::Command { reply, command });
         };
-        match (director.propose(reply, &command, self.parts.local_state()), reply) {
+        match (director.propose(reply, &command, &self.view, self.service.store_mut()), reply) {
             (Proposal::Pending, _) => self.carry_out_journal(now),
             (Proposal::Answered(answer), Some(reply)) => self.deliver_command(now, reply, answer),
             (Proposal::Answered(_), None) | (Proposal::Dropped, _) => {}
@@ -44,7 +45,7 @@ impl Shard {
     /// Proposes the removal of expired tokens when it is due, and retries commands that found no
     /// room in the write-ahead log.
     pub(super) fn propose_waiting(&mut self, now: Now) {
-        let settings = &self.parts.settings;
+        let settings = &self.view.settings;
         if settings.security.is_used
             && let Some(sweep) = self.director.as_mut().and_then(|it| it.due_command(now, settings))
         {
@@ -66,7 +67,7 @@ impl Shard {
     /// Does nothing except on the first shard.
     pub(super) fn with_journal(&mut self, now: Now, input: impl FnOnce(&mut Journal, &mut Store)) {
         let Some(director) = &mut self.director else { return };
-        input(&mut director.journal, &mut self.parts.store);
+        input(&mut director.journal, self.service.store_mut());
         self.carry_out_journal(now);
     }
 
@@ -80,7 +81,7 @@ impl Shard {
                 }),
                 JournalOutput::Applied(answer) => self.entry_applied(now, answer),
                 JournalOutput::SnapshotDurable => self.with_boot(now, Boot::snapshot_durable),
-                JournalOutput::Closed => self.parts.store.stop(now),
+                JournalOutput::Closed => self.service.store_mut().stop(now),
                 JournalOutput::Failed(reason) => self.effects.fail(reason),
             }
         }
@@ -89,7 +90,7 @@ impl Shard {
     /// Publishes the local metadata changes that have become durable to all shards.
     pub(super) fn metadata_decided(&mut self, now: Now) {
         let Some(director) = &mut self.director else { return };
-        director.journal.take_committed(&self.parts.store);
+        director.journal.take_committed(self.service.store());
         self.publish(now);
     }
 
@@ -117,7 +118,7 @@ impl Shard {
         if let Some((reply, answer)) = answer {
             self.deliver_command(now, reply, answer);
         }
-        if !self.parts.cluster.is_member
+        if !self.view.cluster.is_member
             && self.director.as_mut().is_some_and(Director::entry_applied)
         {
             self.effects.send_to_all(|| Message::Serve);
@@ -128,7 +129,7 @@ impl Shard {
     /// shard.
     pub(super) fn with_boot(&mut self, now: Now, input: impl FnOnce(&mut Boot, &mut Prng)) {
         let Some(director) = &mut self.director else { return };
-        input(&mut director.boot, &mut self.parts.prng);
+        input(&mut director.boot, &mut self.prng);
         self.carry_out_boot(now);
     }
 
@@ -163,12 +164,12 @@ impl Shard {
     /// metadata.
     fn register(&mut self, now: Now) {
         let Some(director) = &mut self.director else { return };
-        let broker = director.registration(&self.parts.identity);
+        let broker = director.registration(&self.view.identity);
         if let Some(node) = &mut self.node {
-            node.begin_membership(broker, director, self.parts.local_state());
+            node.begin_membership(broker, director, &self.view, self.service.store_mut());
             return self.carry_out_journal(now);
         }
-        assert!(!self.parts.cluster.is_member, "a member's quorum starts before its recovery");
+        assert!(!self.view.cluster.is_member, "a member's quorum starts before its recovery");
         let unclean = !director.boot.was_stopped_cleanly();
         self.propose(now, None, Command::StartBroker { broker, unclean });
     }
@@ -180,8 +181,8 @@ impl Shard {
         input: impl FnOnce(&mut Membership, &mut NodeParts<'_>),
     ) {
         let (Some(node), Some(director)) = (&mut self.node, &mut self.director) else { return };
-        let local = self.parts.local_state();
-        let Some((membership, mut parts)) = node.membership(director, local) else { return };
+        let (view, store) = (&self.view, self.service.store_mut());
+        let Some((membership, mut parts)) = node.membership(director, view, store) else { return };
         input(membership, &mut parts);
         self.carry_out_journal(now);
         self.carry_out_membership(now);
@@ -205,7 +206,7 @@ impl Shard {
                 }
                 MemberOutput::Failed(reason) => self.effects.fail(reason),
                 MemberOutput::Halted(reason) => {
-                    self.parts.stopping = true;
+                    self.view.stopping = true;
                     self.effects.fail(reason);
                 }
             }
@@ -218,7 +219,7 @@ impl Shard {
             return node.quorum.cluster_id_stored(now);
         }
         let Some(Director { boot, .. }) = &self.director else { return };
-        let Parts { identity, settings, prng, .. } = &mut self.parts;
+        let (ShardView { identity, settings, .. }, prng) = (&self.view, &mut self.prng);
         self.node = ClusterNode::start(now, identity, settings, boot, stored, prng).map(Box::new);
         self.carry_out_node(now);
     }
@@ -226,12 +227,12 @@ impl Shard {
     /// Runs the quorum, the controller and the membership at the end of an event loop iteration.
     pub(super) fn tick_node(&mut self, now: Now) {
         self.take_quorum_events(now);
-        self.with_node(now, |node, parts| node.tick(now, &parts.settings));
+        self.with_node(now, |node, view| node.tick(now, &view.settings));
         self.take_quorum_events(now);
-        self.with_node(now, |node, parts| {
-            node.try_addresses(now, parts.identity.node, &parts.settings)
+        self.with_node(now, |node, view| {
+            node.try_addresses(now, view.identity.node, &view.settings)
         });
-        if !self.parts.stopping {
+        if !self.view.stopping {
             self.with_membership(now, |it, parts| it.tick(now, parts));
             self.with_membership(now, |it, parts| it.check_shutdown(now, parts));
         }
@@ -245,9 +246,9 @@ impl Shard {
             && !node.has_failed
             && let Some(event) = node.quorum.next_event()
         {
-            let Parts { identity, settings, prng, .. } = &mut self.parts;
+            let (ShardView { identity, settings, .. }, prng) = (&self.view, &mut self.prng);
             if let Err(reason) = node.take_event(now, event, identity.node, settings, prng) {
-                (node.has_failed, self.parts.stopping) = (true, true);
+                (node.has_failed, self.view.stopping) = (true, true);
                 return self.effects.fail(reason);
             }
             self.carry_out_node(now);
@@ -274,23 +275,24 @@ impl Shard {
         request: (&Asked<'_>, &[u8]),
         route: Route,
     ) -> Result<(), Refusal> {
-        let Self { node: Some(node), connections, throttle, parts, metrics, .. } = self else {
+        let Self { node: Some(node), connections, throttle, metrics, .. } = self else {
             return Err((
                 ClientFault::Unsupported,
                 "a request for a controller, which does not run here",
             ));
         };
+        let context = context!(self, now, 0, request.0);
         let mut listener =
-            ControllerListener { now, connection, node, connections, throttle, parts, metrics };
+            ControllerListener { context, connection, node, connections, throttle, metrics };
         let served = listener.serve(request, route);
         self.carry_out_node(now);
         served
     }
 
     /// Passes an input to the cluster node, and executes its outputs.
-    pub(super) fn with_node(&mut self, now: Now, input: impl FnOnce(&mut ClusterNode, &Parts)) {
+    pub(super) fn with_node(&mut self, now: Now, input: impl FnOnce(&mut ClusterNode, &ShardView)) {
         let Some(node) = &mut self.node else { return };
-        input(node, &self.parts);
+        input(node, &self.view);
         self.carry_out_node(now);
     }
 
@@ -313,7 +315,9 @@ impl Shard {
                 let owner = Owner::Outside(QUORUM_DISK).encode();
                 DiskQueue::new(owner, &mut self.effects.disk_requests).push(token, op);
             }
-            NodeOutput::ReleaseReserves => self.parts.store.release_reserves_of_full_directories(),
+            NodeOutput::ReleaseReserves => {
+                self.service.store_mut().release_reserves_of_full_directories()
+            }
             NodeOutput::Call { lane, address, call, timeout, token } => {
                 self.caller().call(now, lane, &address, call, timeout, token);
             }

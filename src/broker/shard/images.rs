@@ -25,13 +25,13 @@ pub(super) struct PendingImages {
 impl Shard {
     /// Applies an image, and confirms it to the first shard once it has taken full effect.
     pub(super) fn apply_image(&mut self, now: Now, image: Arc<Image>, changed: &[Uuid]) {
-        for id in directories::offline(&image, self.parts.identity.node) {
-            if self.parts.store.log_directory(id).is_some() {
-                self.parts.store.set_offline(id, now);
+        for id in directories::offline(&image, self.view.identity.node) {
+            if self.service.store().log_directory(id).is_some() {
+                self.service.store_mut().set_offline(id, now);
                 self.uncoordinate_lost(now);
             }
         }
-        if moves::end_if_decided(now, &mut self.parts.store, &image) {
+        if moves::end_if_decided(now, self.service.store_mut(), &image) {
             self.uncoordinate_lost(now);
         }
         for id in changed {
@@ -40,43 +40,43 @@ impl Shard {
                 Some(topic) => self.drop_partitions_beyond(now, topic),
             }
         }
-        let before = &self.parts.topics;
+        let before = &self.view.topics;
         let topics_created = changed.iter().any(|id| before.by_id(*id).is_none());
         let mut changed = changed.to_vec();
         let altered = self.alter_settings(&image);
         if altered {
             changed.extend(image.topics().map(|topic| topic.id));
         }
-        self.parts.topics.update(&image, &changed, &self.parts.settings);
+        self.view.topics.update(&image, &changed, &self.view.settings);
         for topic in changed.iter().filter_map(|id| image.topic(*id)) {
             self.take_topic(now, topic);
         }
         let index = image.at.index;
         self.take_quotas(&image);
         let configured =
-            altered || !image.has_same_settings(&self.parts.image, resource_type::GROUP);
-        let before = std::mem::replace(&mut self.parts.image, image);
-        if self.parts.cluster.is_member && self.parts.serving {
+            altered || !image.has_same_settings(&self.view.image, resource_type::GROUP);
+        let before = std::mem::replace(&mut self.view.image, image);
+        if self.view.cluster.is_member && self.view.serving {
             self.roles().take_all(now, &changed);
-            if before.brokers != self.parts.image.brokers {
-                check_followers(now, &mut self.parts, &self.connections);
+            if before.brokers != self.view.image.brokers {
+                check_followers(now, &self.view, &mut self.service, &self.connections);
             }
             self.uncoordinate_lost(now);
         }
         self.seal_strays(now, &before);
         self.with_tiering(now, |host| host.topics_changed(&changed));
-        self.coordinators.metadata_changed(&self.parts, topics_created, configured);
+        self.coordinators.metadata_changed(&self.view, topics_created, configured);
         self.with_delivery(now, move |host| host.metadata_changed(configured));
         self.images.unacknowledged.push(index);
-        if self.parts.serving {
-            self.coordinators.start_all(&mut self.parts);
+        if self.view.serving {
+            self.start_coordinators();
         }
         self.partitions_removed(now);
     }
 
     /// Applies the quotas of an image.
     pub(super) fn take_quotas(&mut self, image: &Image) {
-        if image.quotas != self.parts.image.quotas {
+        if image.quotas != self.view.image.quotas {
             let of_all = image.quotas.iter().flat_map(|(entity, quotas)| {
                 quotas.iter().map(move |(name, value)| (entity, name.as_str(), value.get()))
             });
@@ -86,16 +86,16 @@ impl Shard {
 
     /// Applies the image's dynamic broker settings. Returns whether they have changed.
     pub(super) fn alter_settings(&mut self, image: &Image) -> bool {
-        let node = self.parts.identity.node.to_string();
+        let node = self.view.identity.node.to_string();
         let of = |image: &Image, resource: &str| {
             image.settings(resource_type::BROKER, resource).cloned().unwrap_or_default()
         };
         let (for_all, for_this) = (of(image, ""), of(image, &node));
-        let before = &self.parts.image;
+        let before = &self.view.image;
         if for_all == of(before, "") && for_this == of(before, &node) {
             return false;
         }
-        let before = &self.parts.settings;
+        let before = &self.view.settings;
         let settings = before.altered(&for_all, &for_this).unwrap_or_else(|errors| {
             // The dynamic settings may conflict with a configuration file that was edited after
             // they were set. Apply the ones that still fit, rather than fail.
@@ -104,14 +104,14 @@ impl Shard {
             before.altered_fitting(&for_all, &for_this)
         });
         let storage = &settings.storage;
-        self.parts.store.set_producer_expiry(storage.producer_id_expiry);
+        self.service.store_mut().set_producer_expiry(storage.producer_id_expiry);
         if storage.compaction != before.storage.compaction {
-            let cores = usize::from(self.parts.shards);
-            self.parts.store.set_compaction(&storage.compaction, cores);
+            let cores = usize::from(self.view.shards);
+            self.service.store_mut().set_compaction(&storage.compaction, cores);
         }
-        self.parts.settings = Arc::new(settings);
-        moves::pace(&mut self.parts);
-        let network = &self.parts.settings.network;
+        self.view.settings = Arc::new(settings);
+        moves::pace(&self.view, self.service.store_mut());
+        let network = &self.view.settings.network;
         self.admission.configure(network, &mut self.connections, &mut self.effects);
         true
     }
@@ -119,25 +119,25 @@ impl Shard {
     /// The image with this node's alterations while [`Shard::settings`] may lack them: before a
     /// cluster node serves, and always on a controller without the broker role.
     pub fn image_with_alterations(&self) -> Option<&Arc<Image>> {
-        let is_current = self.parts.settings.cluster.as_ref()?.is_broker && self.parts.serving;
+        let is_current = self.view.settings.cluster.as_ref()?.is_broker && self.view.serving;
         self.node.as_ref().filter(|_| !is_current)?.altering_image()
     }
 
     /// False until a new or restored node has caught up: it may lack alterations that were in force.
     pub fn knows_alterations(&self) -> bool {
-        self.parts.serving
+        self.view.serving
             || self.node.as_ref().is_some_and(|it| it.authorizing_image(ApiKey::Vote).is_some())
     }
 
     fn drop_topic(&mut self, now: Now, topic: Uuid) {
-        let Some(entry) = self.parts.topics.by_id(topic) else { return };
+        let Some(entry) = self.view.topics.by_id(topic) else { return };
         let topic = Arc::clone(&entry.topic);
         self.with_coordinators(now, |host| host.topic_deleted(&topic));
-        let is_deleted = |id| self.parts.store.slot(id).is_some() && !self.is_stray(id);
+        let is_deleted = |id| self.service.store().slot(id).is_some() && !self.is_stray(id);
         if partitions_of(&topic).any(is_deleted) {
             self.with_tiering(now, |host| host.topic_deleted(topic.id));
         }
-        self.parts.placement.forget_topic(topic.id);
+        self.view.placement.forget_topic(topic.id);
         for partition in partitions_of(&topic) {
             self.drop_replica(now, partition);
         }
@@ -146,7 +146,7 @@ impl Shard {
     /// Drops partitions beyond the topic's count, which can shrink when controllers are restored
     /// from a backup.
     fn drop_partitions_beyond(&mut self, now: Now, topic: &Topic) {
-        let Some(before) = self.parts.image.topic(topic.id) else { return };
+        let Some(before) = self.view.image.topic(topic.id) else { return };
         for id in partitions_of(before).skip(topic.partitions.len()) {
             self.drop_replica(now, id);
         }
@@ -155,15 +155,15 @@ impl Shard {
     fn drop_replica(&mut self, now: Now, id: TopicPartition) {
         self.roles().give_up(id);
         match self.is_stray(id) {
-            true => self.parts.store.set_aside(id, now),
-            false => self.parts.store.remove(id, now),
+            true => self.service.store_mut().set_aside(id, now),
+            false => self.service.store_mut().remove(id, now),
         }
     }
 
     /// Whether the stored replica was marked as a stray since startup, so that its files must be
     /// set aside rather than deleted.
     fn is_stray(&self, id: TopicPartition) -> bool {
-        let (image, store) = (&self.parts.image, &self.parts.store);
+        let (image, store) = (&self.view.image, self.service.store());
         let mark = |slot| Some((image.at.term, store.partition(slot).generation));
         store.slot(id).is_some_and(|slot| image.stray_mark(id) == mark(slot))
     }
@@ -171,49 +171,49 @@ impl Shard {
     /// Handles the replicas that were marked as strays since the metadata image `before`: ends
     /// their replication and seals their logs.
     fn seal_strays(&mut self, now: Now, before: &Image) {
-        let image = Arc::clone(&self.parts.image);
+        let image = Arc::clone(&self.view.image);
         for (id, mark) in image.stray_marks() {
             if before.stray_mark(id) != Some(mark) && self.is_stray(id) {
                 self.roles().give_up(id);
-                self.parts.store.seal_stray(id, now);
+                self.service.store_mut().seal_stray(id, now);
             }
         }
     }
 
     fn take_topic(&mut self, now: Now, topic: &Arc<Topic>) {
-        let entry = self.parts.topics.by_id(topic.id).expect("updated").clone();
+        let entry = self.view.topics.by_id(topic.id).expect("updated").clone();
         for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-            if self.parts.placement.owner(id) != self.parts.shard {
+            if self.view.placement.owner(id) != self.view.shard {
                 continue;
             }
-            let (store, generation) = (&self.parts.store, state.replica_generation);
+            let (store, generation) = (self.service.store(), state.replica_generation);
             // Drop an outdated replica. Do so too if the store lacks the replica: after a log
             // directory failure, its leader or follower state remains and must be removed.
             if store.slot(id).is_none_or(|slot| store.partition(slot).generation != generation) {
                 self.drop_replica(now, id);
             }
-            let here = (self.parts.cluster.is_member || state.leader == self.parts.identity.node)
-                && self.parts.store.log_directory(state.log_directory).is_some();
+            let here = (self.view.cluster.is_member || state.leader == self.view.identity.node)
+                && self.service.store().log_directory(state.log_directory).is_some();
             if !here {
                 continue;
             }
-            if self.parts.serving {
-                self.parts.store.want_move(id, state.next_log_directory);
+            if self.view.serving {
+                self.service.store_mut().want_move(id, state.next_log_directory);
             }
             let settings = entry.partition_settings(id.partition);
-            match self.parts.store.slot(id) {
+            match self.service.store().slot(id) {
                 Some(slot) => {
-                    self.parts.store.set_leader_epoch(slot, state.leader_epoch);
-                    self.parts.store.partition_mut(slot).configure(settings);
+                    self.service.store_mut().set_leader_epoch(slot, state.leader_epoch);
+                    self.service.store_mut().partition_mut(slot).configure(settings);
                 }
-                None if generation > 0 && self.parts.store.is_removing() => {
+                None if generation > 0 && self.service.store().is_removing() => {
                     self.images.deferred_topics.insert(topic.id);
                 }
                 None => {
                     let name = directory_name(topic, id);
-                    let log = self.parts.store.new_log(state.log_directory, id, &name);
+                    let log = self.service.store().new_log(state.log_directory, id, &name);
                     let partition = Partition::new(id, log, state.leader_epoch, settings);
-                    self.parts.store.add(partition.of_generation(generation));
+                    self.service.store_mut().add(partition.of_generation(generation));
                 }
             }
         }
@@ -222,18 +222,18 @@ impl Shard {
     /// Once the directories of deleted partitions are out of the way, creates the replicas that
     /// waited for those names, and confirms the applied metadata images to the first shard.
     pub(super) fn partitions_removed(&mut self, now: Now) {
-        if self.parts.store.is_removing() {
+        if self.service.store().is_removing() {
             return;
         }
-        while !self.parts.stopping
+        while !self.view.stopping
             && let Some(id) = self.images.deferred_topics.pop_first()
         {
-            let Some(topic) = self.parts.image.topic(id).cloned() else { continue };
+            let Some(topic) = self.view.image.topic(id).cloned() else { continue };
             self.take_topic(now, &topic);
-            if self.parts.serving {
+            if self.view.serving {
                 self.roles().take_all(now, &[id]);
                 self.with_tiering(now, |host| host.topics_changed(&[id]));
-                self.coordinators.start_all(&mut self.parts);
+                self.start_coordinators();
             }
         }
         for index in std::mem::take(&mut self.images.unacknowledged) {

@@ -7,17 +7,19 @@ use std::sync::Arc;
 
 use super::connections::{Connection, Connections};
 use super::refusals::Disconnect;
-use super::{Effect, Effects, Parts};
-use crate::audit::{AuditEvent, bounded};
+use super::{Effect, Effects};
+use crate::audit::{AuditBuffer, AuditEvent, bounded};
 use crate::connection::{Response, Turn};
 use crate::gate::{Asked, LoginFailure, LoginReply, Refusal};
 use crate::metadata::{CarriedRecords, Image};
 use crate::metrics::Mark;
+use crate::partitions::ShardView;
 use crate::protocol::messages::sasl_authenticate::{
     SaslAuthenticateRequest, SaslAuthenticateResponse,
 };
 use crate::protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::request::Responder;
 use crate::types::{
     ClientFault, ClusterId, ConnectionId, Instant, LoginStep, Now, Principal, Requester, SaslToken,
 };
@@ -152,7 +154,9 @@ pub(super) struct LoginHost<'a> {
     pub(super) now: Now,
     pub(super) logins: &'a mut Logins,
     pub(super) connections: &'a mut Connections,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) responder: &'a mut Responder,
+    pub(super) audit: &'a mut AuditBuffer,
     pub(super) effects: &'a mut Effects,
     /// The image with the controller listener's credentials; only on a cluster node's first shard.
     pub(super) of_quorum: Option<&'a Image>,
@@ -193,7 +197,7 @@ impl LoginHost<'_> {
             failure: failure.map(|it| bounded(it).to_owned()),
         };
         let who = claimed.as_ref().unwrap_or(&session.requester);
-        self.parts.authorizer.audit.record(self.now.instant, who, event);
+        self.audit.record(self.now.instant, who, event);
     }
 
     /// Handles a SaslHandshake or SaslAuthenticate that the gate has admitted.
@@ -218,7 +222,7 @@ impl LoginHost<'_> {
     fn handshake(&mut self, connection: ConnectionId, asked: &Asked<'_>, mechanism: &str) {
         let open = self.connections.get_mut(connection).expect("it has sent the request");
         open.session.know_client(asked.client_id);
-        let listener = self.parts.settings.security.listeners.get(&*open.session.listener);
+        let listener = self.view.settings.security.listeners.get(&*open.session.listener);
         let login = open.session.login.as_mut().filter(|it| it.expects_handshake(asked.version));
         let (result, mechanisms) = match login.zip(listener) {
             Some((login, listener)) => (
@@ -233,8 +237,8 @@ impl LoginHost<'_> {
         };
         let response =
             SaslHandshakeResponse { error_code: error.code(), mechanisms: Array::new(&mechanisms) };
-        self.parts.responder.respond(asked.correlation_id, asked.version, &response, []);
-        let response = Some(encoded(self.now, asked.api, self.parts.responder.bytes().to_vec()));
+        self.responder.respond(asked.correlation_id, asked.version, &response, []);
+        let response = Some(encoded(self.now, asked.api, self.responder.bytes().to_vec()));
         let turn = open.pipeline.begin();
         match result {
             Some(Err(failure)) => self.fail(connection, turn, response, &failure),
@@ -260,12 +264,16 @@ impl LoginHost<'_> {
                 error_message: Some(NOT_EXPECTED),
                 ..Default::default()
             };
-            return queue(open, request.turn, request.response(self.now, self.parts, &response));
+            return queue(
+                open,
+                request.turn,
+                request.response(self.now, self.responder, &response),
+            );
         };
         open.paused.login = true;
         self.logins.checks.insert(connection, request);
         let of_quorum = self.of_quorum.filter(|_| open.session.is_on_controller_listener());
-        let image = of_quorum.unwrap_or(&self.parts.image);
+        let image = of_quorum.unwrap_or(&self.view.image);
         self.effects.push(Effect::CheckLogin(Box::new(LoginCheck {
             connection,
             listener: Arc::clone(&open.session.listener),
@@ -290,7 +298,7 @@ impl LoginHost<'_> {
                     error_message: Some(bounded(&failure.message)),
                     ..Default::default()
                 };
-                let response = request.response(self.now, self.parts, &response);
+                let response = request.response(self.now, self.responder, &response);
                 return self.fail(connection, request.turn, response, &failure);
             }
         };
@@ -304,7 +312,7 @@ impl LoginHost<'_> {
         // Without headers, the end of a GSSAPI exchange has no frame; PLAIN has an empty one.
         let is_silent =
             request.header.is_none() && principal.is_some() && login.mechanism() == "GSSAPI";
-        let response = request.response(self.now, self.parts, &response).filter(|_| !is_silent);
+        let response = request.response(self.now, self.responder, &response).filter(|_| !is_silent);
         queue(open, request.turn, response);
         open.paused.login = false;
         if let Some(principal) = principal {
@@ -328,7 +336,7 @@ impl LoginHost<'_> {
             Some(user) => format!("the login as {user:?} failed: {cause}"),
             None => format!("the login failed: {cause}"),
         };
-        let due = self.now.instant.after(self.parts.settings.security.failure_delay);
+        let due = self.now.instant.after(self.view.settings.security.failure_delay);
         self.logins.failures.push_back(DelayedFailure { due, connection, turn, response, problem });
         self.logins.plan();
     }
@@ -357,13 +365,13 @@ impl TokenRequest {
     fn response(
         self,
         now: Now,
-        parts: &mut Parts,
+        responder: &mut Responder,
         response: &SaslAuthenticateResponse<'_>,
     ) -> Option<Response> {
         let bytes = match self.header {
             Some((correlation_id, version)) => {
-                parts.responder.respond(correlation_id, version, response, []);
-                parts.responder.bytes().to_vec()
+                responder.respond(correlation_id, version, response, []);
+                responder.bytes().to_vec()
             }
             None if response.error_code != 0 => return None,
             None => {

@@ -4,6 +4,16 @@
 //! [`Shard`] only connects its parts. A part owns its state and borrows the other state that it
 //! needs. It never calls the shard: it returns or queues an output, and the shard acts on that.
 
+/// Builds a handler's context for a request that is new (`Asked`) or pending (`Operation`). A
+/// method would borrow the whole shard, including the request and its connection.
+macro_rules! context {
+    ($shard:ident, $now:expr, $id:expr, $request:expr) => {{
+        let request = ($id, $request.correlation_id, $request.version);
+        let Shard { view, service, request_state: state, producer_ids, prng, .. } = $shard;
+        crate::request::Context::new($now, view, service, state, producer_ids, prng, request)
+    }};
+}
+
 mod admission;
 mod answers;
 mod backlog;
@@ -22,7 +32,6 @@ mod logins;
 mod message;
 mod moves;
 mod objectives;
-mod parts;
 mod pulse;
 mod recovery;
 mod refusals;
@@ -52,7 +61,6 @@ use self::effect::Effects;
 use self::images::PendingImages;
 use self::logins::Logins;
 use self::objectives::Objectives;
-use self::parts::Parts;
 use self::recovery::Startup;
 use self::replica_host::{Following, ShardHealth};
 use self::report::ReportHistory;
@@ -68,15 +76,12 @@ use crate::io::FileName;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::node::{Boot, ClusterNode, Director, Journal};
-use crate::partitions::{Answer, AppendOrder, FetchSessions, Leading, Outbound, Topics};
+use crate::partitions::{Answer, Outbound, PartitionService, ShardView, Topics};
 use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::quota::Windows;
-use crate::request::{
-    Authorizer, ClusterView, Identity, Mutations, RequestWatch, Responder, SharedResponses,
-    Subscriptions,
-};
+use crate::request::{ClusterView, Identity, RequestState};
 use crate::secrets::SecretSource;
 use crate::store::{Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
@@ -130,7 +135,11 @@ pub struct ShardConfig {
 /// The state machine of one core. Performs no I/O.
 #[derive(Debug)]
 pub struct Shard {
-    parts: Parts,
+    view: ShardView,
+    service: PartitionService,
+    request_state: RequestState,
+    producer_ids: ProducerIds,
+    prng: Prng,
     effects: Effects,
     clock: TrustedClock,
     /// A buffer for processing store events. Empty between uses; kept to reuse its allocation.
@@ -201,7 +210,7 @@ impl Shard {
         let peers = Peers::new(settings.cluster.as_ref());
         let lent_bytes_max = config.request_memory_bytes / LENT_SHARE;
         Self {
-            parts: Parts {
+            view: ShardView {
                 shard,
                 shards,
                 placement: Placement::new(shards),
@@ -210,24 +219,13 @@ impl Shard {
                 settings,
                 image: Arc::new(Image::new(Uuid::ZERO)),
                 topics: Topics::default(),
-                store,
-                outbound: Outbound::new(lent_bytes_max),
-                append_order: AppendOrder::default(),
-                sessions: FetchSessions::new(sessions),
-                leading: Leading::default(),
-                subscriptions: Subscriptions::default(),
-                pushed_metrics: Vec::new(),
-                watch: RequestWatch::default(),
-                producer_ids: ProducerIds::default(),
-                responder: Responder::default(),
-                shared_responses: SharedResponses::default(),
-                mutations: Mutations::default(),
-                authorizer: Authorizer::default(),
-                prng,
-                secrets,
                 serving: false,
                 stopping: false,
             },
+            service: PartitionService::new(store, Outbound::new(lent_bytes_max)),
+            request_state: RequestState::new(sessions, secrets),
+            producer_ids: ProducerIds::default(),
+            prng,
             effects: Effects::new(shards),
             clock: TrustedClock::new(config.last_run),
             store_events: Vec::new(),
@@ -265,10 +263,7 @@ impl Shard {
                 self.opened(now, connection, peer, listener)
             }
             Input::Adopted { connection, state } => self.adopt(now, connection, *state),
-            Input::CpuTime(times) => {
-                let Self { parts, connections, metrics, effects, .. } = self;
-                self.balancing.cpu_measured(now, times, parts, connections, metrics, effects);
-            }
+            Input::CpuTime(times) => self.cpu_measured(now, times),
             Input::Secured { connection, principal } => {
                 self.login_host(now).secured(connection, principal)
             }
@@ -304,7 +299,7 @@ impl Shard {
             }
             Input::LookUp(records) => self.lookups.push(records),
             Input::TurnEnded => self.turn_ended(now),
-            Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
+            Input::Stop if self.view.cluster.is_member => self.leave_cluster(now),
             Input::Stop if !self.balancing.is_on() => self.stop(now),
             // With balancing, the first shard stops all shards, because only it knows when no
             // partition is moving between them.
@@ -345,7 +340,7 @@ impl Shard {
             self.tick_security(now);
         }
         self.admission.decide(now, &mut self.effects);
-        self.parts.store.tick(now);
+        self.service.store_mut().tick(now);
         if self.delivery.deadline().is_some_and(|due| due <= now.instant) {
             self.with_delivery(now, |host| host.tick());
             // The writes reach a share coordinator of this shard in time for this turn's commit.
@@ -358,10 +353,10 @@ impl Shard {
             self.with_tiering(now, |host| host.tick());
         }
         if self.lookups.deadline().is_some() {
-            self.lookups.tick(now, &mut self.parts, &mut self.effects);
+            self.lookups.tick(now, &self.view, &mut self.service, &mut self.effects);
         }
         self.propose_waiting(now);
-        if self.parts.outbound.may_lend_again() {
+        if self.service.outbound().may_lend_again() {
             self.wake_without_room(now);
         }
         self.settle(now);
@@ -369,25 +364,28 @@ impl Shard {
             self.tick_balancing(now);
             self.settle(now);
         }
-        if self.parts.cluster.is_member {
+        if self.view.cluster.is_member {
             self.tick_cluster(now);
             self.settle(now);
-            self.parts.store.end_turn(now);
-            self.health.watch_disk(now, &self.parts, &mut self.effects);
+            self.service.store_mut().end_turn(now);
+            self.health.watch_disk(now, &self.view, self.service.store(), &mut self.effects);
         } else {
-            self.parts.store.end_turn(now);
+            self.service.store_mut().end_turn(now);
         }
-        self.health.watch_space(now, &mut self.parts, &mut self.effects);
+        self.health.watch_space(now, &self.view, &mut self.service, &mut self.effects);
         self.backlog.end_turn();
     }
 
     #[inline(always)]
     fn security_deadline(&self) -> Option<Instant> {
-        if !self.parts.settings.security.is_used {
+        if !self.view.settings.security.is_used {
             return None;
         }
         let tokens = self.director.as_ref().and_then(Director::deadline);
-        earlier(earlier(self.logins.deadline(), self.parts.authorizer.audit.deadline()), tokens)
+        earlier(
+            earlier(self.logins.deadline(), self.request_state.authorizer.audit.deadline()),
+            tokens,
+        )
     }
 
     /// When [`Input::TurnEnded`] is due even without other input.
@@ -396,16 +394,16 @@ impl Shard {
             return Some(Instant::new(0));
         }
         let mut deadline = earlier(self.operations.deadline(), self.connections.deadline());
-        deadline = earlier(deadline, self.parts.store.deadline());
+        deadline = earlier(deadline, self.service.store().deadline());
         deadline = earlier(deadline, self.coordinators.deadline());
         deadline = earlier(deadline, self.delivery.deadline());
         deadline = earlier(deadline, self.tiering.deadline());
         deadline = earlier(deadline, self.lookups.deadline());
         deadline = earlier(deadline, self.throttle.deadline());
         deadline = earlier(deadline, self.admission.deadline());
-        deadline = earlier(deadline, self.balancing.deadline(&self.connections, &self.parts));
+        deadline = earlier(deadline, self.balancing.deadline(&self.connections, &self.service));
         deadline = earlier(deadline, self.security_deadline());
-        if !self.parts.cluster.is_member {
+        if !self.view.cluster.is_member {
             return deadline;
         }
         deadline.into_iter().chain(self.cluster_deadline()).min()

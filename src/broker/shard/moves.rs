@@ -1,26 +1,26 @@
 //! Moves partitions between log directories when the metadata asks for it. The store copies the
 //! data, and the controller decides when a move is complete.
 
-use super::Parts;
 use super::images::partitions_of;
 use crate::controller::Command;
 use crate::metadata::Image;
+use crate::partitions::ShardView;
 use crate::store::Store;
 use crate::types::{Now, TopicPartition, Uuid};
 
 /// Sets the store's copy rate to this core's share of the configured rate.
-pub(super) fn pace(parts: &mut Parts) {
-    let bytes_per_second = parts.settings.storage.moved_bytes_per_second;
-    parts.store.set_move_rate(bytes_per_second / u64::from(parts.shards));
+pub(super) fn pace(view: &ShardView, store: &mut Store) {
+    let bytes_per_second = view.settings.storage.moved_bytes_per_second;
+    store.set_move_rate(bytes_per_second / u64::from(view.shards));
 }
 
 /// Resumes the moves that a previous run left unfinished.
-pub(super) fn resume(parts: &mut Parts) {
-    pace(parts);
-    for topic in parts.image.topics() {
+pub(super) fn resume(view: &ShardView, store: &mut Store) {
+    pace(view, store);
+    for topic in view.image.topics() {
         for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-            if parts.store.slot(id).is_some() {
-                parts.store.want_move(id, state.next_log_directory);
+            if store.slot(id).is_some() {
+                store.want_move(id, state.next_log_directory);
             }
         }
     }

@@ -5,11 +5,10 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::{Effects, Message, Parts};
 use crate::config::LatencyObjective;
 use crate::metrics::{Attainment, Circumstances, DelayCause, Stamps};
-use crate::partitions::TopicEntry;
-use crate::request::AcknowledgedTopic;
+use crate::partitions::{ShardView, TopicEntry};
+use crate::request::{AcknowledgedTopic, RequestWatch};
 use crate::types::{Instant, Uuid};
 
 /// The key of the broker's objectives, which cover all topics without their own.
@@ -119,16 +118,17 @@ impl Objectives {
         longest.iter().sum()
     }
 
-    /// Judges the produce request whose topics are in `parts.watch`, and which is answered now.
+    /// Judges the produce request whose topics are in `watch`, and which is answered now. Returns
+    /// an instant if the background work of all shards must yield until then.
     #[inline(never)]
     pub(super) fn judge(
         &mut self,
         now: Instant,
         stamps: &Stamps,
         quota_wait: Duration,
-        parts: &mut Parts,
-        effects: &mut Effects,
-    ) {
+        view: &ShardView,
+        watch: &mut RequestWatch,
+    ) -> Option<Instant> {
         let (times, quota_nanos) = (stamps.times(now, 0), quota_wait.as_nanos() as u64);
         let met_checkpoint = stamps.checkpoint_until > stamps.received;
         if !met_checkpoint && times.commit > 0 {
@@ -136,7 +136,7 @@ impl Objectives {
             self.usual_commit_nanos = (rest + times.commit) / COMMIT_SMOOTHING;
         }
         let (millis, mut burns) = ((times.total() + quota_nanos) as f64 / 1e6, false);
-        let (topics, acknowledged) = (&parts.topics, &mut parts.watch.acknowledged);
+        let (topics, acknowledged) = (&view.topics, &mut watch.acknowledged);
         while let Some(AcknowledgedTopic { id, mut is_refused, mut awaits_followers }) =
             acknowledged.pop()
         {
@@ -170,22 +170,21 @@ impl Objectives {
                 }
             }
         }
-        if burns && self.announced_at.is_none_or(|at| now.since(at) >= ANNOUNCE_EVERY) {
+        (burns && self.announced_at.is_none_or(|at| now.since(at) >= ANNOUNCE_EVERY)).then(|| {
             self.announced_at = Some(now);
-            parts.store.yield_until(now.after(YIELD_FOR));
-            effects.send_to_others(parts.shard, || Message::Yield(now.after(YIELD_FOR)));
-        }
+            now.after(YIELD_FOR)
+        })
     }
 
     /// The counts of all objectives that are set now. Drops the counts of the others.
-    pub(super) fn tallies(&mut self, parts: &Parts) -> Vec<ObjectiveTally> {
-        let of_topics = parts
+    pub(super) fn tallies(&mut self, view: &ShardView) -> Vec<ObjectiveTally> {
+        let of_topics = view
             .topics
             .with_objectives()
             .map(|it| (it.topic.id, Some(&it.topic.name), &*it.settings));
         let (mut before, mut tallies) = (core::mem::take(&mut self.ledgers), Vec::new());
         for (key, topic, settings) in
-            [(BROKER, None, &parts.settings.topic_defaults)].into_iter().chain(of_topics)
+            [(BROKER, None, &view.settings.topic_defaults)].into_iter().chain(of_topics)
         {
             let mut ledgers = before.remove(&key).unwrap_or_default();
             align(&mut ledgers, &settings.objectives);

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use super::images::partitions_of;
-use super::{Effects, Message, Parts};
+use super::{Effects, Message};
 use crate::io::{DiskError, DiskQueue, DiskResult};
 use crate::node::{EarlierLog, FoundDirectory, directory_name};
-use crate::store::{Owner, Recovery, Returning, Sources};
+use crate::partitions::ShardView;
+use crate::store::{Owner, Recovery, Returning, Sources, Store};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, ShardId, Uuid};
 use crate::wal::{Replay, ReplayError, Replayed};
@@ -72,26 +73,26 @@ impl Startup {
         key: u32,
         token: u32,
         result: DiskResult,
-        parts: &mut Parts,
+        store: &mut Store,
         effects: &mut Effects,
     ) {
         let recovery = self.recovery.as_mut().expect("it asked");
-        if let Err(fault) = parts.store.recovery_completed(recovery, key, token, result, now) {
+        if let Err(fault) = store.recovery_completed(recovery, key, token, result, now) {
             effects.fail(fault);
         }
     }
 
     /// Notifies the first shard once the partitions are recovered and the write-ahead log is open.
     #[inline]
-    pub(super) fn progressed(&mut self, parts: &mut Parts, effects: &mut Effects) {
+    pub(super) fn progressed(&mut self, store: &mut Store, effects: &mut Effects) {
         let done = self.recovery.as_ref().is_some_and(Recovery::is_done);
-        if done && parts.store.is_open() && parts.store.is_kept() {
+        if done && store.is_open() && store.is_kept() {
             self.recovery = None;
             let fences = std::mem::take(&mut self.fences);
-            parts.store.recovered(&fences);
-            let partitions = parts.store.partitions().count();
+            store.recovered(&fences);
+            let partitions = store.partitions().count();
             effects.log(Event::Recovered { partitions });
-            let has_lost_records = !parts.store.has_recovered_all();
+            let has_lost_records = !store.has_recovered_all();
             effects.send(ShardId::FIRST, Message::Recovered { has_lost_records });
         }
     }
@@ -103,15 +104,15 @@ impl Startup {
         mut sources: Sources,
         fences: &[(u64, Lsn)],
         directories: &[FoundDirectory],
-        parts: &mut Parts,
-        effects: &mut Effects,
-    ) {
+        view: &ShardView,
+        store: &mut Store,
+    ) -> Result<(), String> {
         let (mut returning, mut offline) = (Vec::new(), Vec::new());
-        for topic in parts.image.topics() {
-            let entry = parts.topics.by_id(topic.id).expect("updated");
+        for topic in view.image.topics() {
+            let entry = view.topics.by_id(topic.id).expect("updated");
             for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-                let is_elsewhere = parts.cluster.is_member && state.log_directory == Uuid::ZERO;
-                if is_elsewhere || parts.placement.owner(id) != parts.shard {
+                let is_elsewhere = view.cluster.is_member && state.log_directory == Uuid::ZERO;
+                if is_elsewhere || view.placement.owner(id) != view.shard {
                     continue;
                 }
                 let name = directory_name(topic, id);
@@ -136,16 +137,15 @@ impl Startup {
         }
         self.fences = fences.to_vec();
         let directories = directories.iter().map(|found| found.directory.clone());
-        if parts.cluster.is_member {
-            parts.store.join_cluster();
+        if view.cluster.is_member {
+            store.join_cluster();
         }
-        parts.store.open(now, directories.collect());
-        parts.store.inherit_claims(sources.lanes);
-        parts.store.keep(offline.into_iter());
+        store.open(now, directories.collect());
+        store.inherit_claims(sources.lanes);
+        store.keep(offline.into_iter());
         let mut recovery = Recovery::new(returning, sources.logs_bytes);
-        if let Err(fault) = parts.store.recover(&mut recovery) {
-            return effects.fail(fault);
-        }
+        store.recover(&mut recovery).map_err(|fault| fault.to_string())?;
         self.recovery = Some(recovery);
+        Ok(())
     }
 }

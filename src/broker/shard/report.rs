@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Connections, Coordinators, Delivery, Following, Parts, Tiering, Timing};
+use super::{Connections, Coordinators, Delivery, Following, Tiering, Timing};
 use crate::config::TieringSettings;
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::share::{ShareStateCensus, ShareStates};
@@ -16,6 +16,7 @@ use crate::metadata::{Image, Topic};
 use crate::metrics::{Histogram, Metrics, SlowRequest};
 use crate::node::ClusterNode;
 use crate::partition::{Partition, TierExtent};
+use crate::partitions::{PartitionService, ShardView};
 use crate::replication::ReplicationFigures;
 use crate::store::Skip;
 use crate::types::{
@@ -285,7 +286,8 @@ impl ReportHistory {
 pub(super) struct Reporter<'a> {
     pub(super) scope: &'a ReportScope,
     pub(super) history: &'a mut ReportHistory,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a PartitionService,
     pub(super) connections: &'a Connections,
     pub(super) operations: &'a Operations,
     pub(super) coordinators: &'a Coordinators,
@@ -298,8 +300,7 @@ pub(super) struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    pub(super) fn report(&mut self, now: Now) -> Report {
-        let lent = self.parts.outbound.lent_bytes();
+    pub(super) fn report(&mut self, now: Now, lent: usize) -> Report {
         let unstable = self.unstable_partitions(now);
         let (partitions, groups) = match self.scope {
             ReportScope::All => (self.partition_reports(now), self.group_reports()),
@@ -308,11 +309,11 @@ impl Reporter<'_> {
                 (self.partitions_of(now, names), self.group_reports())
             }
         };
-        let store = &self.parts.store;
+        let store = self.service.store();
         let total = |of: fn(&Wal) -> u64| store.wals().map(of).sum();
         let (waiting_appends, queued) = store.waiting_appends();
         Report {
-            shard: self.parts.shard,
+            shard: self.view.shard,
             metrics: self.metrics.clone(),
             slow: self.timing.slow.all(),
             connections: self.connections.len(),
@@ -335,7 +336,7 @@ impl Reporter<'_> {
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),
             devices: self.device_reports(),
-            placement_version: self.parts.placement.version(),
+            placement_version: self.view.placement.version(),
             partition_count: match self.scope {
                 ReportScope::All => partitions.len(),
                 _ => store.partitions().count(),
@@ -344,11 +345,11 @@ impl Reporter<'_> {
             groups,
             transactions: self.transaction_census(),
             share_states: self.share_state_census(),
-            shares: self.delivery.report(self.parts),
+            shares: self.delivery.report(&self.view.image),
             unstable,
-            node: self.parts.settings.node_id,
-            cluster_id: self.parts.image.cluster_id.to_string(),
-            replication: self.following.figures(self.parts),
+            node: self.view.settings.node_id,
+            cluster_id: self.view.image.cluster_id.to_string(),
+            replication: self.following.figures(&self.view.image, self.service),
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
             tiering: self.tiering_report(now.instant),
@@ -356,24 +357,24 @@ impl Reporter<'_> {
     }
 
     fn tiering_report(&self, now: Instant) -> Option<TieringReport> {
-        let settings = self.parts.settings.tiering.clone()?;
-        let partitions = self.parts.store.partitions();
+        let settings = self.view.settings.tiering.clone()?;
+        let partitions = self.service.store().partitions();
         let oldest = partitions.filter_map(|it| Some((it.tier.extent.waiting_since?, it.id))).min();
         let upload_lag = oldest.and_then(|(since, id)| {
-            Some((now.since(since), (Arc::clone(self.parts.image.topic(id.topic)?), id.partition)))
+            Some((now.since(since), (Arc::clone(self.view.image.topic(id.topic)?), id.partition)))
         });
         let backup_age = self.tiering.backup_clock.age(now);
         Some(TieringReport { settings, upload_lag, backup_age, obstacle: self.tiering.obstacle() })
     }
 
     fn device_reports(&self) -> Vec<DeviceReport> {
-        let devices = self.parts.store.directories().map(|it| DeviceReport {
+        let devices = self.service.store().directories().map(|it| DeviceReport {
             log_directory: it.directory.path.clone(),
             free_bytes: it.space.map(|space| space.free_bytes),
             is_full: it.is_full,
             is_offline: false,
         });
-        let brokers = self.parts.image.brokers.values();
+        let brokers = self.view.image.brokers.values();
         let known = brokers.flat_map(|broker| &broker.log_directories);
         let offline = known.filter(|it| !it.is_online).map(|it| DeviceReport {
             log_directory: FileName::new(&it.path),
@@ -385,7 +386,7 @@ impl Reporter<'_> {
     }
 
     fn broker_addresses(&self) -> Vec<(NodeId, String)> {
-        let running = self.parts.image.brokers.values().filter(|broker| !broker.is_fenced);
+        let running = self.view.image.brokers.values().filter(|broker| !broker.is_fenced);
         let addresses = running.map(|broker| {
             let first = broker.endpoints.first();
             (broker.id, first.map_or_else(String::new, |it| format!("{}:{}", it.host, it.port)))
@@ -394,7 +395,7 @@ impl Reporter<'_> {
     }
 
     fn cluster_report(&self, now: Now) -> Option<ClusterReport> {
-        let (node, settings) = (self.node?, &self.parts.settings);
+        let (node, settings) = (self.node?, &self.view.settings);
         let (quorum, image) = (&node.quorum, node.image());
         let mut report = ClusterReport {
             controller: quorum.leader().map(|(node, _)| node),
@@ -424,8 +425,8 @@ impl Reporter<'_> {
     /// of sync, because the ISRs in its metadata may be outdated.
     fn out_of_sync(&self, now: Now) -> Option<String> {
         let (quorum, image) = (&self.node?.quorum, self.node?.image());
-        let (node, settings) = (self.parts.settings.node_id, self.parts.settings.cluster.as_ref()?);
-        let has_session = self.parts.cluster.session_until.is_some_and(|end| now.instant < end);
+        let (node, settings) = (self.view.settings.node_id, self.view.settings.cluster.as_ref()?);
+        let has_session = self.view.cluster.session_until.is_some_and(|end| now.instant < end);
         if quorum.leader().is_none() {
             Some("there is no controller".to_owned())
         } else if settings.is_controller && quorum.voter_ids().contains(&node) && !quorum.is_voter()
@@ -468,18 +469,18 @@ impl Reporter<'_> {
     /// earlier reports, so it does not depend on client timestamps.
     fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
         let before = std::mem::take(&mut self.history.unstable_since);
-        let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
+        let timeout_ms_max = self.view.settings.transactions.timeout_ms_max.unsigned_abs();
         let late = Duration::from_millis(timeout_ms_max.into()) + LATE_AFTER;
         let led = self
-            .parts
-            .store
+            .service
+            .store()
             .partitions()
-            .filter(|it| self.parts.settings.cluster.is_none() || it.is_leader());
+            .filter(|it| self.view.settings.cluster.is_none() || it.is_leader());
         let unstable = led.filter_map(|partition| {
             let (id, stable) = (partition.id, partition.last_stable().offset);
             let lag = Some(partition.high_watermark().offset.get() - stable.get());
             let lag = lag.filter(|lag| *lag > 0)?;
-            let name = (Arc::clone(self.parts.image.topic(id.topic)?), id.partition);
+            let name = (Arc::clone(self.view.image.topic(id.topic)?), id.partition);
             let since = before.get(&(id, stable)).copied().unwrap_or(now.instant);
             self.history.unstable_since.insert((id, stable), since);
             let stalled = now.instant.since(since);
@@ -489,7 +490,7 @@ impl Reporter<'_> {
     }
 
     fn cleanup_report(&self) -> CleanupReport {
-        let (store, image) = (&self.parts.store, &self.parts.image);
+        let (store, image) = (self.service.store(), &self.view.image);
         // A partition that is being deleted no longer has a name.
         let named = |id: TopicPartition| Some((Arc::clone(image.topic(id.topic)?), id.partition));
         let figures = store.figures();
@@ -507,7 +508,7 @@ impl Reporter<'_> {
 
     fn partition_reports(&mut self, now: Now) -> Vec<PartitionReport> {
         let (before, is_alone) =
-            (std::mem::take(&mut self.history.led_bytes), self.parts.settings.cluster.is_none());
+            (std::mem::take(&mut self.history.led_bytes), self.view.settings.cluster.is_none());
         // If this node leads now, count all bytes since the previous report as appended by a
         // leader.
         let mut appended_bytes = |partition: &Partition| {
@@ -517,8 +518,8 @@ impl Reporter<'_> {
             self.history.led_bytes.insert(partition.id, (all, led));
             led
         };
-        let image = &self.parts.image;
-        let known = self.parts.store.partitions().filter_map(|partition| {
+        let image = &self.view.image;
+        let known = self.service.store().partitions().filter_map(|partition| {
             // A partition that is being deleted no longer has a name.
             let report =
                 PartitionReport::of(now, image.topic(partition.id.topic)?, partition, is_alone);
@@ -530,7 +531,7 @@ impl Reporter<'_> {
     }
 
     fn partitions_of(&self, now: Now, names: &BTreeSet<String>) -> Vec<PartitionReport> {
-        let Parts { image, store, settings, .. } = &*self.parts;
+        let (ShardView { image, settings, .. }, store) = (self.view, self.service.store());
         let reports = names.iter().filter_map(|name| image.topic_named(name)).flat_map(|topic| {
             let here = topic.states().filter_map(|(id, _)| Some(store.partition(store.slot(id)?)));
             here.map(|partition| {

@@ -14,10 +14,11 @@ use crate::connection::{
     FrameError, LENGTH_BYTES, Received, Response, Turn, next_frame, write_out,
 };
 use crate::gate::{self, Asked, Kind, Operation, Party, Refusal, Route, Settled};
+use crate::handlers::refusals::refuse;
 use crate::metrics::{Mark, Stamps};
 use crate::node::Deferred;
 use crate::partitions::OperationId;
-use crate::protocol::{ApiKey, CallFailure};
+use crate::protocol::{ApiKey, CallFailure, ErrorCode};
 use crate::quota::Verdict;
 use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Mutations, Subject};
 use crate::trace::Event;
@@ -45,16 +46,16 @@ impl Shard {
         peer: SocketAddr,
         listener: Arc<str>,
     ) {
-        let settings = &self.parts.settings;
+        let settings = &self.view.settings;
         let mut names = settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
         let party = if names.any(|name| **name == *listener) {
             Party::ControllerClient
         } else {
             Party::Client
         };
-        let is_limited = party == Party::Client && !self.parts.is_kept_for_brokers(&listener);
+        let is_limited = party == Party::Client && !self.view.is_kept_for_brokers(&listener);
         self.metrics.connections_opened += 1;
-        let affinity = Affinity::new(self.parts.shard, now.instant);
+        let affinity = Affinity::new(self.view.shard, now.instant);
         let mut session = self.connections.new_session(peer, listener, party);
         if let Some(security) = settings.security.listeners.get(&*session.listener) {
             session.login = security.protocol.has_sasl().then(Box::default);
@@ -83,7 +84,7 @@ impl Shard {
             Verdict::Serve => self.resume(now, connection),
             Verdict::Refuse => {
                 self.metrics.connections_refused += 1;
-                self.parts.outbound.events.push(Event::TooManyConnections { address });
+                self.service.outbound().events.push(Event::TooManyConnections { address });
                 self.close(now, connection);
             }
         }
@@ -153,7 +154,7 @@ impl Shard {
     /// Handles the complete requests in `bytes` until the connection pauses. Returns the number of
     /// bytes consumed.
     fn requests(&mut self, now: Now, connection: ConnectionId, bytes: &[u8]) -> usize {
-        let bytes_max = self.parts.settings.network.request_bytes_max;
+        let bytes_max = self.view.settings.network.request_bytes_max;
         let mut handled = 0;
         while let Some(open) = self.connections.get(connection).filter(|open| open.is_open()) {
             if open.session.is_stranger() {
@@ -191,7 +192,7 @@ impl Shard {
         connection: ConnectionId,
         bytes: &[u8],
     ) -> Option<usize> {
-        let settings = &self.parts.settings;
+        let settings = &self.view.settings;
         let bytes_max = settings.security.login_bytes_max.min(settings.network.request_bytes_max);
         let is_bare =
             self.connections.get(connection)?.session.login.as_ref()?.expects_bare_token();
@@ -215,9 +216,11 @@ impl Shard {
     }
 
     pub(super) fn login_host(&mut self, now: Now) -> LoginHost<'_> {
-        let Self { logins, connections, parts, effects, node, .. } = self;
+        let Self { logins, connections, view, request_state, effects, node, .. } = self;
+        let (responder, audit) =
+            (&mut request_state.responder, &mut request_state.authorizer.audit);
         let of_quorum = node.as_ref().map(|node| &**node.authenticating_image());
-        LoginHost { now, logins, connections, parts, effects, of_quorum }
+        LoginHost { now, logins, connections, view, responder, audit, effects, of_quorum }
     }
 
     #[cold]
@@ -269,8 +272,8 @@ impl Shard {
                 "it did not complete its TLS handshake and SASL login in time",
             );
         }
-        let audit = &mut self.parts.authorizer.audit;
-        if audit.deadline().is_some_and(|due| due <= now.instant || self.parts.stopping) {
+        let audit = &mut self.request_state.authorizer.audit;
+        if audit.deadline().is_some_and(|due| due <= now.instant || self.view.stopping) {
             self.effects.push(Effect::Audit(Box::new(audit.take())));
         }
     }
@@ -296,25 +299,25 @@ impl Shard {
             return Flow::Again;
         }
         let admitted = match open.session.check_login(now.instant, &asked) {
-            Ok(()) => self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false),
+            Ok(()) => self.throttle.gate(&self.view).admit(&mut open.session, &asked, body, false),
             Err(refusal) => Err(refusal),
         };
         if trials::applies_to(asked.api) && admitted.is_ok() {
-            let (parts, effects) = (&mut self.parts, &mut self.effects);
-            let host = TrialHost { now, connection, parts, effects, node: self.node.as_deref() };
+            let (view, effects) = (&self.view, &mut self.effects);
+            let host = TrialHost { connection, view, effects, node: self.node.as_deref() };
             match host.review(open, &asked, body) {
                 TrialStep::Proceed => {}
                 TrialStep::Wait => return Flow::Again,
-                TrialStep::Refused(turn) => {
-                    self.respond(now, (connection, turn), asked.api, None);
-                    return Flow::Next;
+                TrialStep::Refused(problem) => {
+                    return self.fail_trial(now, connection, (&asked, body), &problem);
                 }
             }
         }
         let Ok(Route::Local(handler)) = admitted else {
             return self.divert(now, connection, &asked, (frame, body), admitted);
         };
-        let mut context = self.parts.context(now, self.operations.next_id());
+        let mut context = context!(self, now, self.operations.next_id(), asked);
+        context.body_bytes = body.len();
         context.fetch_bytes_max = self.throttle.fetch_bytes_max(&open.session, &asked);
         context.allowance = self.throttle.allowance_for(now, &open.session.requester, &asked);
         let handled = handler.handle(&mut context, &open.session.frame(connection, &asked, body));
@@ -324,17 +327,34 @@ impl Shard {
         open.pending_writes.begin_appends(context.silent_appends);
         let (votes, session) = (context.votes, &mut open.affinity.fetch_session);
         *session = context.fetch_session.unwrap_or(*session);
-        while let Some(used) = context.watch.new_topics.pop() {
+        while let Some(used) = context.state.watch.new_topics.pop() {
             open.session.topics.insert(used);
         }
         if !matches!(handled, Handled::NoRoom | Handled::Close(_) | Handled::Refuse(..)) {
             open.session.know_client(asked.client_id);
             self.throttle.charge_request(now, &open.session, &asked, frame.len());
             if self.balancing.is_on() && !votes.is_empty() {
-                self.balancing.count_votes(now, connection, open, votes, &self.parts);
+                self.balancing.count_votes(now, connection, open, votes, &self.view);
             }
         }
         self.follow_up(now, connection, (&asked, frame), handled, is_tight)
+    }
+
+    /// Responds to a request whose change of TLS or SASL has failed its trial.
+    #[cold]
+    fn fail_trial(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        (asked, body): (&Asked<'_>, &[u8]),
+        problem: &str,
+    ) -> Flow {
+        let open = self.connections.get_mut(connection).expect("it has sent the request");
+        let (turn, frame) = (open.pipeline.begin(), open.session.frame(connection, asked, body));
+        // The request was decoded for its trial, so this writes a response.
+        refuse(&mut context!(self, now, 0, asked), &frame, (ErrorCode::InvalidRequest, problem));
+        self.respond(now, (connection, turn), asked.api, None);
+        Flow::Next
     }
 
     /// Sends the response of a request, or keeps the request until it has one.
@@ -366,7 +386,7 @@ impl Shard {
             }
             Handled::Pending(kind) => {
                 self.wait(now, connection, asked, kind, frame.len());
-                if let Some(order) = self.parts.watch.figure_orders.pop() {
+                if let Some(order) = self.request_state.watch.figure_orders.pop() {
                     self.effects.push(Effect::Figures(Box::new(order)));
                 }
             }
@@ -489,17 +509,25 @@ impl Shard {
         api: ApiKey,
         stamps: Option<&Stamps>,
     ) {
-        let Self { connections, parts, metrics, .. } = self;
+        let Self { connections, view, request_state: state, metrics, .. } = self;
         let quota_wait =
-            self.throttle.throttle_answer(now, (connection, api), connections, parts, metrics);
-        if !parts.watch.acknowledged.is_empty() && api == ApiKey::Produce {
+            self.throttle.throttle_answer(now, (connection, api), connections, state, metrics);
+        if !state.watch.acknowledged.is_empty() && api == ApiKey::Produce {
             let stamps = stamps.copied().unwrap_or_else(|| self.timing.stamps_of_last(now));
-            self.objectives.judge(now.instant, &stamps, quota_wait, parts, &mut self.effects);
+            let watch = &mut state.watch;
+            if let Some(until) =
+                self.objectives.judge(now.instant, &stamps, quota_wait, view, watch)
+            {
+                self.service.store_mut().yield_until(until);
+                self.effects.send_to_others(view.shard, || Message::Yield(until));
+            }
         }
-        if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {
+        if self.request_state.responder.bytes().len() > LARGE_RESPONSE_BYTES
+            || api == ApiKey::Metadata
+        {
             self.note_large_response(connection, api);
         }
-        let responder = &mut self.parts.responder;
+        let responder = &mut self.request_state.responder;
         self.metrics.failed(responder.error_codes());
         let mark = Mark { api: api.key(), ready: now.instant };
         let Some(open) = self.connections.get_mut(connection) else { return };
@@ -515,8 +543,8 @@ impl Shard {
     }
 
     fn throttle_silently(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
-        let Self { throttle, connections, parts, .. } = self;
-        throttle.throttle_silently(now, (connection, api), connections, parts);
+        let Self { throttle, connections, request_state, .. } = self;
+        throttle.throttle_silently(now, (connection, api), connections, request_state);
     }
 
     fn flush(&mut self, connection: ConnectionId) {
@@ -540,7 +568,7 @@ impl Shard {
         let Operation { connection, turn, memory_bytes, api, version, .. } = operation;
         let Some(open) = self.connections.get_mut(connection) else {
             // The next client must not be charged for this request.
-            self.parts.mutations = Mutations::default();
+            self.request_state.mutations = Mutations::default();
             return self.operations.orphan_settled(&operation);
         };
         open.waiting.retain(|waiting| *waiting != id);
@@ -681,9 +709,11 @@ impl Shard {
             self.effects.send(ShardId::FIRST, message);
         }
         for id in closed.waiting {
-            self.operations.disconnect(&mut self.parts.context(now, id), &closed.session.requester);
+            let Some(operation) = self.operations.get_mut(id) else { continue };
+            let mut context = context!(self, now, id, operation);
+            self.operations.disconnect(&mut context, &closed.session.requester);
         }
-        self.delivery.connection_closed(connection, &mut self.parts);
+        self.delivery.connection_closed(connection, self.view.shard, self.service.outbound());
         drop((closed.outbox, closed.pipeline));
         self.review_unsent();
         self.wake_permits(now);

@@ -21,30 +21,33 @@ impl Shard {
     ) {
         let ids: Vec<Uuid> = image.topics().map(|topic| topic.id).collect();
         self.alter_settings(&image);
-        self.parts.topics.update(&image, &ids, &self.parts.settings);
+        self.view.topics.update(&image, &ids, &self.view.settings);
         self.take_quotas(&image);
-        self.parts.image = image;
-        if let Some(problem) = tiering::obstacle_to_start(&self.parts) {
+        self.view.image = image;
+        if let Some(problem) = tiering::obstacle_to_start(&self.view) {
             return self.effects.fail(problem);
         }
         // The journal lacks the ACLs that were created while this broker was down.
-        self.parts.authorizer.is_loading = true;
-        self.startup.recover(now, sources, fences, directories, &mut self.parts, &mut self.effects);
+        self.request_state.authorizer.is_loading = true;
+        let (view, store) = (&self.view, self.service.store_mut());
+        if let Err(fault) = self.startup.recover(now, sources, fences, directories, view, store) {
+            self.effects.fail(fault);
+        }
     }
 
     /// Makes each replica a leader or follower, and starts accepting connections.
     pub(super) fn serve(&mut self, now: Now) {
-        self.parts.serving = true;
+        self.view.serving = true;
         // In a cluster, the image now has this run's registration, and so all ACLs before it.
-        self.parts.authorizer.is_loading = false;
-        if self.parts.cluster.is_member {
-            let topics: Vec<Uuid> = self.parts.image.topics().map(|topic| topic.id).collect();
+        self.request_state.authorizer.is_loading = false;
+        if self.view.cluster.is_member {
+            let topics: Vec<Uuid> = self.view.image.topics().map(|topic| topic.id).collect();
             self.roles().take_all(now, &topics);
             self.replica_host().begin_scrubbing(now);
         }
         self.with_tiering(now, |host| host.begin());
-        moves::resume(&mut self.parts);
-        self.coordinators.start_all(&mut self.parts);
+        moves::resume(&self.view, self.service.store_mut());
+        self.start_coordinators();
         self.effects.push(Effect::Listen);
         self.effects.log(Event::Serving);
     }
@@ -69,13 +72,13 @@ impl Shard {
 
     /// Begins this shard's shutdown.
     pub(super) fn stop(&mut self, now: Now) {
-        if self.parts.stopping {
+        if self.view.stopping {
             return;
         }
-        self.parts.stopping = true;
+        self.view.stopping = true;
         self.effects.log(Event::Stopping);
         self.effects.push(Effect::StopListening);
-        if !self.parts.serving {
+        if !self.view.serving {
             // Exit at once: nothing was acknowledged yet, so there is nothing to write to disk.
             return self.effects.push(Effect::Exit(Exit::Stopped));
         }
@@ -84,14 +87,14 @@ impl Shard {
         self.with_tiering(now, |host| host.stop());
         self.with_coordinators(now, |host| host.unload_all());
         if self.director.is_none() {
-            return self.parts.store.stop(now);
+            return self.service.store_mut().stop(now);
         }
         self.with_journal(now, |journal, _| journal.close());
     }
 
     /// Handles the end of the store's shutdown: all its data is on disk.
     pub(super) fn store_stopped(&mut self, now: Now) {
-        if self.parts.shard == ShardId::FIRST {
+        if self.view.shard == ShardId::FIRST {
             return self.with_boot(now, |boot, _| boot.shard_stopped());
         }
         self.effects.send(ShardId::FIRST, Message::Stopped);

@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::connections::{Connection, Connections};
-use super::{Effects, Message, Parts};
+use super::{Effects, Message};
 use crate::controller::Allowance;
-use crate::gate::{self, Asked, Party, Session};
+use crate::gate::{self, Asked, Gate, Party, Session};
 use crate::metrics::Metrics;
+use crate::partitions::ShardView;
 use crate::protocol::ApiKey;
 use crate::quota::{self, Kind, Quotas, Usage, Windows};
+use crate::request::RequestState;
 use crate::types::{ConnectionId, Instant, Now, Principal, Requester, ShardId};
 
 /// When handling time is divided among requests for the request time quota, each request has a
@@ -37,6 +39,11 @@ impl Throttle {
     pub(super) fn new(windows: Windows, mutation_windows: Windows) -> Self {
         let quotas = Quotas::new(windows, mutation_windows);
         Self { quotas, muted: BTreeSet::new(), work: Vec::new() }
+    }
+
+    #[inline]
+    pub(super) fn gate<'a>(&self, view: &'a ShardView) -> Gate<'a> {
+        Gate { settings: &view.settings, image: &view.image, has_quotas: !self.quotas.is_empty() }
     }
 
     /// The most bytes that the client's quota allows in a fetch response.
@@ -134,9 +141,9 @@ impl Throttle {
         now: Now,
         who: &Requester,
         asked: &Asked<'_>,
-        parts: &mut Parts,
+        state: &mut RequestState,
     ) {
-        let mutations = std::mem::take(&mut parts.mutations);
+        let mutations = std::mem::take(&mut state.mutations);
         if !gate::traits(asked.api).mutates_partitions || self.quotas.is_empty() {
             return;
         }
@@ -144,7 +151,7 @@ impl Throttle {
         self.quotas.mutated(user_of(who), client, mutations.partitions, now.instant);
         if mutations.waits {
             let wait = self.quotas.mutation_wait(user_of(who), client, now.instant);
-            parts.responder.set_throttle_time(wait);
+            state.responder.set_throttle_time(wait);
         }
     }
 
@@ -156,17 +163,17 @@ impl Throttle {
         now: Now,
         (connection, api): (ConnectionId, ApiKey),
         connections: &mut Connections,
-        parts: &mut Parts,
+        state: &mut RequestState,
         metrics: &mut Metrics,
     ) -> Duration {
         if self.quotas.is_empty() {
             return Duration::ZERO;
         }
         let Some(open) = connections.get_mut(connection) else { return Duration::ZERO };
-        let wait = self.wait_for_quota(now, &open.session, api, parts.responder.len(), parts);
+        let wait = self.wait_for_quota(now, &open.session, api, state.responder.len(), state);
         if !wait.is_zero() {
             metrics.throttled += 1;
-            parts.responder.set_throttle_time(wait);
+            state.responder.set_throttle_time(wait);
             self.mute(now, connection, open, wait);
         }
         wait
@@ -179,13 +186,13 @@ impl Throttle {
         now: Now,
         (connection, api): (ConnectionId, ApiKey),
         connections: &mut Connections,
-        parts: &mut Parts,
+        state: &mut RequestState,
     ) {
         if self.quotas.is_empty() {
             return;
         }
         let Some(open) = connections.get_mut(connection) else { return };
-        let wait = self.wait_for_quota(now, &open.session, api, 0, parts);
+        let wait = self.wait_for_quota(now, &open.session, api, 0, state);
         if !wait.is_zero() {
             self.mute(now, connection, open, wait);
         }
@@ -198,7 +205,7 @@ impl Throttle {
         session: &Session,
         api: ApiKey,
         bytes: usize,
-        parts: &mut Parts,
+        state: &mut RequestState,
     ) -> Duration {
         if session.party != Party::Client || session.is_stranger() {
             return Duration::ZERO;
@@ -212,7 +219,7 @@ impl Throttle {
                 quotas.throttle(Kind::Fetch, user, client, now)
             }
             _ if gate::traits(api).mutates_partitions => {
-                let mutations = std::mem::take(&mut parts.mutations);
+                let mutations = std::mem::take(&mut state.mutations);
                 quotas.mutated(user, client, mutations.partitions, now);
                 let wait = mutations.waits.then(|| quotas.mutation_wait(user, client, now));
                 wait.unwrap_or_default()

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::{Effect, Effects, Parts};
-use crate::partitions::{Answer, Ask};
+use super::{Effect, Effects};
+use crate::partitions::{Answer, Ask, PartitionService, ShardView};
 use crate::store::{Destination, Reply};
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
@@ -48,7 +48,13 @@ impl Lookups {
     }
 
     /// Advances the pending lookups.
-    pub(super) fn tick(&mut self, now: Now, parts: &mut Parts, effects: &mut Effects) {
+    pub(super) fn tick(
+        &mut self,
+        now: Now,
+        view: &ShardView,
+        service: &mut PartitionService,
+        effects: &mut Effects,
+    ) {
         for _ in 0..LOOKS_PER_TURN {
             if self.reading {
                 return;
@@ -59,9 +65,9 @@ impl Lookups {
                 effects.push(Effect::Timestamps(done.found));
                 continue;
             };
-            let reply = Reply::new(parts.shard, Destination::Lookup, 0);
+            let reply = Reply::new(view.shard, Destination::Lookup, 0);
             self.reading = true;
-            if let Some(answer) = parts.partitions(now).ask(id, Ask::At { offset }, reply) {
+            if let Some(answer) = service.at(now, view).ask(id, Ask::At { offset }, reply) {
                 self.looked_up(answer);
             }
         }

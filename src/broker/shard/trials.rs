@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::connections::{Connection, Connections};
-use super::{Effect, Effects, Parts};
+use super::{Effect, Effects};
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::controller::forwarded_client;
 use crate::config::{Operation, altered_list, broker_setting};
-use crate::connection::Turn;
 use crate::gate::Asked;
 use crate::handlers::refusals;
 use crate::metadata::{Image, resource_type};
 use crate::node::ClusterNode;
+use crate::partitions::ShardView;
 use crate::protocol::messages::alter_configs::AlterConfigsRequest;
 use crate::protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use crate::protocol::messages::envelope::EnvelopeRequest;
 use crate::protocol::messages::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::request::{Context, Frame, Handled};
-use crate::types::{CollectTree as _, ConnectionId, Now, Requester};
+use crate::types::{CollectTree as _, ConnectionId, Requester};
 
 type Settings = BTreeMap<String, String>;
 
@@ -75,8 +75,8 @@ pub(super) fn conclude(
 pub(super) enum TrialStep {
     Proceed,
     Wait,
-    /// The responder has the response for this position in the connection's pipeline.
-    Refused(Turn),
+    /// The shard must refuse the request for this reason.
+    Refused(Box<str>),
 }
 
 /// Whether the requests of an API pass [`TrialHost::review`].
@@ -93,9 +93,8 @@ pub(super) fn applies_to(api: ApiKey) -> bool {
 
 /// The shard state that the review of one request of `connection` works on.
 pub(super) struct TrialHost<'a> {
-    pub(super) now: Now,
     pub(super) connection: ConnectionId,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
     pub(super) effects: &'a mut Effects,
     pub(super) node: Option<&'a ClusterNode>,
 }
@@ -112,13 +111,7 @@ impl TrialHost<'_> {
                 open.trial = TrialState::Refusing(problem);
                 TrialStep::Proceed
             }
-            TrialState::Failed(problem) => {
-                let frame = open.session.frame(connection, asked, body);
-                let mut context = self.parts.context(self.now, 0);
-                // The request was decoded for its trial, so this writes a response.
-                refusals::refuse(&mut context, &frame, (ErrorCode::InvalidRequest, &problem));
-                TrialStep::Refused(open.pipeline.begin())
-            }
+            TrialState::Failed(problem) => TrialStep::Refused(problem),
             TrialState::Untried | TrialState::Refusing(_) => {
                 let trial = self.needed(&open.session.requester, is_for_controller, asked, body);
                 let Some(trial) = trial else { return TrialStep::Proceed };
@@ -137,13 +130,13 @@ impl TrialHost<'_> {
         asked: &Asked<'_>,
         body: &[u8],
     ) -> Option<SecurityTrial> {
-        let settings = &self.parts.settings;
+        let settings = &self.view.settings;
         if settings.security.listeners.is_empty() && !settings.operation.admin_has_tls {
             return None;
         }
         let image = match is_for_controller {
             true => self.node?.authorizing_image(asked.api)?,
-            false => &self.parts.image,
+            false => &self.view.image,
         };
         let authorizer = settings.security.authorizer.as_ref().filter(|it| it.enforces);
         let may = |who: &Requester, operation| {
@@ -172,7 +165,7 @@ impl TrialHost<'_> {
     }
 
     fn deletions(&self, version: i16, body: &[u8]) -> Option<SecurityTrial> {
-        let security = &self.parts.settings.security;
+        let security = &self.view.settings.security;
         let mut outgoing = security.to_brokers.iter().chain([&security.to_controllers]);
         outgoing.find(|to| to.mechanism.as_ref().is_some_and(|it| it.starts_with("SCRAM")))?;
         let deletions = AlterUserScramCredentialsRequest::decode(body, version).ok()?.deletions;
@@ -181,7 +174,7 @@ impl TrialHost<'_> {
     }
 
     fn alteration(&self, image: &Image, asked: &Asked<'_>, body: &[u8]) -> Option<SecurityTrial> {
-        let node = self.parts.identity.node.to_string();
+        let node = self.view.identity.node.to_string();
         let stored =
             |name| image.settings(resource_type::BROKER, name).cloned().unwrap_or_default();
         let before = stored(node.as_str());

@@ -71,7 +71,7 @@ impl Shard {
         let unsent = &self.connections.unsent;
         let (is_tight, is_large_api) = (unsent.is_tight, unsent.large_apis.contains(&api));
         let Some(open) = self.connections.get_mut(connection) else { return false };
-        self.parts.gate(&self.throttle).recognize_broker(&mut open.session, asked, body);
+        self.throttle.gate(&self.view).recognize_broker(&mut open.session, asked, body);
         let is_for_client = match open.session.party {
             Party::Client => true,
             Party::Broker => false,
@@ -113,13 +113,13 @@ impl Shard {
         api: ApiKey,
         work: Work,
     ) -> bool {
-        let is_large = self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES
-            || self.parts.shared_responses.bytes() > self.connections.unsent.shared_bytes;
+        let is_large = self.request_state.responder.bytes().len() > LARGE_RESPONSE_BYTES
+            || self.request_state.shared_responses.bytes() > self.connections.unsent.shared_bytes;
         if !is_large || !gate::traits(api).is_repeatable || self.is_of_node(connection) {
             return false;
         }
-        drop(self.parts.responder.take_parts());
-        self.parts.shared_responses.release(false);
+        drop(self.request_state.responder.take_parts());
+        self.request_state.shared_responses.release(false);
         self.wait_for_memory(now, api, work);
         true
     }
@@ -141,7 +141,8 @@ impl Shard {
     #[cold]
     pub(super) fn note_large_response(&mut self, connection: ConnectionId, api: ApiKey) {
         if api == ApiKey::Metadata {
-            let is_shared = self.parts.responder.len() > self.parts.responder.bytes().len();
+            let is_shared =
+                self.request_state.responder.len() > self.request_state.responder.bytes().len();
             if let Some(open) = self.connections.get_mut(connection) {
                 open.holds_shared |= is_shared;
             }
@@ -162,7 +163,8 @@ impl Shard {
     /// Reacts to a change in response memory: frees cached shared responses if the memory is full,
     /// and lets the next waiting request run if there is room.
     pub(super) fn review_unsent(&mut self) {
-        let (connections, shared) = (&mut self.connections, &mut self.parts.shared_responses);
+        let (connections, shared) =
+            (&mut self.connections, &mut self.request_state.shared_responses);
         connections.count_shared(shared.bytes());
         if connections.unsent.is_full() {
             // Free the cached responses. Keep the newest for reuse, unless requests need memory.
@@ -180,7 +182,7 @@ impl Shard {
         for connection in self.connections.sweep(now.instant) {
             self.close(now, connection);
         }
-        self.parts.shared_responses.release(false);
+        self.request_state.shared_responses.release(false);
         self.review_unsent();
         for connection in self.connections.hoarding(now.instant) {
             if !self.connections.unsent.is_full() {
@@ -205,7 +207,7 @@ impl Shard {
         if !self.backlog.admit_woken(api, operation.kind.partitions()) {
             return self.backlog.push(api, work);
         }
-        let settled = operation.look_again(&mut self.parts.context(now, id));
+        let settled = operation.look_again(&mut context!(self, now, id, operation));
         let is_tight = self.connections.unsent.is_tight;
         if !(is_tight && settled == Settled::Responded && self.put_off(now, connection, api, work))
         {
@@ -225,6 +227,6 @@ impl Shard {
                 self.resume(now, connection);
             }
         }
-        self.throttle.share_usage(now, self.parts.shard, &mut self.effects);
+        self.throttle.share_usage(now, self.view.shard, &mut self.effects);
     }
 }

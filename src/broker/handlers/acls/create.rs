@@ -93,7 +93,7 @@ impl Pending for CreateAcls {
         let results = self.creations.iter().map(|it| it.as_ref().err().copied().or(refusal));
         let results = Vec::from_iter(results.map(result_of));
         let response = CreateAclsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

@@ -103,7 +103,7 @@ impl Pending for DeleteAcls {
         }));
         let filter_results = Array::new(&results);
         let response = DeleteAclsResponse { filter_results, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

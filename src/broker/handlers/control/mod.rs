@@ -97,9 +97,10 @@ pub(crate) fn command(
         Handled::Pending(pending) => pending,
         other => return other,
     };
-    let (_, command) = ctx.outbound.commands.pop().expect("the handler waits for its command");
+    let (_, command) =
+        ctx.service.outbound().commands.pop().expect("the handler waits for its command");
     let Ok(controller) = controller else { return standby(ctx, frame) };
-    let answer = controller.command(ctx.settings, &command);
+    let answer = controller.command(&ctx.view.settings, &command);
     match pending.commanded(ctx, answer, frame.correlation_id) {
         Step::Responded => Handled::Responded,
         _ => unreachable!("{pending:?} needs more than the controller"),
@@ -109,8 +110,10 @@ pub(crate) fn command(
 /// Whether a node that is not the active controller checks permissions first, as Kafka's standby
 /// controllers do. A broker that cannot forward the request does not: its `super.users` may differ.
 fn can_deny(ctx: &Context<'_>, frame: &Frame<'_>) -> bool {
-    let mut names = ctx.settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
-    ctx.has_authorizer() && !ctx.authorizer.is_loading && names.any(|it| **it == **frame.listener)
+    let mut names = ctx.view.settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
+    ctx.has_authorizer()
+        && !ctx.state.authorizer.is_loading
+        && names.any(|it| **it == **frame.listener)
 }
 
 /// Responds with NOT_CONTROLLER. The client then looks for the active controller.

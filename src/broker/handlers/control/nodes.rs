@@ -78,8 +78,8 @@ pub(crate) fn heartbeat(
         offline_directories: Vec::from_iter(request.offline_log_dirs),
         cordoned_directories: request.cordoned_log_dirs.map(Vec::from_iter),
     };
-    let result =
-        controller.and_then(|it| it.heartbeat(ctx.now, ctx.settings, frame.connection, &beat));
+    let result = controller
+        .and_then(|it| it.heartbeat(ctx.now, &ctx.view.settings, frame.connection, &beat));
     let response = match result {
         Ok(standing) => BrokerHeartbeatResponse {
             is_caught_up: standing.is_caught_up,

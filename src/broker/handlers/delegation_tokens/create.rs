@@ -59,7 +59,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 fn unpredictable_id(ctx: &mut Context<'_>) -> Uuid {
     Uuid::from_random(|| {
-        u64::from_le_bytes(*ctx.secrets.next_bytes().first_chunk().expect("it has 32 bytes"))
+        u64::from_le_bytes(*ctx.state.secrets.next_bytes().first_chunk().expect("it has 32 bytes"))
     })
 }
 
@@ -85,12 +85,17 @@ impl Pending for CreateToken {
         let token = match changed_token(answer) {
             Ok(token) => token,
             Err(code) => {
-                ctx.responder.respond(correlation_id, self.version, &self.response(code, 0), []);
+                ctx.state.responder.respond(
+                    correlation_id,
+                    self.version,
+                    &self.response(code, 0),
+                    [],
+                );
                 return Step::Responded;
             }
         };
         audit(ctx, &self.requester, ApiKey::CreateDelegationToken, &token);
-        let secret = ctx.settings.security.tokens.secret.as_ref();
+        let secret = ctx.view.settings.security.tokens.secret.as_ref();
         let hmac = token_hmac(secret.expect("this node has decided with it"), &token.id);
         let response = CreateDelegationTokenResponse {
             expiry_timestamp_ms: token.expires.get(),
@@ -99,7 +104,7 @@ impl Pending for CreateToken {
             hmac: &hmac.0,
             ..self.response(ErrorCode::None, token.issued.get())
         };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
         Step::Responded
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if !may_use_tokens(&frame.requester.principal) {
         return refuse(ctx, frame, ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    let Some(secret) = &ctx.settings.security.tokens.secret else {
+    let Some(secret) = &ctx.view.settings.security.tokens.secret else {
         return refuse(ctx, frame, ErrorCode::DelegationTokenAuthDisabled);
     };
     let wanted: Option<BTreeSet<String>> = request.owners.map(|all| {

@@ -56,11 +56,11 @@ impl ChangeLifetime {
         if self.api == ApiKey::RenewDelegationToken {
             let response =
                 RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
-            ctx.responder.respond(correlation_id, self.version, &response, []);
+            ctx.state.responder.respond(correlation_id, self.version, &response, []);
         } else {
             let response =
                 ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
-            ctx.responder.respond(correlation_id, self.version, &response, []);
+            ctx.state.responder.respond(correlation_id, self.version, &response, []);
         }
     }
 }

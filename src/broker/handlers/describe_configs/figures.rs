@@ -31,7 +31,7 @@ pub(super) fn query<'a>(
     let resource = request.resources.iter().next().filter(|_| request.resources.len() == 1)?;
     let keys = resource.configuration_keys.filter(|keys| keys.len() == 1)?;
     let query = keys.iter().next()?.strip_prefix(FIGURES)?;
-    let is_own = resource.resource_name == ctx.identity.node.to_string();
+    let is_own = resource.resource_name == ctx.view.identity.node.to_string();
     (is_own && resource.resource_type == resource_type::BROKER).then_some(query)
 }
 
@@ -46,7 +46,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>, query: &str) -> H
         return Handled::Responded;
     }
     let order = FigureOrder { reply: ctx.reply(0), query: query.to_owned() };
-    ctx.watch.figure_orders.push(order);
+    ctx.state.watch.figure_orders.push(order);
     Handled::wait_for(pending)
 }
 
@@ -70,7 +70,7 @@ impl DescribeFigures {
             });
         }
         let (node, (code, message)) =
-            (ctx.identity.node.to_string(), document.err().unwrap_or((ErrorCode::None, "")));
+            (ctx.view.identity.node.to_string(), document.err().unwrap_or((ErrorCode::None, "")));
         let results = [DescribeConfigsResult {
             error_code: code.code(),
             error_message: Some(message),
@@ -80,7 +80,7 @@ impl DescribeFigures {
         }];
         let response =
             DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.state.responder.respond(correlation_id, self.version, &response, []);
     }
 }
 

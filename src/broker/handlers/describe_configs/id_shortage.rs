@@ -23,7 +23,7 @@ pub(super) fn is_asked(ctx: &Context<'_>, request: &DescribeConfigsRequest<'_>) 
         && request.resources.iter().all(|it| {
             it.resource_type == resource_type::BROKER
                 && it.configuration_keys.is_some_and(|keys| keys.iter().eq(ID_SHORTAGE))
-                && it.resource_name == ctx.identity.node.to_string()
+                && it.resource_name == ctx.view.identity.node.to_string()
         })
 }
 
@@ -53,7 +53,7 @@ impl Respond<TransactionResponse> for DescribeShortage {
             config_source: super::source_number(Source::Default),
             ..Default::default()
         });
-        let node = ctx.identity.node.to_string();
+        let node = ctx.view.identity.node.to_string();
         let results = [DescribeConfigsResult {
             resource_type: resource_type::BROKER,
             resource_name: &node,
@@ -62,6 +62,6 @@ impl Respond<TransactionResponse> for DescribeShortage {
         }];
         let response =
             DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

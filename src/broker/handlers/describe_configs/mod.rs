@@ -63,7 +63,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             figures::handle(ctx, frame, query)
         }
         Ok(request) if hidden_topics::is_asked(&request) => hidden_topics::handle(ctx, frame),
-        _ => serve(ctx, frame, ctx.settings),
+        _ => serve(ctx, frame, &ctx.view.settings),
     }
 }
 
@@ -72,15 +72,20 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
-        ["", &ctx.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
-    serve(ctx, frame, &ctx.settings.altered_fitting(&for_all, &own))
+        ["", &ctx.view.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
+    serve(ctx, frame, &ctx.view.settings.altered_fitting(&for_all, &own))
 }
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
     let Ok(request) = DescribeConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeConfigs request that cannot be decoded");
     };
-    let known = Known { settings, topics: ctx.topics, image: ctx.image, node: ctx.identity.node };
+    let known = Known {
+        settings,
+        topics: &ctx.view.topics,
+        image: ctx.image,
+        node: ctx.view.identity.node,
+    };
     let mut denials = Denials::new();
     for resource in request.resources {
         let key = (resource.resource_type, resource.resource_name);
@@ -88,7 +93,7 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
         denials.extend(denial.map(|denial| (key, denial)));
     }
     known.answer(&request, &denials, |response| {
-        ctx.responder.respond(frame.correlation_id, frame.version, response, []);
+        ctx.state.responder.respond(frame.correlation_id, frame.version, response, []);
     });
     Handled::Responded
 }

@@ -26,7 +26,7 @@ pub(super) fn admit(
         return false;
     }
     if !ctx.is_replica(replica_id(request))
-        && ctx.sessions.is_foreign(request.session_id, &frame.requester.principal)
+        && ctx.state.sessions.is_foreign(request.session_id, &frame.requester.principal)
     {
         request.session_id = 0;
     }
@@ -37,7 +37,7 @@ impl Fetch {
     #[inline(never)]
     pub(super) fn authorize(&mut self, ctx: &mut Context<'_>, who: &Requester) {
         if let Mode::Full(id) = self.mode
-            && let Some(session) = ctx.sessions.get_mut(id)
+            && let Some(session) = ctx.state.sessions.get_mut(id)
         {
             session.owner = Some(who.principal.clone());
         }
@@ -58,7 +58,7 @@ impl Fetch {
 
     /// A refused partition loses its id, so it is not read and gets no leader hint.
     fn refuse_denied(&mut self, ctx: &mut Context<'_>, who: &Requester) {
-        let topics = ctx.topics;
+        let topics = &ctx.view.topics;
         for items in self.items.chunk_by_mut(|one, next| one.wanted.topic == next.wanted.topic) {
             let name = match &items[0].wanted.topic {
                 TopicKey::Name(name) => Some(name),

@@ -67,7 +67,7 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     if frame.version < TOPIC_IDS_FROM {
         return refuse(ctx, frame, request, ErrorCode::UnsupportedVersion);
     }
-    let (connection, sessions) = (frame.connection, &mut ctx.leading.sessions);
+    let (connection, sessions) = (frame.connection, &mut ctx.service.leading_mut().sessions);
     if sessions.is_fetching(connection) {
         return Handled::Close("a follower's Fetch request before the response to its last one");
     }
@@ -80,12 +80,14 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     for topic in request.topics {
         for wanted in topic.partitions {
             let partition = PartitionIndex::new(wanted.partition);
-            ctx.votes
-                .count(ctx.placement.owner(TopicPartition { topic: topic.topic_id, partition }));
+            ctx.votes.count(
+                ctx.view.placement.owner(TopicPartition { topic: topic.topic_id, partition }),
+            );
         }
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
-    let bytes_max = positive(request.max_bytes).min(ctx.settings.network.fetch_bytes_max).max(1);
+    let bytes_max =
+        positive(request.max_bytes).min(ctx.view.settings.network.fetch_bytes_max).max(1);
     Handled::Pending(P::from(Box::new(FollowerFetch {
         connection,
         items: Vec::new(),
@@ -125,7 +127,7 @@ impl FollowerFetch {
     }
 
     pub(crate) fn abandon(&self, ctx: &mut Context<'_>) {
-        ctx.leading.sessions.remove(self.connection);
+        ctx.service.leading_mut().sessions.remove(self.connection);
     }
 
     /// Reads the partitions that the fetch session has marked for reading. Returns whether the
@@ -135,7 +137,7 @@ impl FollowerFetch {
         if self.is_woken {
             return false;
         }
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         if self.until <= ctx.now.instant {
             // The wait is over. Read the non-idle partitions again, so that the response has their
             // current high watermarks.
@@ -151,7 +153,7 @@ impl FollowerFetch {
     /// Asks the owning shard to read a partition. Returns the number of bytes read, or an estimate
     /// if the read is still pending.
     fn read(&mut self, ctx: &mut Context<'_>, id: TopicPartition, has_room: bool) -> u64 {
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let partition = session.partitions.get_mut(&id).expect("it is due");
         let index = *partition.item.get_or_insert(self.items.len());
         let unknown = match ctx.image.topic(id.topic) {
@@ -186,7 +188,7 @@ impl FollowerFetch {
 
     fn take(&mut self, ctx: &mut Context<'_>, index: usize, answer: Answer) {
         let item = &mut self.items[index];
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let partition = session.partitions.get_mut(&item.id).expect("it was asked for");
         let position = partition.position;
         item.result = match answer {
@@ -217,7 +219,7 @@ impl FollowerFetch {
             (Ok(bounds), Some((log_start, high_watermark))) => {
                 let has_moved = bounds.high_watermark != high_watermark;
                 bounds.log_start != log_start
-                    || (has_moved && ctx.settings.replication.is_rack_aware)
+                    || (has_moved && ctx.view.settings.replication.is_rack_aware)
             }
             // The follower has not been sent this partition's offsets yet, so respond at once.
             // Without a session (id 0) that is true of every fetch, and no fetch would ever wait.
@@ -247,7 +249,7 @@ impl FollowerFetch {
                 item.parts.clear();
             }
         }
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let mut sent_bytes = 0;
         self.items.retain_mut(|item| {
             if !item.is_idle {
@@ -272,7 +274,7 @@ impl FollowerFetch {
         }
         session.pending = None;
         let session_id = session.id;
-        ctx.leading.bytes_out += sent_bytes;
+        ctx.service.leading_mut().bytes_out += sent_bytes;
         self.write(ctx, correlation_id, version, session_id);
     }
 
@@ -291,6 +293,6 @@ impl FollowerFetch {
         let responses = Array::new(&topics);
         let response = FetchResponse { session_id, responses, ..Default::default() };
         let parts = self.items.drain(..).flat_map(|item| item.parts);
-        ctx.responder.respond(correlation_id, version, &response, parts);
+        ctx.state.responder.respond(correlation_id, version, &response, parts);
     }
 }

@@ -147,7 +147,7 @@ where
         return follower::refuse(ctx, frame, &request, ErrorCode::TopicAuthorizationFailed);
     }
     let mut place = None;
-    if ctx.cluster.is_member {
+    if ctx.view.cluster.is_member {
         let replica_id = replica_id(&request);
         if ctx.is_replica(replica_id) {
             return follower::handle(ctx, frame, &request, replica_id);
@@ -158,11 +158,11 @@ where
         place = Some(Box::new(ConsumerPlace { listener, rack }));
     }
     let uses_ids = frame.version >= TOPIC_IDS_FROM;
-    let wanted = once(wanted(&request, uses_ids, ctx.topics));
-    let forgotten = forgotten(&request, uses_ids, ctx.topics);
+    let wanted = once(wanted(&request, uses_ids, &ctx.view.topics));
+    let forgotten = forgotten(&request, uses_ids, &ctx.view.topics);
     let session = SessionRequest { id: request.session_id, epoch: request.session_epoch, uses_ids };
     let now = ctx.now.instant;
-    let mode = match ctx.sessions.request(session, &wanted, &forgotten, now, ctx.prng) {
+    let mode = match ctx.state.sessions.request(session, &wanted, &forgotten, now, ctx.prng) {
         Ok(mode) => mode,
         Err(error) => {
             let error_code = session_error_code(error).code();
@@ -174,12 +174,12 @@ where
     let wanted = match mode {
         Mode::Full(_) => wanted,
         Mode::Incremental(id) => {
-            let session = ctx.sessions.get_mut(id).expect("it was just asked for");
+            let session = ctx.state.sessions.get_mut(id).expect("it was just asked for");
             session.wanted().cloned().collect()
         }
     };
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
-    let limit = ctx.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max);
+    let limit = ctx.view.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max);
     let bytes_max = u64::try_from(request.max_bytes).unwrap_or(0).min(limit);
     let mut fetch = Fetch {
         version: frame.version,
@@ -272,8 +272,8 @@ fn forgotten(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> Vec
 /// already set.
 fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> FetchItem {
     let (entry, unknown) = match &wanted.topic {
-        TopicKey::Name(name) => (ctx.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
-        TopicKey::Id(id) => (ctx.topics.by_id(*id), ErrorCode::UnknownTopicId),
+        TopicKey::Name(name) => (ctx.view.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
+        TopicKey::Id(id) => (ctx.view.topics.by_id(*id), ErrorCode::UnknownTopicId),
     };
     let Some(entry) = entry else {
         return FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(unknown))) };
@@ -423,7 +423,7 @@ impl Fetch {
         let session_id = match self.mode {
             Mode::Full(id) | Mode::Incremental(id) => id,
         };
-        if let Some(session) = ctx.sessions.get_mut(session_id) {
+        if let Some(session) = ctx.state.sessions.get_mut(session_id) {
             let incremental = matches!(self.mode, Mode::Incremental(_));
             self.items.retain(|item| {
                 let (topic, partition) = (&item.wanted.topic, item.wanted.partition);
@@ -534,7 +534,7 @@ impl Fetch {
         let responses = Array::new(&topics);
         let response =
             FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, parts);
+        ctx.state.responder.respond(correlation_id, self.version, &response, parts);
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) fn ask_partition(
     item: usize,
 ) {
     let (key, reply) = (ShareKey { group: Arc::clone(group), partition }, ctx.reply(item));
-    ctx.outbound.ask_delivery(DeliveryRequest::Partition(key, call), reply);
+    ctx.service.outbound().ask_delivery(DeliveryRequest::Partition(key, call), reply);
 }
 
 /// Checks that a partition exists and that the client may read it.
@@ -69,7 +69,7 @@ pub(super) fn check_access(
     who: &Requester,
     id: TopicPartition,
 ) -> Result<(), ShareFailure> {
-    let topic = &ctx.topics.by_id(id.topic).ok_or_else(unknown_topic)?.topic;
+    let topic = &ctx.view.topics.by_id(id.topic).ok_or_else(unknown_topic)?.topic;
     if let Some(code) = ctx.denial(who, AclOperation::Read, AclResource::Topic, &topic.name) {
         return Err(ShareFailure::new(code, "READ on the topic is denied"));
     }
@@ -95,7 +95,7 @@ impl ShareExchange {
         terms: Option<FetchTerms>,
     ) -> Self {
         let reply = ctx.reply(UNREPORTED);
-        ctx.outbound.ask_delivery(DeliveryRequest::Session(key.clone(), call), reply);
+        ctx.service.outbound().ask_delivery(DeliveryRequest::Session(key.clone(), call), reply);
         Self {
             api: (frame.api, frame.version),
             listener: Arc::clone(frame.listener),
@@ -135,7 +135,7 @@ impl ShareExchange {
         all: BTreeMap<TopicPartition, PartitionAcknowledgements>,
     ) {
         for (id, batches) in all {
-            let known = ctx.topics.by_id(id.topic).ok_or_else(unknown_topic);
+            let known = ctx.view.topics.by_id(id.topic).ok_or_else(unknown_topic);
             let batches = known.and(batches).and_then(|batches| {
                 check_access(ctx, &self.requester, id)?;
                 Ok(batches)
@@ -167,7 +167,9 @@ impl ShareExchange {
             }
         }
         let (call, reply) = (ShareSessionCall::Close { serial: session.serial }, ctx.reply(0));
-        ctx.outbound.ask_delivery(DeliveryRequest::Session(self.key.clone(), call), reply);
+        ctx.service
+            .outbound()
+            .ask_delivery(DeliveryRequest::Session(self.key.clone(), call), reply);
         self.unanswered += 1;
     }
 

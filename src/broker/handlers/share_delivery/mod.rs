@@ -98,7 +98,7 @@ fn begin_fetch(
     } else if has_batches {
         return Err(invalid("a request that opens a share session cannot acknowledge records"));
     } else {
-        let owner = SessionOwner { shard: ctx.shard, connection: frame.connection };
+        let owner = SessionOwner { shard: ctx.view.shard, connection: frame.connection };
         ShareSessionCall::Open { owner, partitions: named }
     };
     let terms = Some(terms).filter(|_| epoch != CLOSING_EPOCH && !request.is_renew_ack);
@@ -106,7 +106,7 @@ fn begin_fetch(
 }
 
 fn note_use(ctx: &mut Context<'_>, frame: &Frame<'_>, topic: Uuid) {
-    let (topics, used) = (ctx.topics, (topic, TopicUse::Consume));
+    let (topics, used) = (&ctx.view.topics, (topic, TopicUse::Consume));
     if !frame.topics.has(used)
         && let Some(entry) = topics.by_id(topic)
         && ctx.sees(frame.requester, AclOperation::Read, AclResource::Topic, &entry.topic.name)
@@ -194,7 +194,7 @@ fn fetch_terms(
         return Err(invalid("the acquire mode must be 0 (batch_optimized) or 1 (record_limit)"));
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
-    let limit = ctx.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max).max(1);
+    let limit = ctx.view.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max).max(1);
     let bytes_max = positive(max_bytes).min(limit);
     Ok(FetchTerms {
         until: ctx.now.instant.after(Duration::from_millis(positive(max_wait_ms))),

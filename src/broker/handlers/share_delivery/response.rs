@@ -37,10 +37,10 @@ pub(super) fn refuse(
     let (error_code, error_message) = code_and_message(Some(failure));
     if api == ApiKey::ShareFetch {
         let response = ShareFetchResponse { error_code, error_message, ..Default::default() };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        ctx.state.responder.respond(correlation_id, version, &response, []);
     } else {
         let response = ShareAcknowledgeResponse { error_code, error_message, ..Default::default() };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        ctx.state.responder.respond(correlation_id, version, &response, []);
     }
 }
 
@@ -135,7 +135,7 @@ fn write_fetch(
         ..Default::default()
     };
     let parts = supplies().flat_map(|supply| supply.parts.iter().cloned());
-    ctx.responder.respond(correlation_id, version, &response, parts);
+    ctx.state.responder.respond(correlation_id, version, &response, parts);
 }
 
 fn write_acknowledge(
@@ -174,5 +174,5 @@ fn write_acknowledge(
         node_endpoints: Array::new(&nodes),
         ..Default::default()
     };
-    ctx.responder.respond(correlation_id, version, &response, []);
+    ctx.state.responder.respond(correlation_id, version, &response, []);
 }

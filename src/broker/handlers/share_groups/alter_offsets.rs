@@ -118,7 +118,7 @@ impl Respond for AlterShareOffsets {
         let topics: Vec<_> = topics.collect();
         let response =
             AlterShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 
@@ -126,5 +126,5 @@ fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
     let (error_code, error_message) = refusal_fields(refused);
     let response =
         AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

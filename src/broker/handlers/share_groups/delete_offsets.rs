@@ -91,7 +91,7 @@ impl Respond for DeleteShareOffsets {
         let topics: Vec<_> = topics.collect();
         let response =
             DeleteShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 
@@ -99,5 +99,5 @@ fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
     let (error_code, error_message) = refusal_fields(refused);
     let response =
         DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

@@ -136,6 +136,6 @@ impl ShareGroupDescribe {
         let groups: Vec<_> = groups.collect();
         let response =
             ShareGroupDescribeResponse { groups: (&groups).into(), ..Default::default() };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }

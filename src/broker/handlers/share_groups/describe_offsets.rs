@@ -85,8 +85,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             (None, None) => call.groups[index].code = ErrorCode::NotCoordinator,
             (None, Some(id)) => {
                 let request = Request::SharePartitions { group: asked.group_id.to_owned() };
-                let reply = ctx.reply(index);
-                ctx.outbound.ask_host(id, CoordinatorRequest::Groups(Box::new(request)), reply);
+                ctx.ask_host(id, CoordinatorRequest::Groups(Box::new(request)), index);
                 call.waiting += 1;
             }
         }
@@ -152,7 +151,9 @@ impl DescribeShareOffsets {
             if exists && source == item {
                 let key = ShareKey { group: Arc::clone(&group.id), partition: id };
                 let reply = ctx.reply(item);
-                ctx.outbound.ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
+                ctx.service
+                    .outbound()
+                    .ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
                 self.waiting += 1;
             }
             let result = without_offset(index, code);
@@ -187,7 +188,7 @@ impl DescribeShareOffsets {
         let groups: Vec<_> = groups.collect();
         let response =
             DescribeShareGroupOffsetsResponse { groups: (&groups).into(), ..Default::default() };
-        ctx.responder.respond(self.caller.correlation_id, self.caller.version, &response, []);
+        ctx.state.responder.respond(self.caller.correlation_id, self.caller.version, &response, []);
     }
 }
 
@@ -211,8 +212,7 @@ impl Pending for DescribeShareOffsets {
                     partition.completed = state.delivery_complete_count;
                     let has_lag = state.start_offset.get() != UNKNOWN && partition.completed >= 0;
                     if has_lag && self.caller.version >= LAG_FROM {
-                        let reply = ctx.reply(item);
-                        ctx.outbound.ask_host(partition.id, CoordinatorRequest::EndOffset, reply);
+                        ctx.ask_host(partition.id, CoordinatorRequest::EndOffset, item);
                         self.waiting += 1;
                     }
                 }

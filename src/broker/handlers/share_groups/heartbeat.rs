@@ -73,7 +73,7 @@ fn respond(ctx: &mut Context<'_>, result: &Result<ConsumerHeartbeat, Refused>, t
                 error_message: Some(message.as_str()).filter(|message| !message.is_empty()),
                 ..Default::default()
             };
-            return ctx.responder.respond(to.correlation_id, to.version, &response, []);
+            return ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
         }
     };
     let topics = beat.assignment.as_deref().unwrap_or_default().chunk_by(|a, b| a.topic == b.topic);
@@ -93,5 +93,5 @@ fn respond(ctx: &mut Context<'_>, result: &Result<ConsumerHeartbeat, Refused>, t
         assignment: beat.assignment.as_ref().map(|_| assignment),
         ..Default::default()
     };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

@@ -2,7 +2,9 @@
 
 use super::ClusterNode;
 use crate::metadata::Broker;
-use crate::node::{Director, LocalState, MemberOutput, Membership, NodeParts};
+use crate::node::{Director, MemberOutput, Membership, NodeParts};
+use crate::partitions::ShardView;
+use crate::store::Store;
 
 impl ClusterNode {
     pub fn has_membership(&self) -> bool {
@@ -15,10 +17,11 @@ impl ClusterNode {
         &mut self,
         broker: Broker,
         director: &mut Director,
-        local: LocalState<'_>,
+        view: &ShardView,
+        store: &mut Store,
     ) {
         let mut incarnation = self.incarnation;
-        let (membership, mut parts) = self.membership_parts(director, local);
+        let (membership, mut parts) = self.membership_parts(director, view, store);
         *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
         // Update the controller only if the incarnation id has changed: the call fences any
         // registration of this node that has a different id.
@@ -31,9 +34,10 @@ impl ClusterNode {
     pub fn membership<'a>(
         &'a mut self,
         director: &'a mut Director,
-        local: LocalState<'a>,
+        view: &'a ShardView,
+        store: &'a mut Store,
     ) -> Option<(&'a mut Membership, NodeParts<'a>)> {
-        let (membership, parts) = self.membership_parts(director, local);
+        let (membership, parts) = self.membership_parts(director, view, store);
         Some((membership.as_mut()?, parts))
     }
 
@@ -44,9 +48,10 @@ impl ClusterNode {
     fn membership_parts<'a>(
         &'a mut self,
         director: &'a mut Director,
-        local: LocalState<'a>,
+        view: &'a ShardView,
+        store: &'a mut Store,
     ) -> (&'a mut Option<Membership>, NodeParts<'a>) {
-        let LocalState { identity, settings, image, view, topics, store } = local;
+        let ShardView { identity, settings, image, cluster: view, topics, .. } = view;
         let Director { boot, journal, .. } = director;
         let Self { quorum, loader, membership, .. } = self;
         let parts = NodeParts {

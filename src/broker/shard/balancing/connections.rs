@@ -5,9 +5,11 @@ use super::Balancing;
 use crate::balance::{Affinity, ShardVotes};
 use crate::gate::{Party, Session};
 use crate::partitions::delivery::SessionOwner;
-use crate::partitions::{FetchSession, FollowerSession};
+use crate::partitions::{
+    FetchSession, FetchSessions, FollowerSession, PartitionService, ShardView,
+};
 use crate::shard::connections::{Connection, Connections, Paused};
-use crate::shard::{Delivery, Effect, Effects, Parts, SHARED_BUFFER_BYTES};
+use crate::shard::{Delivery, Effect, Effects, SHARED_BUFFER_BYTES};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 /// Maximum number of connections, across all shards, that move to their partitions' shards per
@@ -25,7 +27,7 @@ pub(super) struct LeavingConnection {
     gives_up_at: Instant,
 }
 
-/// The outcome of [`LeavingConnection::try_leave`].
+/// The outcome of [`HandoverHost::try_leave`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Departure {
     Pending,
@@ -46,7 +48,7 @@ pub struct TransferredConnection {
     fetch_session: Option<FetchSession>,
     follower_session: Option<FollowerSession>,
     /// Set if the connection has opened a share session.
-    pub(super) share_owner: Option<SessionOwner>,
+    share_owner: Option<SessionOwner>,
 }
 
 impl Balancing {
@@ -59,13 +61,13 @@ impl Balancing {
         connection: ConnectionId,
         open: &mut Connection,
         votes: ShardVotes,
-        parts: &Parts,
+        view: &ShardView,
     ) {
         let config = self.config();
-        let (affinity, Parts { shard, shards, placement, .. }) = (&mut open.affinity, parts);
+        let (affinity, ShardView { shard, shards, placement, .. }) = (&mut open.affinity, view);
         let may_visit = self.dismissed * usize::from(*shards) < VISITORS_MAX;
         if affinity.count(now.instant, votes, placement.changes(), &config)
-            && !parts.stopping
+            && !view.stopping
             && let Some(target) = affinity.judge(now.instant, *shard, &self.loads, may_visit)
         {
             self.dismissed += usize::from(target != affinity.home());
@@ -78,30 +80,36 @@ impl Balancing {
 
 impl LeavingConnection {
     /// Whether nothing on this shard refers to the connection any more.
-    pub(super) fn may_leave(&self, connections: &Connections, parts: &Parts) -> bool {
+    pub(super) fn may_leave(&self, connections: &Connections, service: &PartitionService) -> bool {
         connections.get(self.connection).is_some_and(|open| {
             open.pipeline.is_empty()
                 && open.outbox.is_empty()
                 && open.pending_writes.is_empty()
                 && open.is_counted == open.is_confirmed
                 // Check for queued batches too: a batch can outlive its timed-out request.
-                && !parts.append_order.has(self.connection)
+                && !service.has_batches_of(self.connection)
                 && open.paused == Paused { transfer: true, ..Paused::default() }
         })
     }
+}
 
-    pub(super) fn try_leave(
-        &self,
-        now: Now,
-        connections: &mut Connections,
-        parts: &mut Parts,
-        delivery: &mut Delivery,
-        effects: &mut Effects,
-    ) -> Departure {
-        let (connection, may_leave) = (self.connection, self.may_leave(connections, parts));
+/// The state that a shard keeps for a connection, and which moves with the connection.
+pub(super) struct HandoverHost<'a> {
+    pub(super) view: &'a ShardView,
+    pub(super) connections: &'a mut Connections,
+    pub(super) service: &'a mut PartitionService,
+    pub(super) sessions: &'a mut FetchSessions,
+    pub(super) delivery: &'a mut Delivery,
+    pub(super) effects: &'a mut Effects,
+}
+
+impl HandoverHost<'_> {
+    pub(super) fn try_leave(self, now: Now, leaving: LeavingConnection) -> Departure {
+        let Self { view, connections, service, sessions, delivery, effects } = self;
+        let (connection, may_leave) = (leaving.connection, leaving.may_leave(connections, service));
         let Some(open) = connections.get_mut(connection) else { return Departure::Closed };
         let is_fit = !open.closing && !open.ended && open.inbox.held_bytes() <= SHARED_BUFFER_BYTES;
-        if !is_fit || parts.stopping || now.instant >= self.gives_up_at {
+        if !is_fit || view.stopping || now.instant >= leaving.gives_up_at {
             open.paused.transfer = false;
             return Departure::Cancelled;
         }
@@ -111,48 +119,41 @@ impl LeavingConnection {
         let open = connections.remove(connection).expect("it is leaving");
         let state = Box::new(TransferredConnection {
             unhandled: open.inbox.held().to_vec(),
-            fetch_session: parts.sessions.take(open.affinity.fetch_session),
-            follower_session: parts.leading.sessions.take(connection),
+            fetch_session: sessions.take(open.affinity.fetch_session),
+            follower_session: service.leading_mut().sessions.take(connection),
             share_owner: delivery.owners.remove(&connection),
             session: open.session,
             is_counted: open.is_counted,
             affinity: open.affinity,
         });
-        effects.push(Effect::HandOver { connection, to: self.target, state });
+        effects.push(Effect::HandOver { connection, to: leaving.target, state });
         Departure::Left
     }
-}
 
-impl TransferredConnection {
     /// Opens the connection on the target shard.
-    pub(super) fn arrive(
-        self,
-        now: Now,
-        connection: ConnectionId,
-        connections: &mut Connections,
-        parts: &mut Parts,
-        effects: &mut Effects,
-    ) {
-        let Self { session, mut affinity, unhandled, .. } = self;
-        if let Some(session) = self.fetch_session {
-            let is_kept = parts.sessions.adopt(affinity.fetch_session, session);
-            affinity.has_lost_session = !is_kept && affinity.home() != parts.shard;
+    pub(super) fn arrive(self, now: Now, connection: ConnectionId, state: TransferredConnection) {
+        let Self { view, connections, service, sessions, delivery, effects } = self;
+        let TransferredConnection { session, mut affinity, unhandled, .. } = state;
+        delivery.owners.extend(state.share_owner.map(|owner| (connection, owner)));
+        if let Some(session) = state.fetch_session {
+            let is_kept = sessions.adopt(affinity.fetch_session, session);
+            affinity.has_lost_session = !is_kept && affinity.home() != view.shard;
         }
         let is_limited = session.party != Party::ControllerClient
-            && !parts.is_kept_for_brokers(&session.listener);
+            && !view.is_kept_for_brokers(&session.listener);
         connections.open(connection, session, affinity, now.instant);
         let open = connections.get_mut(connection).expect("just opened");
-        (open.is_counted, open.is_confirmed) = (self.is_counted, self.is_counted);
+        (open.is_counted, open.is_confirmed) = (state.is_counted, state.is_counted);
         open.inbox.keep(&unhandled);
         let (bytes, is_incomplete) = (open.inbox.capacity_bytes(), open.inbox.missing_bytes() > 0);
         connections.permits.changed(0, bytes);
         connections.permits.holds(connection, bytes > 0 && is_incomplete, now.instant);
         if is_limited {
             // Limits may have been set while the connection was in transit.
-            connections.report_for_admission(connection, true, &parts.settings.network, effects);
+            connections.report_for_admission(connection, true, &view.settings.network, effects);
         }
-        if let Some(session) = self.follower_session {
-            parts.leading.sessions.adopt(connection, session);
+        if let Some(session) = state.follower_session {
+            service.leading_mut().sessions.adopt(connection, session);
         }
     }
 }

@@ -8,14 +8,14 @@ mod planning;
 use std::sync::Arc;
 
 pub use self::connections::TransferredConnection;
-use self::connections::{Departure, LeavingConnection};
+use self::connections::{Departure, HandoverHost, LeavingConnection};
 use self::partitions::{OutgoingTransfer, TransferHost, TransferredReplica};
 use self::planning::{Planning, PlanningNews};
-use super::{Connections, Effect, Effects, Parts, Shard};
+use super::{Connections, Effect, Shard};
 use crate::balance::{
     BalanceConfig, LoadCounters, LoadMeter, ShardLoad, ThreadTimes, TransferOrder,
 };
-use crate::metrics::Metrics;
+use crate::partitions::{PartitionService, ShardView};
 use crate::store::TransferRoom;
 use crate::types::{ConnectionId, Instant, Now, ShardId, TopicPartition};
 
@@ -117,24 +117,39 @@ impl Balancing {
     }
 
     #[inline]
-    pub(super) fn deadline(&self, connections: &Connections, parts: &Parts) -> Option<Instant> {
-        if self.leaving.iter().any(|it| it.may_leave(connections, parts)) {
+    pub(super) fn deadline(
+        &self,
+        connections: &Connections,
+        service: &PartitionService,
+    ) -> Option<Instant> {
+        if self.leaving.iter().any(|it| it.may_leave(connections, service)) {
             return Some(Instant::new(0));
         }
         self.outgoing.as_ref()?.deadline()
     }
+}
+
+impl Shard {
+    /// Advances load balancing at the end of an event loop iteration. Load measurements need no
+    /// timer, because an idle shard has nothing to report.
+    pub(super) fn tick_balancing(&mut self, now: Now) {
+        if self.balancing.measures_at <= now.instant && self.view.is_running() {
+            self.balancing.measures_at = now.instant.after(self.balancing.config().interval);
+            self.effects.push(Effect::MeasureCpu);
+        }
+        if self.balancing.outgoing.is_some() {
+            for (id, owner) in self.transfer_host().continue_transfer(now) {
+                self.view.placement.set_owner(id, owner);
+            }
+        }
+        if !self.balancing.leaving.is_empty() {
+            self.hand_connections_over(now);
+        }
+    }
 
     /// Measures this shard's load, and reports it to the first shard unless this shard is idle.
-    pub(super) fn cpu_measured(
-        &mut self,
-        now: Now,
-        thread: ThreadTimes,
-        parts: &mut Parts,
-        connections: &Connections,
-        metrics: &Metrics,
-        effects: &mut Effects,
-    ) {
-        let store = &mut parts.store;
+    pub(super) fn cpu_measured(&mut self, now: Now, thread: ThreadTimes) {
+        let store = self.service.store_mut();
         let counters = LoadCounters {
             at: now.instant,
             thread,
@@ -143,61 +158,40 @@ impl Balancing {
             shortages: store.figures().shortages,
         };
         let load = ShardLoad {
-            has_enough_partitions: parts.placement.surplus(parts.shard) >= SURPLUS_PARTITIONS_MAX,
-            has_enough_connections: connections.len() >= CONNECTIONS_MAX,
-            has_enough_sessions: parts.sessions.is_full(),
-            lacks_memory: connections.permits.is_half_used(),
-            ..self.meter.measure(counters, store.busy_partitions().count())
+            has_enough_partitions: self.view.placement.surplus(self.view.shard)
+                >= SURPLUS_PARTITIONS_MAX,
+            has_enough_connections: self.connections.len() >= CONNECTIONS_MAX,
+            has_enough_sessions: self.request_state.sessions.is_full(),
+            lacks_memory: self.connections.permits.is_half_used(),
+            ..self.balancing.meter.measure(counters, store.busy_partitions().count())
         };
         store.age_usage();
-        self.dismissed = 0;
-        let received_bytes = metrics.received_bytes;
+        self.balancing.dismissed = 0;
+        let received_bytes = self.metrics.received_bytes;
         let was_asked =
-            std::mem::replace(&mut self.received_bytes, received_bytes) < received_bytes;
+            std::mem::replace(&mut self.balancing.received_bytes, received_bytes) < received_bytes;
         if was_asked || load.busy_partitions > 0 {
-            effects.send_balance(ShardId::FIRST, BalanceMessage::Load(load));
-        }
-    }
-}
-
-impl Shard {
-    /// Advances load balancing at the end of an event loop iteration. Load measurements need no
-    /// timer, because an idle shard has nothing to report.
-    pub(super) fn tick_balancing(&mut self, now: Now) {
-        if self.balancing.measures_at <= now.instant && self.parts.is_running() {
-            self.balancing.measures_at = now.instant.after(self.balancing.config().interval);
-            self.effects.push(Effect::MeasureCpu);
-        }
-        if self.balancing.outgoing.is_some() {
-            self.transfer_host().continue_transfer(now);
-        }
-        if !self.balancing.leaving.is_empty() {
-            self.hand_connections_over(now);
+            self.effects.send_balance(ShardId::FIRST, BalanceMessage::Load(load));
         }
     }
 
     fn transfer_host(&mut self) -> TransferHost<'_> {
-        let Self {
-            balancing,
-            parts,
-            following,
-            coordinators,
-            delivery,
-            history,
-            metrics,
-            effects,
-            ..
-        } = self;
         TransferHost {
-            balancing,
-            parts,
-            following,
-            coordinators,
-            delivery,
-            history,
-            metrics,
-            effects,
+            balancing: &mut self.balancing,
+            view: &self.view,
+            service: &mut self.service,
+            following: &mut self.following,
+            coordinators: &self.coordinators,
+            delivery: &mut self.delivery,
+            history: &mut self.history,
+            effects: &mut self.effects,
         }
+    }
+
+    fn handover_host(&mut self) -> HandoverHost<'_> {
+        let Self { view, connections, service, request_state, delivery, effects, .. } = self;
+        let sessions = &mut request_state.sessions;
+        HandoverHost { view, connections, service, sessions, delivery, effects }
     }
 
     pub(super) fn balance_message(&mut self, now: Now, from: ShardId, message: BalanceMessage) {
@@ -209,14 +203,18 @@ impl Shard {
             BalanceMessage::Loads(loads) => self.balancing.loads = loads,
             BalanceMessage::Begin(order) => self.transfer_host().begin_transfer(order),
             BalanceMessage::Pause { ids, target, room } => {
-                self.transfer_host().pause(now, from, &ids, target, room)
+                self.view.placement.pause(&ids);
+                self.transfer_host().confirm_pause(now, from, target, room)
             }
             BalanceMessage::Paused { has_room } => self.transfer_host().paused(now, has_room),
             BalanceMessage::Partitions(replicas) => {
+                let ShardView { placement, shard, .. } = &mut self.view;
+                replicas.iter().for_each(|it| placement.set_owner(it.stored.id(), *shard));
+                self.metrics.partition_transfers += replicas.len() as u64;
                 self.transfer_host().take_partitions(now, from, replicas)
             }
             BalanceMessage::Resume(moved) => self.resume_partitions(now, from, &moved),
-            BalanceMessage::Durable(id) => self.parts.store.forget_departure(id, from),
+            BalanceMessage::Durable(id) => self.service.store_mut().forget_departure(id, from),
         }
     }
 
@@ -238,21 +236,21 @@ impl Shard {
     }
 
     fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
-        moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
+        moved.iter().for_each(|id| self.view.placement.set_owner(*id, owner));
         // Release the held requests before ending the pause. New requests that they trigger then
         // queue after them, which preserves the order.
         while let Some(message) = self.transfer_host().next_held_question() {
-            self.message(now, self.parts.shard, message);
+            self.message(now, self.view.shard, message);
         }
-        self.transfer_host().resume(now, !moved.is_empty());
+        self.view.placement.resume();
+        self.transfer_host().resumed(now, !moved.is_empty());
     }
 
     /// Moves the connections that are ready to their target shards. Runs only at the end of an
     /// event loop iteration, so that the driver has no pending input for a moved connection.
     fn hand_connections_over(&mut self, now: Now) {
         for leaving in std::mem::take(&mut self.balancing.leaving) {
-            let Self { connections, parts, delivery, effects, .. } = self;
-            match leaving.try_leave(now, connections, parts, delivery, effects) {
+            match self.handover_host().try_leave(now, leaving) {
                 Departure::Pending => self.balancing.leaving.push(leaving),
                 Departure::Cancelled => self.resume(now, leaving.connection),
                 Departure::Closed => {}
@@ -270,8 +268,7 @@ impl Shard {
         connection: ConnectionId,
         state: TransferredConnection,
     ) {
-        self.delivery.owners.extend(state.share_owner.map(|owner| (connection, owner)));
-        state.arrive(now, connection, &mut self.connections, &mut self.parts, &mut self.effects);
+        self.handover_host().arrive(now, connection, state);
         self.metrics.connection_transfers += 1;
         self.resume(now, connection);
     }

@@ -10,14 +10,13 @@ use std::sync::Arc;
 
 use super::{BalanceMessage, Balancing};
 use crate::balance::TransferOrder;
-use crate::metrics::Metrics;
-use crate::partitions::HeldQuestion;
+use crate::partitions::{HeldQuestion, PartitionService, ShardView};
 use crate::planted::{Bug, planted};
 use crate::replication::Leadership;
 use crate::shard::delivery::TransferredShares;
 use crate::shard::replica_host::{Following, Roles};
 use crate::shard::report::{PartitionHistory, ReportHistory};
-use crate::shard::{Coordinators, Delivery, Effects, Message, Parts};
+use crate::shard::{Coordinators, Delivery, Effects, Message};
 use crate::store::{TransferRoom, TransferredPartition};
 use crate::types::{Instant, Now, ShardId, TopicPartition};
 
@@ -38,7 +37,7 @@ const PATIENCE_INTERVALS_MAX: u32 = 2;
 /// A replica with the state that its shard keeps outside the store.
 #[derive(Debug)]
 pub struct TransferredReplica {
-    stored: TransferredPartition,
+    pub(super) stored: TransferredPartition,
     leadership: Option<Leadership>,
     history: PartitionHistory,
     shares: TransferredShares,
@@ -67,29 +66,30 @@ impl OutgoingTransfer {
 /// The balancing state, together with all state that a shard keeps for a partition.
 pub(super) struct TransferHost<'a> {
     pub(super) balancing: &'a mut Balancing,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a mut PartitionService,
     pub(super) following: &'a mut Following,
     pub(super) coordinators: &'a Coordinators,
     pub(super) delivery: &'a mut Delivery,
     pub(super) history: &'a mut ReportHistory,
-    pub(super) metrics: &'a mut Metrics,
     pub(super) effects: &'a mut Effects,
 }
 
 impl TransferHost<'_> {
     fn roles(&mut self) -> Roles<'_> {
-        Roles { following: self.following, parts: self.parts }
+        Roles { following: self.following, view: self.view, service: self.service }
     }
 
     /// Returns the partition's index in the store, if the partition may be transferred and has no
     /// ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
-        let slot = self.parts.store.slot(id)?;
-        (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
+        let slot = self.service.store().slot(id)?;
+        (self.service.store().may_transfer(slot) && self.service.leading().is_settled(id))
+            .then_some(slot)
     }
 
     pub(super) fn begin_transfer(&mut self, order: TransferOrder) {
-        let tail_bytes_max = self.parts.store.tail_bytes_max() / MEMORY_SHARE;
+        let tail_bytes_max = self.service.store().tail_bytes_max() / MEMORY_SHARE;
         let all = TransferRoom {
             tail_bytes: tail_bytes_max,
             unreserved_bytes: u64::MAX,
@@ -97,9 +97,9 @@ impl TransferHost<'_> {
         };
         let (mut left, mut count_left) = (all, self.balancing.config().partitions_max);
         let mut directories = 0;
-        let ids = order.choose(self.parts.store.busy_partitions().collect(), |id| {
+        let ids = order.choose(self.service.store().busy_partitions().collect(), |id| {
             let slot = (count_left > 0).then(|| self.transferable_slot(id)).flatten();
-            let room = slot.map(|slot| self.parts.store.transfer_room(slot));
+            let room = slot.map(|slot| self.service.store_mut().transfer_room(slot));
             let Some(room) = room.filter(|room| left.take(*room)) else { return false };
             (count_left, directories) = (count_left - 1, directories | room.directories);
             true
@@ -117,22 +117,20 @@ impl TransferHost<'_> {
         let (ids, target): (Arc<[_]>, _) = (ids.into(), order.target);
         let pause = || BalanceMessage::Pause { ids: Arc::clone(&ids), target, room };
         self.effects.send_to_all(|| Message::Balance(Box::new(pause())));
-        let (room, unpaused) = (Some(room), self.parts.shards);
+        let (room, unpaused) = (Some(room), self.view.shards);
         self.balancing.outgoing =
             Some(OutgoingTransfer { target, ids, room, unpaused, gives_up_at: None });
     }
 
-    pub(super) fn pause(
+    pub(super) fn confirm_pause(
         &mut self,
         now: Now,
         source: ShardId,
-        ids: &[TopicPartition],
         target: ShardId,
         room: TransferRoom,
     ) {
-        self.parts.placement.pause(ids);
-        let has_room = target != self.parts.shard
-            || self.parts.serving && self.parts.store.expect_partitions(room, now.instant);
+        let has_room = target != self.view.shard
+            || self.view.serving && self.service.store_mut().expect_partitions(room, now.instant);
         if !has_room {
             self.effects.send_balance(ShardId::FIRST, BalanceMessage::Refused);
         }
@@ -147,7 +145,7 @@ impl TransferHost<'_> {
         if transfer.unpaused > 0 {
             return;
         }
-        let store = &mut self.parts.store;
+        let store = self.service.store_mut();
         let patience =
             interval / PATIENCE_SHARE + store.figures().last_commit_time * PATIENCE_COMMITS;
         let patience = transfer.room.map_or(Duration::ZERO, |_| patience);
@@ -164,30 +162,30 @@ impl TransferHost<'_> {
     /// verification, a record search or a call of a share partition is pending, because their
     /// results are delivered here.
     fn is_at_rest(&self, id: TopicPartition, slot: u32) -> bool {
-        self.parts.store.is_at_rest(slot)
+        self.service.is_at_rest(slot)
             && !self.coordinators.is_verifying(id)
             && self.delivery.may_give_away(id)
-            && self.parts.outbound.record_searches == 0
     }
 
-    /// Sends the partitions once all are idle. At the deadline, sends only the idle ones.
-    pub(super) fn continue_transfer(&mut self, now: Now) {
+    /// Sends the partitions once all are idle. At the deadline, sends only the idle ones. Returns
+    /// each sent partition with its new owner, for the placement.
+    pub(super) fn continue_transfer(&mut self, now: Now) -> Vec<(TopicPartition, ShardId)> {
         let Some(OutgoingTransfer { ids, gives_up_at: Some(end), .. }) = &self.balancing.outgoing
         else {
-            return;
+            return Vec::new();
         };
         let is_busy =
             |id: &_| self.transferable_slot(*id).is_some_and(|it| !self.is_at_rest(*id, it));
         if now.instant < *end && ids.iter().any(is_busy) {
-            return;
+            return Vec::new();
         }
         let OutgoingTransfer { target, ids, mut room, .. } =
             self.balancing.outgoing.take().expect("just seen");
-        self.parts.store.set_leaving(Vec::new());
+        self.service.store_mut().set_leaving(Vec::new());
         let mut replicas = Vec::new();
         for &id in &*ids {
             let slot = self.transferable_slot(id).filter(|it| self.is_at_rest(id, *it));
-            let store = &mut self.parts.store;
+            let store = self.service.store_mut();
             let fits =
                 |slot: &u32| room.as_mut().is_some_and(|it| it.take(store.transfer_room(*slot)));
             let Some(slot) = slot.filter(fits) else {
@@ -195,18 +193,19 @@ impl TransferHost<'_> {
                 continue;
             };
             self.following.release(now.instant, id);
-            self.parts.placement.set_owner(id, target);
             replicas.push(TransferredReplica {
-                shares: self.delivery.give_away(id, self.parts),
-                stored: self.parts.store.give_away(slot, target),
-                leadership: self.parts.leading.leaderships.by_partition.remove(&id),
+                shares: self.delivery.give_away(id, self.view.shard, self.service.store_mut()),
+                stored: self.service.store_mut().give_away(slot, target),
+                leadership: self.service.leading_mut().leaderships.by_partition.remove(&id),
                 history: self.history.remove(id),
             });
         }
         if !replicas.is_empty() {
             self.balancing.meter.reset();
         }
+        let owners = replicas.iter().map(|it| (it.stored.id(), target)).collect();
         self.effects.send_balance(target, BalanceMessage::Partitions(replicas));
+        owners
     }
 
     pub(super) fn take_partitions(
@@ -219,20 +218,22 @@ impl TransferHost<'_> {
         let mut partitions = Vec::new();
         for TransferredReplica { stored, leadership, history, shares } in all {
             let id = stored.id();
-            self.parts.placement.set_owner(id, self.parts.shard);
-            self.parts.leading.leaderships.by_partition.extend(leadership.map(|it| (id, it)));
+            self.service
+                .leading_mut()
+                .leaderships
+                .by_partition
+                .extend(leadership.map(|it| (id, it)));
             self.history.insert(id, history);
             self.delivery.take_over(shares);
             partitions.push(stored);
         }
-        self.parts.store.take_over(source, partitions);
+        self.service.store_mut().take_over(source, partitions);
         for &id in &*ids {
             self.roles().take(now, id);
             // Wake the followers' fetches: the source shard may not have sent its last wake-ups.
-            self.parts.leading.wake_followers(id);
+            self.service.leading_mut().wake_followers(id);
             self.balancing.meter.reset();
         }
-        self.metrics.partition_transfers += ids.len() as u64;
         self.effects
             .send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
     }
@@ -242,7 +243,7 @@ impl TransferHost<'_> {
     /// again.
     pub(super) fn next_held_question(&mut self) -> Option<Message> {
         loop {
-            let held = &mut self.parts.outbound.held;
+            let held = &mut self.service.outbound().held;
             let next = if planted(Bug::OvertakeHeldQuestions) {
                 held.pop_back()
             } else {
@@ -253,17 +254,16 @@ impl TransferHost<'_> {
                 HeldQuestion::Host(question) => (question.id, Message::AskHost(question)),
                 HeldQuestion::Delivery(id, question) => (id, Message::Delivery(question)),
             };
-            match self.parts.placement.owner(id) {
-                own if own == self.parts.shard => return Some(message),
+            match self.view.placement.owner(id) {
+                own if own == self.view.shard => return Some(message),
                 other => self.effects.send(other, message),
             }
         }
     }
 
-    /// Ends the pause of the transferred partitions. Call after all held requests are released.
-    pub(super) fn resume(&mut self, now: Now, has_moved: bool) {
-        self.parts.placement.resume();
-        if self.parts.cluster.is_member && self.parts.serving {
+    /// Confirms the end of the pause to the first shard.
+    pub(super) fn resumed(&mut self, now: Now, has_moved: bool) {
+        if self.view.cluster.is_member && self.view.serving {
             self.roles().share_throttles(now);
         }
         self.effects.send_balance(ShardId::FIRST, BalanceMessage::Resumed { has_moved });

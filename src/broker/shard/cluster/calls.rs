@@ -3,9 +3,10 @@
 use core::time::Duration;
 
 use crate::node::ClusterNode;
+use crate::partitions::ShardView;
 use crate::peers::{Lane, Peer, Peers};
 use crate::protocol::Call;
-use crate::shard::{Effects, Parts};
+use crate::shard::Effects;
 use crate::types::{Address, NodeId, Now};
 
 const PARALLEL_LANES: u8 = 8;
@@ -13,7 +14,7 @@ const PARALLEL_LANES: u8 = 8;
 /// The connections to other nodes, together with the state that identifies the node at an address.
 pub(in crate::shard) struct Caller<'a> {
     pub(in crate::shard) peers: &'a mut Peers,
-    pub(in crate::shard) parts: &'a Parts,
+    pub(in crate::shard) view: &'a ShardView,
     pub(in crate::shard) node: Option<&'a ClusterNode>,
     pub(in crate::shard) effects: &'a mut Effects,
 }
@@ -48,7 +49,7 @@ impl Caller<'_> {
     }
 
     pub(in crate::shard) fn broker_peer(&self, broker: NodeId) -> Option<Peer> {
-        Some(self.peer(self.parts.broker_address(broker)?, Some(broker)))
+        Some(self.peer(self.view.broker_address(broker)?, Some(broker)))
     }
 
     /// See [`Peers::clear_lane`].

@@ -18,17 +18,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Caller;
 use crate::calls;
+use crate::calls::ProducerIds;
 use crate::calls::controller::{BRIEF_PATIENCE, CreatingClient, ENVELOPE_REFUSED};
 use crate::controller::{Answer, Command, NewTopic};
-use crate::gate::{self, Asked, Operations};
+use crate::gate::{self, Operations};
 use crate::handlers::refusals;
 use crate::membership;
 use crate::node::{ClusterNode, Deferred};
+use crate::partitions::ShardView;
 use crate::peers::{Lane, Peers};
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
-use crate::request::{Access, ClusterView, Context, Frame, Handled};
-use crate::shard::{Connections, Effects, Parts};
+use crate::request::context::BoxedHandler;
+use crate::request::{Access, ClusterView};
+use crate::shard::{Connections, Effects};
 use crate::store::{Destination, Reply};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
@@ -70,6 +73,8 @@ enum ErrandKind {
 #[derive(Debug)]
 pub(super) enum ErrandResult {
     Response(Deferred, Vec<u8>),
+    /// The request with this frame has reached no controller. The handler writes the error response.
+    NotForwarded(Deferred, Vec<u8>, BoxedHandler),
     Command(Reply, Answer),
     Disconnect(ConnectionId),
     ProducerIdsAhead(ProducerId),
@@ -262,13 +267,18 @@ impl Errands {
 
     /// Begins a pass over all pending controller calls, at the end of an event loop iteration.
     /// Returns whether there are any.
-    pub(super) fn begin_review(&mut self, now: Now, parts: &mut Parts) -> bool {
-        let is_broker = parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
-        if is_broker && parts.serving && parts.producer_ids.order(now.instant) {
+    pub(super) fn begin_review(
+        &mut self,
+        now: Now,
+        view: &ShardView,
+        producer_ids: &mut ProducerIds,
+    ) -> bool {
+        let is_broker = view.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        if is_broker && view.serving && producer_ids.order(now.instant) {
             self.push(now, ErrandKind::ProducerIds(None), PATIENCE);
         }
         let since = self.leaderless_since.or(Some(now.instant));
-        self.leaderless_since = since.filter(|_| parts.cluster.controller.is_none());
+        self.leaderless_since = since.filter(|_| view.cluster.controller.is_none());
         (self.is_blocked, self.unreviewed) = (false, 0);
         !self.all.is_empty()
     }
@@ -277,7 +287,7 @@ impl Errands {
 /// The pending controller calls (errands), with the shard state needed to send and complete them.
 pub(super) struct ErrandHost<'a> {
     pub(super) errands: &'a mut Errands,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
     pub(super) connections: &'a Connections,
     pub(super) operations: &'a mut Operations,
     pub(super) peers: &'a mut Peers,
@@ -287,7 +297,7 @@ pub(super) struct ErrandHost<'a> {
 
 impl ErrandHost<'_> {
     fn caller(&mut self) -> Caller<'_> {
-        Caller { peers: self.peers, parts: self.parts, node: self.node, effects: self.effects }
+        Caller { peers: self.peers, view: self.view, node: self.node, effects: self.effects }
     }
 
     /// Continues the pass over the pending controller calls, and sends the calls that are due.
@@ -306,7 +316,7 @@ impl ErrandHost<'_> {
                     }),
                 ErrandKind::Answered(..) => true,
             };
-            let applied = self.parts.cluster.applied;
+            let applied = self.view.cluster.applied;
             let is_done = errand.kind.is_done(applied);
             let (is_expired, send_at) = (errand.expires <= now.instant, errand.send_at);
             if !is_wanted {
@@ -332,7 +342,7 @@ impl ErrandHost<'_> {
             && reply.to == Destination::Request
             && let Some(operation) = self.operations.get_mut(reply.key)
             && matches!(operation.api, ApiKey::Metadata | ApiKey::StreamsGroupHeartbeat)
-            && calls::broker::is_secured(&self.parts.settings)
+            && calls::broker::is_secured(&self.view.settings)
         {
             let open = self.connections.get(operation.connection).expect("its request waits");
             let (requester, client_id) =
@@ -344,7 +354,7 @@ impl ErrandHost<'_> {
     /// Whether the client request that waits for controller call `key` should get an early
     /// response, so that it stops blocking later requests on its connection.
     fn gives_up(&mut self, now: Now, key: u64) -> bool {
-        let controller = self.parts.cluster.controller.as_ref().map(|(id, _)| *id);
+        let controller = self.view.cluster.controller.as_ref().map(|(id, _)| *id);
         let is_overdue = self.errands.is_overdue(key, now.instant, controller);
         let errand = &self.errands.all[&key];
         let gives_up = match &errand.kind {
@@ -369,7 +379,7 @@ impl ErrandHost<'_> {
     }
 
     fn send_errand(&mut self, now: Now, key: u64) {
-        let Some((_, address)) = self.parts.cluster.controller.clone() else { return };
+        let Some((_, address)) = self.view.cluster.controller.clone() else { return };
         let Some(lane) = self.caller().free_lane(Lane::Controller, &address) else {
             self.errands.is_blocked = true;
             return;
@@ -383,13 +393,12 @@ impl ErrandHost<'_> {
             }
             ErrandKind::CreateTopics(_, topics) => calls::controller::create_topics(
                 topics,
-                &self.parts.settings,
+                &self.view.settings,
                 errand.creator.as_ref(),
             ),
-            ErrandKind::ProducerIds(_) => calls::controller::allocate_producer_ids(
-                &self.parts.image,
-                self.parts.identity.node,
-            ),
+            ErrandKind::ProducerIds(_) => {
+                calls::controller::allocate_producer_ids(&self.view.image, self.view.identity.node)
+            }
             ErrandKind::Answered(..) => membership::describe_quorum(),
             ErrandKind::Refused(..) => unreachable!("it has ended"),
         };
@@ -398,21 +407,21 @@ impl ErrandHost<'_> {
 
     fn end_errand(&mut self, now: Now, key: u64) -> ErrandResult {
         let errand = self.errands.remove(key);
-        let has_controller = self.parts.cluster.controller.is_some();
+        let has_controller = self.view.cluster.controller.is_some();
         let is_taken = errand.send_at.is_none() && has_controller;
-        let is_done = errand.kind.is_done(self.parts.cluster.applied);
+        let is_done = errand.kind.is_done(self.view.cluster.applied);
         match errand.kind {
             ErrandKind::Answered(result, _) => match result.access_changer() {
                 Some(connection) if !is_done => ErrandResult::Disconnect(connection),
                 _ => result,
             },
             ErrandKind::Refused(deferred, request) => {
-                self.respond_here(now, deferred, &request, |ctx, frame| {
+                ErrandResult::NotForwarded(deferred, request, |ctx, frame| {
                     refusals::refuse(ctx, frame, ENVELOPE_REFUSED)
                 })
             }
             ErrandKind::Forward(deferred, request) if !is_taken => {
-                self.respond_here(now, deferred, &request, gate::without_controller)
+                ErrandResult::NotForwarded(deferred, request, gate::without_controller)
             }
             ErrandKind::CreateTopics(None, _) => ErrandResult::Nothing,
             ErrandKind::CreateTopics(Some(reply), ref topics) => {
@@ -426,26 +435,6 @@ impl ErrandHost<'_> {
                     .insert(key, Errand { kind, expires: now.instant.after(PATIENCE), ..errand });
                 ErrandResult::Nothing
             }
-        }
-    }
-
-    /// Builds the response to a request that could not be forwarded.
-    fn respond_here(
-        &mut self,
-        now: Now,
-        deferred: Deferred,
-        request: &[u8],
-        respond: fn(&mut Context<'_>, &Frame<'_>) -> Handled,
-    ) -> ErrandResult {
-        let (asked, body) = Asked::split(request).expect("it was split when it came");
-        let connection = deferred.connection;
-        let open = self.connections.get(connection).expect("it is wanted");
-        let frame = open.session.frame(connection, &asked, body);
-        match respond(&mut self.parts.context(now, 0), &frame) {
-            Handled::Responded => {
-                ErrandResult::Response(deferred, self.parts.responder.bytes().to_vec())
-            }
-            _ => ErrandResult::Disconnect(connection),
         }
     }
 }

@@ -18,19 +18,18 @@ use crate::peers::NODE_SOFTWARE;
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::envelope::EnvelopeRequest;
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
-use crate::request::{Frame, Handled};
-use crate::shard::{Connections, Parts, Throttle};
+use crate::request::{Context, Frame, Handled};
+use crate::shard::{Connections, Throttle};
 use crate::trace::Event;
-use crate::types::{ClientFault, ConnectionId, Now, Requester};
+use crate::types::{ClientFault, ConnectionId, Requester};
 
 /// The cluster node, together with the shard state that one request of `connection` works on.
 pub(in crate::shard) struct ControllerListener<'a> {
-    pub(in crate::shard) now: Now,
+    pub(in crate::shard) context: Context<'a>,
     pub(in crate::shard) connection: ConnectionId,
     pub(in crate::shard) node: &'a mut ClusterNode,
     pub(in crate::shard) connections: &'a mut Connections,
     pub(in crate::shard) throttle: &'a mut Throttle,
-    pub(in crate::shard) parts: &'a mut Parts,
     pub(in crate::shard) metrics: &'a mut Metrics,
 }
 
@@ -71,12 +70,12 @@ impl ControllerListener<'_> {
         route: Route,
     ) -> Result<(), Refusal> {
         let request = ListenerRequest { asked, body, envelope: None };
-        if self.parts.settings.security.authorizer.is_none() {
+        if self.context.view.settings.security.authorizer.is_none() {
             return self.route(request, route);
         }
-        self.node.exchange_authorizer(&mut self.parts.authorizer);
+        self.node.exchange_authorizer(&mut self.context.state.authorizer);
         let served = self.authorize_and_route(request, route);
-        self.node.exchange_authorizer(&mut self.parts.authorizer);
+        self.node.exchange_authorizer(&mut self.context.state.authorizer);
         served
     }
 
@@ -85,7 +84,7 @@ impl ControllerListener<'_> {
         request: ListenerRequest<'_>,
         route: Route,
     ) -> Result<(), Refusal> {
-        if self.parts.settings.security.authorizer.is_none() {
+        if self.context.view.settings.security.authorizer.is_none() {
             return self.route(request, route);
         }
         if let Some(operation) = gate::guard(request.asked.api, ListenerKind::Controller)
@@ -95,7 +94,7 @@ impl ControllerListener<'_> {
             self.node.respond_at_once(request, frame);
             return Ok(());
         }
-        self.parts.authorizer.is_loading = !self.node.has_loaded_acls();
+        self.context.state.authorizer.is_loading = !self.node.has_loaded_acls();
         self.route(request, route)
     }
 
@@ -109,9 +108,8 @@ impl ControllerListener<'_> {
         let open = self.connections.get(self.connection).expect("it has sent the request");
         let frame = request.frame(&open.session, self.connection);
         let (who, image) = (frame.requester, self.node.authorizing_image(frame.api));
-        let mut context = self.parts.context(self.now, 0);
-        context.authorizer.is_loading = image.is_none();
-        context.image = image.unwrap_or(self.node.image());
+        let mut context = self.context.for_controller(&frame, image.unwrap_or(self.node.image()));
+        context.state.authorizer.is_loading = image.is_none();
         let is_inquiry = request.is_inquiry_of_node(&open.session);
         if is_inquiry && context.holds_on_cluster(who, AclOperation::ClusterAction)
             || context.may_on_cluster(who, operation)
@@ -119,7 +117,7 @@ impl ControllerListener<'_> {
             return None;
         }
         if is_inquiry || operation == AclOperation::ClusterAction {
-            context.outbound.events.push(refused_node(who, self.node.has_loaded_acls()));
+            context.service.outbound().events.push(refused_node(who, self.node.has_loaded_acls()));
         }
         // Without ACLs the permission is not known, so the error asks the sender to retry.
         let starting =
@@ -176,7 +174,8 @@ impl ControllerListener<'_> {
     ) -> Result<(), Refusal> {
         let (asked, body) = Asked::split(frame)?;
         let open = self.connections.get_mut(self.connection).expect("it has sent the request");
-        let route = self.parts.gate(self.throttle).admit(&mut open.session, &asked, body, true)?;
+        let route =
+            self.throttle.gate(self.context.view).admit(&mut open.session, &asked, body, true)?;
         let request = ListenerRequest { asked: &asked, body, envelope: Some(envelope) };
         self.authorize_and_route(request, route)
     }
@@ -188,8 +187,7 @@ impl ControllerListener<'_> {
         {
             let open = self.connections.get(self.connection).expect("it has sent the request");
             let frame = request.frame(&open.session, self.connection);
-            let mut context = self.parts.context(self.now, 0);
-            context.image = self.node.image();
+            let mut context = self.context.for_controller(&frame, self.node.image());
             match asked.api {
                 ApiKey::DescribeCluster => {
                     operations = describe_cluster::requested_operations(&mut context, &frame)
@@ -201,7 +199,12 @@ impl ControllerListener<'_> {
         let deferred = self.connections.defer(self.connection, asked.api, body.len());
         let request = NodeRequest { deferred, envelope: envelope.map(|(id, _)| id) };
         let open = self.connections.get(self.connection).expect("it has sent the request");
-        self.node.ask_quorum(self.now, request, (asked, body, &open.session.listener), operations);
+        self.node.ask_quorum(
+            self.context.now,
+            request,
+            (asked, body, &open.session.listener),
+            operations,
+        );
     }
 
     fn serve_by_controller(
@@ -211,7 +214,7 @@ impl ControllerListener<'_> {
     ) -> Result<(), Refusal> {
         let end_before = self.node.quorum.log_end();
         let handled = self.ask_controller(request, handler);
-        self.node.carry_out_decisions(self.now);
+        self.node.carry_out_decisions(self.context.now);
         let (request, frame) = self.take_response(request, handled)?;
         self.node.hold_response(request, frame, end_before);
         Ok(())
@@ -231,9 +234,9 @@ impl ControllerListener<'_> {
         }
         let envelope = request.envelope.map(|(id, _)| id);
         if envelope.is_some() {
-            self.metrics.failed(self.parts.responder.error_codes());
+            self.metrics.failed(self.context.state.responder.error_codes());
         }
-        let frame = self.parts.responder.bytes().to_vec();
+        let frame = self.context.state.responder.bytes().to_vec();
         let deferred = self.connections.defer(self.connection, request.asked.api, frame.len());
         Ok((NodeRequest { deferred, envelope }, frame))
     }
@@ -245,18 +248,20 @@ impl ControllerListener<'_> {
     ) -> Handled {
         let open = self.connections.get(self.connection).expect("it has sent the request");
         let frame = request.frame(&open.session, self.connection);
-        let allowance = self.throttle.allowance_for(self.now, frame.requester, request.asked);
+        let allowance =
+            self.throttle.allowance_for(self.context.now, frame.requester, request.asked);
         let committed = Arc::clone(self.node.image());
         let controller = self.node.controller();
         let image = controller.as_ref().map_or(committed, |it| Arc::clone(it.head()));
-        let mut context = self.parts.context(self.now, 0);
-        (context.image, context.allowance) = (&image, allowance);
+        let mut context = self.context.for_controller(&frame, &image);
+        context.allowance = allowance;
         let handled = open.trial.refuse(&mut context, &frame).unwrap_or_else(|| {
             handler(&mut context, &frame, controller.ok_or(ControlError::NotController))
         });
         let introduced = context.introduced;
         if matches!(handled, Handled::Responded) {
-            self.throttle.charge_mutations_of(self.now, frame.requester, request.asked, self.parts);
+            let Context { now, state, .. } = &mut self.context;
+            self.throttle.charge_mutations_of(*now, frame.requester, request.asked, state);
         }
         if let (Some(software), Some(open)) =
             (introduced, self.connections.get_mut(self.connection))

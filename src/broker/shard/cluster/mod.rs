@@ -15,65 +15,58 @@ use self::forwarding::{ErrandHost, ErrandResult};
 pub(super) use self::listener::ControllerListener;
 use super::replica_host::{self, ReplicaHost, Roles};
 use super::{ReplicationInput, Shard};
+use crate::gate::Asked;
 use crate::peers::{Lane, NameLookup};
 use crate::protocol::CallFailure;
-use crate::request::ClusterView;
+use crate::request::{ClusterView, Handled};
 use crate::types::{Address, ConnectionId, Instant, Now, TopicPartition};
 
 impl Shard {
     pub(super) fn caller(&mut self) -> Caller<'_> {
-        let Self { peers, parts, node, effects, .. } = self;
-        Caller { peers, parts, node: node.as_deref(), effects }
+        let Self { peers, view, node, effects, .. } = self;
+        Caller { peers, view, node: node.as_deref(), effects }
     }
 
     pub(super) fn replica_host(&mut self) -> ReplicaHost<'_> {
-        let Self { following, parts, peers, node, effects, .. } = self;
-        ReplicaHost { following, parts, peers, node: node.as_deref(), effects }
+        let Self { following, view, service, peers, node, effects, .. } = self;
+        ReplicaHost { following, view, service, peers, node: node.as_deref(), effects }
     }
 
     pub(super) fn roles(&mut self) -> Roles<'_> {
-        Roles { following: &mut self.following, parts: &mut self.parts }
+        Roles { following: &mut self.following, view: &self.view, service: &mut self.service }
     }
 
     fn errand_host(&mut self) -> ErrandHost<'_> {
-        let Self { errands, parts, connections, operations, peers, node, effects, .. } = self;
-        ErrandHost {
-            errands,
-            parts,
-            connections,
-            operations,
-            peers,
-            node: node.as_deref(),
-            effects,
-        }
+        let Self { errands, view, connections, operations, peers, node, effects, .. } = self;
+        ErrandHost { errands, view, connections, operations, peers, node: node.as_deref(), effects }
     }
 
     pub(super) fn tick_cluster(&mut self, now: Now) {
         self.peers.tick(now.instant);
         self.complete_calls(now);
-        if self.node.is_some() && !self.parts.stopping {
+        if self.node.is_some() && !self.view.stopping {
             self.tick_node(now);
         }
-        if self.errands.begin_review(now, &mut self.parts) {
+        if self.errands.begin_review(now, &self.view, &mut self.producer_ids) {
             self.review_errands(now);
         }
         if !self.coordinators.remote.is_idle() {
             self.send_coordinator_calls(now);
         }
-        if self.parts.is_running() {
+        if self.view.is_running() {
             self.tick_replication(now);
         }
     }
 
     pub(super) fn cluster_deadline(&self) -> Option<Instant> {
-        let node = self.node.as_ref().filter(|_| !self.parts.stopping);
+        let node = self.node.as_ref().filter(|_| !self.view.stopping);
         let deadlines = [
             self.peers.deadline(),
             node.and_then(|node| node.deadline()),
             node.map(|_| self.peers.watch_at),
-            self.errands.deadline(&self.parts.cluster),
+            self.errands.deadline(&self.view.cluster),
             self.coordinators.remote.deadline(),
-            replica_host::deadline(&self.following, &self.health, &self.parts),
+            replica_host::deadline(&self.following, &self.health, &self.view, &self.service),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -84,22 +77,32 @@ impl Shard {
                 ErrandResult::Response(deferred, frame) => {
                     self.respond_deferred(now, deferred, frame)
                 }
+                ErrandResult::NotForwarded(deferred, request, respond) => {
+                    let (asked, body) = Asked::split(&request).expect("it was split when it came");
+                    let open = self.connections.get(deferred.connection).expect("it is wanted");
+                    let frame = open.session.frame(deferred.connection, &asked, body);
+                    match respond(&mut context!(self, now, 0, asked), &frame) {
+                        Handled::Responded => {
+                            let response = self.request_state.responder.bytes().to_vec();
+                            self.respond_deferred(now, deferred, response)
+                        }
+                        _ => self.close(now, deferred.connection),
+                    }
+                }
                 ErrandResult::Command(reply, answer) => self.deliver_command(now, reply, answer),
                 ErrandResult::Disconnect(connection) => self.close(now, connection),
-                ErrandResult::ProducerIdsAhead(first) => {
-                    self.parts.producer_ids.ordered_arrived(first)
-                }
+                ErrandResult::ProducerIdsAhead(first) => self.producer_ids.ordered_arrived(first),
                 ErrandResult::Nothing => {}
             }
         }
     }
 
     fn send_coordinator_calls(&mut self, now: Now) {
-        let Self { coordinators, peers, parts, node, effects, .. } = self;
-        let mut caller = Caller { peers, parts, node: node.as_deref(), effects };
+        let Self { coordinators, peers, view, node, effects, .. } = self;
+        let mut caller = Caller { peers, view, node: node.as_deref(), effects };
         for (to, items) in coordinators.remote.take_queued(&mut caller) {
-            let Self { coordinators, peers, parts, node, effects, .. } = self;
-            let mut caller = Caller { peers, parts, node: node.as_deref(), effects };
+            let Self { coordinators, peers, view, node, effects, .. } = self;
+            let mut caller = Caller { peers, view, node: node.as_deref(), effects };
             for failed in coordinators.remote.send(now, to, items, &mut caller) {
                 self.with_coordinators(now, |host| host.remote_item_answered(now, &failed, None));
             }
@@ -108,8 +111,8 @@ impl Shard {
 
     /// Sends the dead letters whose topic another broker leads.
     pub(super) fn send_letters(&mut self, now: Now) {
-        let Self { delivery, peers, parts, node, effects, .. } = self;
-        let mut caller = Caller { peers, parts, node: node.as_deref(), effects };
+        let Self { delivery, peers, view, node, effects, .. } = self;
+        let mut caller = Caller { peers, view, node: node.as_deref(), effects };
         for unsent in delivery.letters.send(now, &mut caller) {
             let failure = Err(CallFailure::Unreachable);
             self.with_delivery(now, |host| host.letters_produced(unsent.into(), failure));
@@ -119,24 +122,24 @@ impl Shard {
     /// Advances replication. Runs at the end of each event loop iteration, before the write-ahead
     /// log commit begins, so that followers write in parallel with the leader.
     fn tick_replication(&mut self, now: Now) {
-        self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
-        if self.health.watch_session(now, &mut self.parts, &mut self.effects) {
+        self.service.store_mut().set_session(self.view.cluster.session_until.unwrap_or_default());
+        if self.health.watch_session(now, &self.view, &mut self.service, &mut self.effects) {
             self.uncoordinate_lost(now);
-            self.coordinators.start_all(&mut self.parts);
+            self.start_coordinators();
         }
-        if self.parts.leading.space.begin_review(now.instant) {
-            let Self { following, parts, effects, .. } = self;
-            Roles { following, parts }.review_space(now, effects);
+        if self.service.leading_mut().space.begin_review(now.instant) {
+            let Self { following, view, service, effects, .. } = self;
+            Roles { following, view, service }.review_space(now, effects);
         }
-        if self.parts.leading.next_check <= now.instant {
-            replica_host::check_followers(now, &mut self.parts, &self.connections);
+        if self.service.leading().next_check <= now.instant {
+            replica_host::check_followers(now, &self.view, &mut self.service, &self.connections);
         }
-        while replica_host::has_news_for_followers(&self.parts) {
-            replica_host::wake_followers(&mut self.parts, &mut self.effects);
-            while let Some(fetch) = self.parts.leading.sessions.woken.pop() {
+        while self.service.has_news_for_followers() {
+            replica_host::wake_followers(self.view.shard, &mut self.service, &mut self.effects);
+            while let Some(fetch) = self.service.leading_mut().sessions.woken.pop() {
                 self.look_again(now, fetch);
             }
-            while let Some((reply, answer)) = self.parts.leading.answers.pop() {
+            while let Some((reply, answer)) = self.service.leading_mut().answers.pop() {
                 self.deliver(now, reply, answer);
             }
         }
@@ -144,11 +147,13 @@ impl Shard {
     }
 
     pub(super) fn replication(&mut self, now: Now, id: TopicPartition, input: ReplicationInput) {
-        let Some(slot) = self.parts.store.slot(id) else { return };
+        let Some(slot) = self.service.store().slot(id) else { return };
         match input {
-            ReplicationInput::Replicated(end) => self.parts.store.set_replicated(slot, Some(end)),
+            ReplicationInput::Replicated(end) => {
+                self.service.store_mut().set_replicated(slot, Some(end))
+            }
             ReplicationInput::Diverged(end) => {
-                self.parts.store.truncate(slot, end, now);
+                self.service.store_mut().truncate(slot, end, now);
                 // Unload the partition's coordinator: the truncation may have removed its records.
                 self.uncoordinate_lost(now);
             }
@@ -159,18 +164,18 @@ impl Shard {
         // If the controller has changed, close the connections to the old one. Otherwise their
         // calls would fail only at their timeouts.
         if let Some((_, active)) = &view.controller
-            && view.controller != self.parts.cluster.controller
+            && view.controller != self.view.cluster.controller
         {
             self.caller().hang_up(|lane, address| {
                 matches!(lane, Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage)
                     && address != active
             });
         }
-        self.parts.cluster = view;
+        self.view.cluster = view;
     }
 
     pub(super) fn name_resolved(&mut self, now: Now, lookup: &NameLookup) {
-        self.with_node(now, |node, parts| node.name_resolved(now, lookup, &parts.settings));
+        self.with_node(now, |node, view| node.name_resolved(now, lookup, &view.settings));
         self.peers.resolved(now.instant, lookup);
         self.complete_calls(now);
     }
@@ -181,7 +186,7 @@ impl Shard {
     }
 
     pub(super) fn peer_received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        let image = &self.parts.image;
+        let image = &self.view.image;
         self.peers.received(now.instant, connection, bytes, |broker, listener| {
             let endpoint = image.endpoint(broker, listener)?;
             Some(Address { host: endpoint.host.clone(), port: endpoint.port })
@@ -216,8 +221,8 @@ impl Shard {
                 }
                 Lane::Probe(_) => {
                     self.caller().hang_up(|lane, _| lane == Lane::Probe(token));
-                    self.with_node(now, |node, parts| {
-                        node.probe_answered(now, token, result, &parts.settings)
+                    self.with_node(now, |node, view| {
+                        node.probe_answered(now, token, result, &view.settings)
                     });
                 }
                 Lane::Controller(_) => {

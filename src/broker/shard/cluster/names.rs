@@ -20,11 +20,11 @@ impl Caller<'_> {
     pub(super) fn peer(&self, address: Address, node: Option<NodeId>) -> Peer {
         let cluster = match self.node {
             Some(own) => own.quorum.cluster_id(),
-            None => Some(self.parts.image.cluster_id),
+            None => Some(self.view.image.cluster_id),
         };
         let identity = cluster.zip(node).map(|(cluster, node)| PeerIdentity { cluster, node });
         let head = self.node.and_then(ClusterNode::controller_image);
-        let image = head.or(self.node.map(ClusterNode::image)).unwrap_or(&self.parts.image);
+        let image = head.or(self.node.map(ClusterNode::image)).unwrap_or(&self.view.image);
         let mut brokers = image.brokers.values().filter(|it| node.is_none_or(|id| id == it.id));
         let protocol = brokers.find_map(|broker| {
             let is_there = |at: &Endpoint| at.port == address.port && at.host == address.host;
@@ -41,7 +41,7 @@ impl Caller<'_> {
             Lane::Fetcher(leader) => Some(leader),
             Lane::Quorum(_) => self.node?.quorum.controller_at(to),
             Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage => {
-                let controller = self.parts.cluster.controller.as_ref();
+                let controller = self.view.cluster.controller.as_ref();
                 controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
             }
             Lane::Probe(_)
@@ -52,7 +52,7 @@ impl Caller<'_> {
             | Lane::ShareState(_) => {
                 let head = self.node.and_then(ClusterNode::controller_image);
                 let is_there = |at: &Endpoint| at.port == to.port && at.host == to.host;
-                let brokers = head.unwrap_or(&self.parts.image).brokers.values();
+                let brokers = head.unwrap_or(&self.view.image).brokers.values();
                 let mut there = brokers.filter(|it| it.endpoints.iter().any(is_there));
                 there.next().filter(|_| there.next().is_none()).map(|it| it.id)
             }
@@ -62,7 +62,7 @@ impl Caller<'_> {
     /// Refreshes the names of all nodes. Call once `Peers::watch_at` is due.
     pub(in crate::shard) fn watch_names(&mut self, now: Now) {
         self.peers.watch_at = now.instant.after(WATCH_INTERVAL);
-        let (Some(node), Some(settings)) = (self.node, &self.parts.settings.cluster) else {
+        let (Some(node), Some(settings)) = (self.node, &self.view.settings.cluster) else {
             return;
         };
         // For each host name: a number that changes when a node on that host restarts, and whether

@@ -20,7 +20,7 @@ pub(in crate::shard) struct EndOffsetItem {
 
 impl CoordinatorHost<'_> {
     pub(super) fn find_end_offset(&mut self, now: Now, id: TopicPartition, reply: Reply) {
-        let result = match (self.parts.image.topic(id.topic), self.remote_leader(id)) {
+        let result = match (self.view.image.topic(id.topic), self.remote_leader(id)) {
             (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
             (Some(topic), Some(leader)) => {
                 let (topic, partition) = (Arc::clone(&topic.name), id.partition.get());
@@ -30,7 +30,7 @@ impl CoordinatorHost<'_> {
             (Some(_), None) => {
                 let ask =
                     Ask::Latest { current_leader_epoch: LeaderEpoch::UNKNOWN, is_replica: false };
-                let answer = self.parts.partitions(now).serve(id, ask, reply);
+                let answer = self.service.at(now, self.view).serve(id, ask, reply);
                 let Some(Answer::Bounds(bounds)) = answer else {
                     unreachable!("the latest offset was answered by {answer:?}")
                 };

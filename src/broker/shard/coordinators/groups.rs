@@ -7,20 +7,20 @@ use super::{CoordinatorHost, Wait};
 use crate::controller::setting_authors::group_settings;
 use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
 use crate::metadata::resource_type;
-use crate::partitions::{Answer, offsets_batch_options};
+use crate::partitions::{Answer, ShardView, offsets_batch_options};
+use crate::prng::Prng;
 use crate::record::{BatchOptions, Codec, Compression};
-use crate::shard::Parts;
 use crate::store::Marker;
 use crate::types::{CollectTree as _, Now, TopicPartition};
 
-pub(super) fn new_guest(parts: &mut Parts) -> Box<Groups> {
-    let image = Arc::clone(&parts.image);
-    Box::new(Groups::new(settings(parts), image, parts.prng.fork()))
+pub(super) fn new_guest(view: &ShardView, prng: &mut Prng) -> Box<Groups> {
+    let image = Arc::clone(&view.image);
+    Box::new(Groups::new(settings(view), image, prng.fork()))
 }
 
 /// The broker's group settings, with the overrides of individual groups.
-pub(super) fn settings(parts: &Parts) -> Settings {
-    let (broker, image) = (&parts.settings, &parts.image);
+pub(super) fn settings(view: &ShardView) -> Settings {
+    let (broker, image) = (&view.settings, &view.image);
     let own = image.resources(resource_type::GROUP).map(|group| {
         let settings = image.settings(resource_type::GROUP, group).expect("it has some");
         (group.to_owned(), group_settings(settings, broker))
@@ -54,14 +54,14 @@ impl CoordinatorHost<'_> {
                 Effect::AskShareState(question) => {
                     let (call, request) = *question;
                     let reply = self.reply_to_host(Wait::GroupShareState(id, call));
-                    self.parts.outbound.ask_share_state(request, reply);
+                    self.service.outbound().ask_share_state(request, reply);
                 }
                 Effect::Append { id: append, records } => {
                     let producer = self
                         .coordinators
                         .machine::<Groups>(id)
                         .and_then(|groups| groups.producer_of(append));
-                    let codec = Codec::from_id(self.parts.settings.offsets_codec);
+                    let codec = Codec::from_id(self.view.settings.offsets_codec);
                     let options = BatchOptions {
                         compression: Compression::new(codec.unwrap_or_default()),
                         ..producer.map(offsets_batch_options).unwrap_or_default()

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::guest::{Guest, GuestEffects, effects_of};
 use super::{Coordinators, Wait, leader_epoch, led_slot};
+use crate::calls::ProducerIds;
 use crate::controller;
 use crate::coordinator::group::Groups;
 use crate::coordinator::share::{ShareEffect, ShareKey, ShareStates};
@@ -18,11 +19,13 @@ use crate::coordinator::{APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorR
 use crate::io::MemoryRange;
 use crate::metadata::Topic;
 use crate::metrics::Metrics;
-use crate::partitions::{Answer, Ask, CoordinatorQuestion, CoordinatorRequest};
+use crate::partitions::{
+    Answer, Ask, CoordinatorQuestion, CoordinatorRequest, PartitionService, ShardView,
+};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::request::CoordinatorKind;
-use crate::shard::{Effects, Parts};
+use crate::shard::Effects;
 use crate::store::{AppendAnswer, AppendError, Batch, Destination, Outcome, Reply, Store};
 use crate::types::{Now, Offset, TopicPartition};
 
@@ -47,10 +50,12 @@ pub(super) enum Step {
 
 /// The coordinators, together with the shard state that they work on.
 pub(in crate::shard) struct CoordinatorHost<'a> {
-    pub(super) coordinators: &'a mut Coordinators,
-    pub(super) parts: &'a mut Parts,
-    pub(super) effects: &'a mut Effects,
-    pub(super) metrics: &'a mut Metrics,
+    pub(in crate::shard) coordinators: &'a mut Coordinators,
+    pub(in crate::shard) view: &'a ShardView,
+    pub(in crate::shard) service: &'a mut PartitionService,
+    pub(in crate::shard) producer_ids: &'a mut ProducerIds,
+    pub(in crate::shard) effects: &'a mut Effects,
+    pub(in crate::shard) metrics: &'a mut Metrics,
 }
 
 impl CoordinatorHost<'_> {
@@ -105,7 +110,7 @@ impl CoordinatorHost<'_> {
     /// Asks a partition of this shard. The answer goes to [`Self::answered`].
     pub(super) fn ask_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, wait: Wait) {
         let reply = self.reply_to_host(wait);
-        if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+        if let Some(answer) = self.service.at(now, self.view).serve(id, ask, reply) {
             self.deliver(reply, answer);
         }
     }
@@ -243,8 +248,8 @@ impl CoordinatorHost<'_> {
         options: BatchOptions,
         is_decision: bool,
     ) -> Option<Result<Offset, AppendFailure>> {
-        let entry = self.parts.topics.by_id(id.topic);
-        let (Some(slot), Some(entry)) = (self.parts.store.slot(id), entry) else {
+        let entry = self.view.topics.by_id(id.topic);
+        let (Some(slot), Some(entry)) = (self.service.store().slot(id), entry) else {
             return Some(Err(AppendFailure::NotLeader));
         };
         if self.coordinators.queued_bytes > QUEUED_BYTES_MAX {
@@ -266,7 +271,7 @@ impl CoordinatorHost<'_> {
         let reply = self.reply_to_host(Wait::Append(id, append, 0));
         let store_append =
             if is_decision { Store::append_decision } else { Store::append_or_queue };
-        match store_append(&mut self.parts.store, slot, &batch, &body, reply, now) {
+        match store_append(self.service.store_mut(), slot, &batch, &body, reply, now) {
             Outcome::Pending => None,
             Outcome::NoRoom => {
                 self.coordinators.queued_bytes += body.len();
@@ -283,7 +288,7 @@ impl CoordinatorHost<'_> {
     /// Registers `wait` as a pending operation, and returns the reply address that routes its
     /// result to [`Self::answered`].
     pub(super) fn reply_to_host(&mut self, wait: Wait) -> Reply {
-        Reply::new(self.parts.shard, Destination::Coordinators, self.coordinators.wait(wait))
+        Reply::new(self.view.shard, Destination::Coordinators, self.coordinators.wait(wait))
     }
 
     /// Runs due load steps and coordinator timers.
@@ -322,7 +327,7 @@ impl CoordinatorHost<'_> {
         if planted(Bug::CoordinateAsFollower) {
             return;
         }
-        let Parts { store, image, .. } = &*self.parts;
+        let (store, image) = (self.service.store(), &self.view.image);
         let lost = self.coordinators.by_partition.iter().filter(|(id, it)| {
             led_slot(store, **id).is_none() || it.leader_epoch != leader_epoch(image, **id)
         });

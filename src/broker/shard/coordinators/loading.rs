@@ -137,7 +137,7 @@ impl CoordinatorHost<'_> {
         let reply = self.reply_to_host(Wait::Load(id));
         let job = Job::load_batches(id, reply, bytes);
         if !job.is_small() {
-            return self.parts.outbound.jobs.push(job);
+            return self.service.outbound().jobs.push(job);
         }
         let JobResult::LoadedBatches(read) = job.run() else {
             unreachable!("records were asked for")
@@ -191,7 +191,7 @@ impl CoordinatorHost<'_> {
     }
 
     fn awaits_repair(&mut self, id: TopicPartition) -> bool {
-        let has_copies = self.parts.image.partition(id).is_some_and(|it| it.replicas.len() > 1);
+        let has_copies = self.view.image.partition(id).is_some_and(|it| it.replicas.len() > 1);
         let Some(loading) = self.loading(id).filter(|_| has_copies) else { return false };
         loading.repair_waits = loading.repair_waits.saturating_add(1);
         loading.repair_waits <= REPAIR_WAITS_MAX
@@ -200,7 +200,7 @@ impl CoordinatorHost<'_> {
     fn loading_ended(&mut self, now: Now, id: TopicPartition) {
         let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
         let Some(loading) = coordinator.loading.take() else { return };
-        let image = Arc::clone(&self.parts.image);
+        let image = Arc::clone(&self.view.image);
         self.with_guest(id, |guest| guest.loaded(now, &loading, &image));
     }
 
@@ -226,7 +226,7 @@ impl CoordinatorHost<'_> {
         loading.parts.clear();
         loading.bytes.clear();
         let next = loading.next;
-        self.parts.store.suspect(id, next);
+        self.service.store_mut().suspect(id, next);
         self.coordinators.retry_later(now.instant, RETRY_AFTER, id);
         let (partition, problem) = (id.partition, format!("{why:?}"));
         self.effects.log(match self.coordinators.kind(id) {

@@ -29,14 +29,14 @@ use self::remote::RemoteCalls;
 use self::share_routing::ShareRouting;
 use self::verification::PendingVerification;
 use super::images::partitions_of;
-use super::{Effects, Parts};
 use crate::coordinator::group::{Groups, StateCall};
 use crate::coordinator::share::ShareKey;
 use crate::coordinator::transaction::MarkerId;
 use crate::coordinator::{AppendId, ReplyId};
 use crate::metadata::Image;
-use crate::metrics::Metrics;
+use crate::partitions::ShardView;
 use crate::planted::{Bug, planted};
+use crate::prng::Prng;
 use crate::request::CoordinatorKind;
 use crate::store::{Marker, Reply, Store};
 use crate::types::{Instant, LeaderEpoch, TopicPartition};
@@ -109,15 +109,6 @@ pub(super) struct Coordinators {
 }
 
 impl Coordinators {
-    pub(super) fn host<'a>(
-        &'a mut self,
-        parts: &'a mut Parts,
-        effects: &'a mut Effects,
-        metrics: &'a mut Metrics,
-    ) -> CoordinatorHost<'a> {
-        CoordinatorHost { coordinators: self, parts, effects, metrics }
-    }
-
     /// The number of queued steps. They belong to outer calls that are still in progress.
     pub(super) fn depth(&self) -> usize {
         self.steps.len()
@@ -125,63 +116,45 @@ impl Coordinators {
 
     /// Starts a coordinator for each partition of the internal topics that this shard leads and
     /// does not coordinate yet.
-    pub(super) fn start_all(&mut self, parts: &mut Parts) {
+    pub(super) fn start_all(&mut self, view: &ShardView, store: &Store, prng: &mut Prng) {
         for kind in CoordinatorKind::ALL {
-            let Some(entry) = parts.topics.by_name(kind.topic_name()) else { continue };
+            let Some(entry) = view.topics.by_name(kind.topic_name()) else { continue };
             let partitions = entry.topic.partitions.len();
             for id in partitions_of(&entry.topic) {
-                self.start(id, kind, partitions, parts);
+                let Some(slot) = led_slot(store, id) else { continue };
+                if view.stopping || self.by_partition.contains_key(&id) {
+                    continue;
+                }
+                let partition = store.partition(slot);
+                let end = if planted(Bug::LoadToHighWatermark) {
+                    partition.high_watermark().offset
+                } else {
+                    partition.end().offset
+                };
+                let loading = Some(Loading::new(partition.log.start_offset(), end));
+                let machine: Box<dyn Guest> = match kind {
+                    CoordinatorKind::Groups => groups::new_guest(view, prng),
+                    CoordinatorKind::Transactions => transactions::new_guest(view, partitions),
+                    CoordinatorKind::ShareStates => share_states::new_guest(view, partitions),
+                };
+                let leader_epoch = leader_epoch(&view.image, id);
+                self.by_partition
+                    .insert(id, Coordinator { machine, leader_epoch, loading, due: None });
+                self.to_load.push_back(id);
             }
         }
-    }
-
-    /// Starts loading the coordinator of a led partition. `partitions` is the topic's partition
-    /// count.
-    fn start(
-        &mut self,
-        id: TopicPartition,
-        kind: CoordinatorKind,
-        partitions: usize,
-        parts: &mut Parts,
-    ) {
-        let Some(slot) = led_slot(&parts.store, id) else { return };
-        if parts.stopping || self.by_partition.contains_key(&id) {
-            return;
-        }
-        let partition = parts.store.partition(slot);
-        let end = if planted(Bug::LoadToHighWatermark) {
-            partition.high_watermark().offset
-        } else {
-            partition.end().offset
-        };
-        let loading = Some(Loading::new(partition.log.start_offset(), end));
-        let machine: Box<dyn Guest> = match kind {
-            CoordinatorKind::Groups => groups::new_guest(parts),
-            CoordinatorKind::Transactions => transactions::new_guest(parts, partitions),
-            CoordinatorKind::ShareStates => share_states::new_guest(parts, partitions),
-        };
-        self.by_partition.insert(
-            id,
-            Coordinator {
-                machine,
-                leader_epoch: leader_epoch(&parts.image, id),
-                loading,
-                due: None,
-            },
-        );
-        self.to_load.push_back(id);
     }
 
     /// Passes the new metadata image to all coordinators, and changed settings to the group
     /// coordinators.
     pub(super) fn metadata_changed(
         &mut self,
-        parts: &Parts,
+        view: &ShardView,
         topics_created: bool,
         configured: bool,
     ) {
-        let settings = configured.then(|| groups::settings(parts));
-        let image = &parts.image;
+        let settings = configured.then(|| groups::settings(view));
+        let image = &view.image;
         for coordinator in self.by_partition.values_mut() {
             coordinator.machine.metadata_changed(image, topics_created);
             if let Some(settings) = &settings

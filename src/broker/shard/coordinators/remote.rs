@@ -224,7 +224,7 @@ impl RemoteCalls {
         caller: &mut Caller<'_>,
     ) -> BTreeMap<Destination, Vec<RemoteItem>> {
         self.has_news = false;
-        let brokers = &caller.parts.image.brokers;
+        let brokers = &caller.view.image.brokers;
         let sent = self.sent.values();
         let lost = sent.filter(|(to, ..)| brokers.get(&to.broker).is_none_or(|it| it.is_fenced));
         let lost: Vec<Address> = lost.map(|(_, address, _)| address.clone()).collect();
@@ -247,7 +247,7 @@ impl RemoteCalls {
         mut items: Vec<RemoteItem>,
         caller: &mut Caller<'_>,
     ) -> Vec<RemoteItem> {
-        let broker = caller.parts.image.brokers.get(&to.broker).filter(|it| !it.is_fenced);
+        let broker = caller.view.image.brokers.get(&to.broker).filter(|it| !it.is_fenced);
         let Some(peer) = broker.and_then(|_| caller.broker_peer(to.broker)) else { return items };
         let is_expired = |item: &mut RemoteItem| matches!(item, RemoteItem::Share(it) if it.until <= now.instant);
         let expired = items.extract_if(.., is_expired).collect();
@@ -334,8 +334,8 @@ impl CoordinatorHost<'_> {
     /// Returns the leader of a partition, unless that is this broker. The id is -1 for a partition
     /// without a leader.
     pub(super) fn remote_leader(&self, id: TopicPartition) -> Option<NodeId> {
-        let leader = self.parts.image.partition(id)?.leader;
-        (self.parts.cluster.is_member && leader != self.parts.identity.node).then_some(leader)
+        let leader = self.view.image.partition(id)?.leader;
+        (self.view.cluster.is_member && leader != self.view.identity.node).then_some(leader)
     }
 
     /// Queues a marker or verification (`subject`) concerning partition `about`, to be sent to the
@@ -347,7 +347,7 @@ impl CoordinatorHost<'_> {
         about: TopicPartition,
         wait: u64,
     ) -> bool {
-        let topic = self.parts.image.topic(about.topic);
+        let topic = self.view.image.topic(about.topic);
         let (Some(broker), Some(topic)) = (self.remote_leader(led), topic) else { return false };
         let (topic, partition) = (Arc::clone(&topic.name), about.partition.get());
         let item = TransactionItem { subject, topic, partition, wait };

@@ -62,7 +62,8 @@ impl CoordinatorHost<'_> {
     pub(in crate::shard) fn route_share_calls(&mut self, now: Now) {
         let mut steps = Vec::new();
         let routing = &mut self.coordinators.share_routing;
-        for (ShareRequest { key, call }, reply) in self.parts.outbound.share_questions.drain(..) {
+        for (ShareRequest { key, call }, reply) in self.service.outbound().share_questions.drain(..)
+        {
             let calls_max = if call == ShareCall::Summary { SUMMARIES_UNTIL } else { CALLS_MAX };
             if routing.calls >= calls_max {
                 steps.push(answer_step((reply, Err(TOO_MANY_CALLS))));
@@ -96,7 +97,7 @@ impl CoordinatorHost<'_> {
         if !self.coordinators.share_routing.queues.get(key).is_some_and(ShareQueue::has_unsent) {
             return;
         }
-        let id = KIND.partition_of(&self.parts.topics, &key.to_string());
+        let id = KIND.partition_of(&self.view.topics, &key.to_string());
         let remote = id.and_then(|id| self.remote_leader(id));
         while let Some(queue) = self.coordinators.share_routing.queues.get_mut(key)
             && let Some(attempt) = queue.next_attempt(id.is_some() && remote.is_none())
@@ -113,7 +114,7 @@ impl CoordinatorHost<'_> {
                 self.coordinators.remote.push(broker, RemoteItem::Share(item));
             } else {
                 let request = CoordinatorRequest::ShareStates(Box::new(request));
-                self.parts.outbound.ask_host(id, request, reply);
+                self.service.outbound().ask_host(id, request, reply);
             }
         }
     }
@@ -150,13 +151,13 @@ impl CoordinatorHost<'_> {
 
     fn is_transient(&self, key: &ShareKey, failure: &ShareFailure) -> bool {
         match failure.code {
-            _ if self.parts.stopping || *failure == UNCONFIRMED => false,
+            _ if self.view.stopping || *failure == UNCONFIRMED => false,
             ErrorCode::NotCoordinator
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::CoordinatorNotAvailable => true,
             // The coordinator has not learned of a new topic yet.
             ErrorCode::UnknownTopicOrPartition => {
-                self.parts.image.partition(key.partition).is_some()
+                self.view.image.partition(key.partition).is_some()
             }
             _ => false,
         }
@@ -165,11 +166,11 @@ impl CoordinatorHost<'_> {
     /// Asks the controller for the topic, unless that was done recently. Returns the failure for
     /// the call that needs the topic.
     fn create_share_topic(&mut self, now: Now) -> ShareFailure {
-        if self.coordinators.share_routing.create_at <= now.instant && !self.parts.stopping {
+        if self.coordinators.share_routing.create_at <= now.instant && !self.view.stopping {
             self.coordinators.share_routing.create_at = Instant::new(u64::MAX);
             let reply = self.reply_to_host(Wait::ShareTopic);
-            let command = KIND.creation(&self.parts.settings, &self.parts.image);
-            self.parts.outbound.commands.push((reply, command));
+            let command = KIND.creation(&self.view.settings, &self.view.image);
+            self.service.outbound().commands.push((reply, command));
         }
         let message = match &self.coordinators.share_routing.creation_problem {
             Some(problem) => format!("{} cannot be created: {problem}", KIND.topic_name()),
@@ -182,7 +183,7 @@ impl CoordinatorHost<'_> {
     pub(super) fn share_topic_created(&mut self, now: Now, answer: controller::Answer) {
         let routing = &mut self.coordinators.share_routing;
         routing.create_at = now.instant.after(CREATION_PAUSE);
-        routing.creation_problem = KIND.created(answer, &mut self.parts.outbound.events).err();
+        routing.creation_problem = KIND.created(answer, &mut self.service.outbound().events).err();
     }
 }
 

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use super::{CoordinatorHost, Wait};
 use crate::coordinator::share::{ShareEffect, ShareStates};
-use crate::partitions::{Answer, Ask};
+use crate::partitions::{Answer, Ask, ShardView};
 use crate::record::{BatchOptions, Codec, Compression};
-use crate::shard::Parts;
 use crate::types::{Now, TopicPartition};
 
 /// The states of all share partitions may use up to 1/4 as much memory as `memory.bytes`. This
@@ -15,8 +14,8 @@ use crate::types::{Now, TopicPartition};
 const MEMORY_SHARE: usize = 4;
 
 /// Creates the coordinator of one partition. `partitions` is the topic's partition count.
-pub(super) fn new_guest(parts: &Parts, partitions: usize) -> Box<ShareStates> {
-    let (settings, image) = (&parts.settings, Arc::clone(&parts.image));
+pub(super) fn new_guest(view: &ShardView, partitions: usize) -> Box<ShareStates> {
+    let (settings, image) = (&view.settings, Arc::clone(&view.image));
     let memory_bytes_max = settings.storage.memory_bytes / MEMORY_SHARE / partitions;
     Box::new(ShareStates::new(settings.share_coordinator, image, memory_bytes_max))
 }
@@ -37,7 +36,7 @@ impl CoordinatorHost<'_> {
             }
             ShareEffect::Append { id: append, records } => {
                 self.metrics.share_state_records += records.len() as u64;
-                let codec = Codec::from_id(self.parts.settings.share_coordinator.codec);
+                let codec = Codec::from_id(self.view.settings.share_coordinator.codec);
                 let compression = Compression::new(codec.unwrap_or_default());
                 let options = BatchOptions { compression, ..BatchOptions::default() };
                 if let Some(result) = self.append_batch(now, id, append, &records, options, false) {

@@ -10,9 +10,8 @@ use crate::controller::Command;
 use crate::coordinator::transaction::{
     MarkerId, TransactionEffect, TransactionNotice, Transactions,
 };
-use crate::partitions::{Answer, CoordinatorRequest};
+use crate::partitions::{Answer, CoordinatorRequest, ShardView};
 use crate::record::BatchOptions;
-use crate::shard::Parts;
 use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{Now, ProducerId, TopicPartition};
@@ -43,8 +42,8 @@ impl From<AppendAnswer> for MarkerOutcome {
 }
 
 /// Creates the coordinator of one partition. `partitions` is the topic's partition count.
-pub(super) fn new_guest(parts: &Parts, partitions: usize) -> Box<Transactions> {
-    let (settings, image) = (&parts.settings, Arc::clone(&parts.image));
+pub(super) fn new_guest(view: &ShardView, partitions: usize) -> Box<Transactions> {
+    let (settings, image) = (&view.settings, Arc::clone(&view.image));
     let memory_bytes_max = settings.storage.memory_bytes / MEMORY_SHARE / partitions;
     Box::new(Transactions::new(settings.transactions, image, memory_bytes_max))
 }
@@ -79,7 +78,7 @@ impl CoordinatorHost<'_> {
                 committed,
                 protocol,
             } => {
-                let state = self.parts.image.partition(id).expect("it is coordinated here");
+                let state = self.view.image.partition(id).expect("it is coordinated here");
                 let marker = Marker {
                     producer_id: producer.id,
                     producer_epoch: producer.epoch,
@@ -90,7 +89,7 @@ impl CoordinatorHost<'_> {
                 let reply = self.reply_to_host(Wait::SentMarker(id, sent));
                 if !self.ask_remote(partition, RemoteSubject::Marker(marker), partition, reply.key)
                 {
-                    self.parts.outbound.ask_host(
+                    self.service.outbound().ask_host(
                         partition,
                         CoordinatorRequest::Marker(marker),
                         reply,
@@ -131,21 +130,21 @@ impl CoordinatorHost<'_> {
         id: TopicPartition,
         transactional_id: Arc<str>,
     ) {
-        if let Some(producer_id) = self.parts.producer_ids.take() {
+        if let Some(producer_id) = self.producer_ids.take() {
             return self.with_machine(id, |it: &mut Transactions, out| {
                 it.producer_id_allocated(now, &transactional_id, producer_id, out);
             });
         }
         if self.coordinators.lack_producer_ids.is_empty() {
             let reply = self.reply_to_host(Wait::ProducerIds);
-            self.parts.outbound.commands.push((reply, Command::AllocateProducerIds));
+            self.service.outbound().commands.push((reply, Command::AllocateProducerIds));
         }
         self.coordinators.lack_producer_ids.push((id, transactional_id));
     }
 
     /// Handles a block of producer ids from the controller.
     pub(super) fn producer_ids_arrived(&mut self, first: ProducerId) {
-        self.parts.producer_ids.refill(first);
+        self.producer_ids.refill(first);
         let waiting = std::mem::take(&mut self.coordinators.lack_producer_ids).into_iter();
         self.push_all(waiting.map(|(id, name)| Step::AllocateProducerId(id, name)).collect());
     }

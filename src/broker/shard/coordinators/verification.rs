@@ -41,25 +41,29 @@ impl CoordinatorHost<'_> {
     ) {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
-        let Some(slot) = led_slot(&self.parts.store, id) else {
+        let Some(slot) = led_slot(self.service.store(), id) else {
             // Remember the refused batch. Otherwise, if the producer is new to this partition, its
             // next batch could be accepted before this one is retried.
-            if let Some(slot) = self.parts.store.slot(id)
+            if let Some(slot) = self.service.store().slot(id)
                 && request.header.base_sequence >= 0
             {
-                self.parts.store.partition_mut(slot).producers.refused(&request.header, now);
+                self.service
+                    .store_mut()
+                    .partition_mut(slot)
+                    .producers
+                    .refused(&request.header, now);
             }
             let refused = TransactionResponse::Refused(TransactionError::NotLeader);
             return self.deliver(reply, Answer::Transaction(Box::new(refused)));
         };
-        let producers = &mut self.parts.store.partition_mut(slot).producers;
+        let producers = &mut self.service.store_mut().partition_mut(slot).producers;
         if !producers.needs_verification(&request.header) {
             return self.deliver(reply, Answer::Transaction(Box::new(granted)));
         }
         let guard = producers.begin_verification(producer.id, producer.epoch);
         let transactional_id = Arc::clone(&request.transaction.transactional_id);
         let pending = PendingVerification { id, request, guard, reply };
-        let verifies = self.parts.settings.transactions.verifies_partitions;
+        let verifies = self.view.settings.transactions.verifies_partitions;
         let question = match protocol {
             TransactionProtocol::V2 => {
                 ProducerRequest::Add { producer, partitions: vec![id], protocol }
@@ -70,7 +74,7 @@ impl CoordinatorHost<'_> {
             TransactionProtocol::V1 => return self.verification_answered(now, pending, granted),
         };
         let coordinator =
-            CoordinatorKind::Transactions.partition_of(&self.parts.topics, &transactional_id);
+            CoordinatorKind::Transactions.partition_of(&self.view.topics, &transactional_id);
         let verify_only = protocol == TransactionProtocol::V1;
         let remote = RemoteSubject::Verification {
             transactional_id: Arc::clone(&transactional_id),
@@ -82,7 +86,7 @@ impl CoordinatorHost<'_> {
         let reply = self.reply_to_host(Wait::Verification(Box::new(pending)));
         match coordinator {
             Some(led) if self.ask_remote(led, remote, id, reply.key) => {}
-            Some(id) => self.parts.outbound.ask_host(id, question, reply),
+            Some(id) => self.service.outbound().ask_host(id, question, reply),
             None => self.deliver(reply, question.without_partition()),
         }
     }
@@ -94,8 +98,8 @@ impl CoordinatorHost<'_> {
         response: TransactionResponse,
     ) {
         let PendingVerification { id, request, guard, reply } = pending;
-        if let Some(slot) = self.parts.store.slot(id) {
-            let producers = &mut self.parts.store.partition_mut(slot).producers;
+        if let Some(slot) = self.service.store().slot(id) {
+            let producers = &mut self.service.store_mut().partition_mut(slot).producers;
             let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
             if let TransactionResponse::Refused(error) = response {
                 producers.abandon_verification(guard);

@@ -11,9 +11,8 @@ use crate::partitions::delivery::{
 };
 use crate::partitions::{Answer, AskError};
 use crate::planted::{Bug, planted};
-use crate::shard::Parts;
-use crate::store::Reply;
-use crate::types::{Offset, TopicPartition};
+use crate::store::{Reply, Store};
+use crate::types::{Offset, ShardId, TopicPartition};
 
 /// The low half of the id under which a share partition waits for new records. No request has such
 /// an id, because that half is the request's index.
@@ -40,9 +39,14 @@ fn watch_id(id: ShareId) -> u64 {
     u64::from(id) << 32 | WATCH_MARK
 }
 
-pub(super) fn stop_watching_log(parts: &mut Parts, id: ShareId, partition: TopicPartition) {
-    if let Some(slot) = parts.store.slot(partition) {
-        parts.store.partition_mut(slot).replica.unwatch(parts.shard, watch_id(id));
+pub(super) fn stop_watching_log(
+    shard: ShardId,
+    store: &mut Store,
+    id: ShareId,
+    partition: TopicPartition,
+) {
+    if let Some(slot) = store.slot(partition) {
+        store.partition_mut(slot).replica.unwatch(shard, watch_id(id));
     }
 }
 
@@ -133,7 +137,7 @@ impl DeliveryHost<'_> {
     }
 
     fn partition_of(&self, share: &HostedShare) -> Option<&Partition> {
-        self.led_slot(share.key.partition).map(|slot| self.parts.store.partition(slot))
+        self.led_slot(share.key.partition).map(|slot| self.service.store().partition(slot))
     }
 
     /// The number of records that can be acquired and are not offered to a fetch. Must not be called
@@ -194,7 +198,7 @@ impl DeliveryHost<'_> {
 
     fn watch_log(&mut self, share: &HostedShare) {
         let Some(slot) = self.led_slot(share.key.partition) else { return };
-        let (shard, fetch, store) = (self.parts.shard, watch_id(share.id), &mut self.parts.store);
+        let (shard, fetch, store) = (self.view.shard, watch_id(share.id), self.service.store_mut());
         let partition = store.partition(slot);
         if share.settings.read_committed {
             let bytes = partition.last_stable().offset.get().cast_unsigned() + 1;
@@ -225,7 +229,7 @@ impl DeliveryHost<'_> {
         let search = RunSearch::new(selection.wanted(&acquire.demand), limits);
         share.reading = Some(PendingRead { acquire, selection, is_abandoned: false });
         let reply = self.reply_to(share.id);
-        if let Some(answer) = self.parts.partitions(self.now).read_runs(id, search, reply) {
+        if let Some(answer) = self.service.at(self.now, self.view).read_runs(id, search, reply) {
             self.read_ended(share, answer);
         }
     }

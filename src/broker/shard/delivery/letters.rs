@@ -12,12 +12,11 @@ use crate::partitions::dead_letters::{
     LetterWriter, ReaderCheck,
 };
 use crate::partitions::delivery::DeadRange;
-use crate::partitions::{Answer, Ask, Job, Prepared};
+use crate::partitions::{Answer, Ask, Job, Prepared, ShardView};
 use crate::peers::Lane;
 use crate::protocol::{Call, CallResult, ErrorCode};
 use crate::record::HEADER_BYTES;
 use crate::request::error::{append_error_code, create_topic_error_code};
-use crate::shard::Parts;
 use crate::shard::cluster::Caller;
 use crate::store::{AppendError, Destination, Owner, Reply};
 use crate::trace::Event;
@@ -81,7 +80,7 @@ impl DeliveryHost<'_> {
     }
 
     pub(super) fn tick_letters(&mut self) {
-        let Parts { image, topics, settings, .. } = &*self.parts;
+        let ShardView { image, topics, settings, .. } = self.view;
         let DeadLetters { writer, readers, .. } = &mut self.delivery.letters;
         let authorizer = settings.security.authorizer.as_ref().filter(|it| it.enforces);
         writer.tick(self.now, |key| {
@@ -181,7 +180,7 @@ impl DeliveryHost<'_> {
                 }
                 LetterOutput::Compose(attempt, order) => {
                     let job = Job::compose_letters(self.letter_reply(attempt), order);
-                    self.parts.outbound.jobs.push(job);
+                    self.service.outbound().jobs.push(job);
                 }
                 LetterOutput::Append { attempt, to, batch } => {
                     self.append_letters(attempt, to, &batch)
@@ -200,18 +199,18 @@ impl DeliveryHost<'_> {
     }
 
     fn letter_reply(&self, attempt: AttemptId) -> Reply {
-        Reply::new(self.parts.shard, Destination::DeadLetters, attempt.into())
+        Reply::new(self.view.shard, Destination::DeadLetters, attempt.into())
     }
 
     fn ask_for_letters(&mut self, attempt: AttemptId, id: TopicPartition, ask: Ask) {
         let reply = self.letter_reply(attempt);
-        if let Some(answer) = self.parts.partitions(self.now).ask(id, ask, reply) {
+        if let Some(answer) = self.service.at(self.now, self.view).ask(id, ask, reply) {
             self.take_letter_answer(attempt, answer);
         }
     }
 
     fn append_letters(&mut self, attempt: AttemptId, to: TopicPartition, batch: &LetterBatch) {
-        let Parts { image, topics, cluster, identity, .. } = &*self.parts;
+        let ShardView { image, topics, cluster, identity, .. } = self.view;
         let leader = image.partition(to).map_or(NO_LEADER, |state| state.leader);
         if cluster.is_member && leader != identity.node && leader != NO_LEADER {
             let call = letters::produce(to, &batch.bytes);
@@ -230,6 +229,6 @@ impl DeliveryHost<'_> {
         let (topics, allowance) = (vec![topic], Allowance::UNLIMITED);
         let command = Command::CreateTopics { topics, validate_only: false, allowance };
         let reply = self.letter_reply(attempt);
-        self.parts.outbound.commands.push((reply, command));
+        self.service.outbound().commands.push((reply, command));
     }
 }

@@ -49,7 +49,7 @@ impl DeliveryHost<'_> {
         generation: u64,
     ) -> Result<ShareId, ShareFailure> {
         let slot = self.led_slot(key.partition).ok_or_else(|| self.absence(key))?;
-        let partition = self.parts.store.partition(slot);
+        let partition = self.service.store().partition(slot);
         // This leader has lost contact with the cluster, so another one may be delivering.
         if partition.replica.is_stranded() {
             return Err(not_leader());
@@ -78,7 +78,7 @@ impl DeliveryHost<'_> {
     }
 
     fn absence(&self, key: &ShareKey) -> ShareFailure {
-        let image = &self.parts.image;
+        let image = &self.view.image;
         match image.partition(key.partition).is_some_and(|state| image.is_offline(state)) {
             true => read_failure(AskError::Storage),
             false => not_leader(),
@@ -181,7 +181,7 @@ impl DeliveryHost<'_> {
             OffsetReset::Earliest => Ask::Bounds { current_leader_epoch },
             _ => Ask::Latest { current_leader_epoch, is_replica: false },
         };
-        let bounds = match self.parts.partitions(self.now).serve(id, ask, reply) {
+        let bounds = match self.service.at(self.now, self.view).serve(id, ask, reply) {
             Some(Answer::Bounds(bounds)) => bounds.map_err(read_failure)?,
             other => unreachable!("the bounds were answered by {other:?}"),
         };
@@ -196,7 +196,7 @@ impl DeliveryHost<'_> {
                 let since = Timestamp::new(self.now.timestamp.get().saturating_sub(age).max(0));
                 let target = TimestampTarget::since(since);
                 let ask = Ask::Find { target, current_leader_epoch };
-                match self.parts.partitions(self.now).serve(id, ask, reply) {
+                match self.service.at(self.now, self.view).serve(id, ask, reply) {
                     Some(answer) => return self.searched(share, at_end, &answer),
                     None => share.stage = ShareStage::Loading(LoadStep::Searching(at_end)),
                 }

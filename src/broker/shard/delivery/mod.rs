@@ -21,17 +21,19 @@ pub(super) use self::letters::LETTERS_DISK;
 use self::loading::LoadStep;
 pub(super) use self::transfers::TransferredShares;
 use super::report::{SharePartitionReport, ShareReport};
-use super::{Effects, Message, Parts};
+use super::{Effects, Message};
 use crate::config::ShareGroupSettings;
 use crate::controller::setting_authors::group_settings;
 use crate::coordinator::share::{ShareFailure, ShareKey};
-use crate::metadata::{DEAD_LETTERS_LEVEL, SHARE_GROUPS_LEVEL, SHARE_VERSION, resource_type};
+use crate::metadata::{
+    DEAD_LETTERS_LEVEL, Image, SHARE_GROUPS_LEVEL, SHARE_VERSION, resource_type,
+};
 use crate::metrics::Metrics;
 use crate::partitions::delivery::{
     DeliveryAnswer, DeliveryQuestion, DeliveryRequest, DeliveryRules, SessionOwner, SharePartition,
     SharePartitionCall, ShareSessions, Supply, WaitingFetches,
 };
-use crate::partitions::{Answer, HeldQuestion};
+use crate::partitions::{Answer, HeldQuestion, PartitionService, ShardView};
 use crate::protocol::ErrorCode;
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, Instant, LeaderEpoch, Map, Now, ShardId, TopicPartition};
@@ -185,7 +187,7 @@ impl Delivery {
         }
     }
 
-    pub(super) fn report(&self, parts: &Parts) -> ShareReport {
+    pub(super) fn report(&self, image: &Image) -> ShareReport {
         let ids = self.ids.values().flat_map(BTreeMap::values);
         let partitions = ids.filter_map(|id| {
             let share = self.shares.get(id)?;
@@ -193,7 +195,7 @@ impl Delivery {
             let TopicPartition { topic, partition } = share.key.partition;
             Some(SharePartitionReport {
                 group: Arc::clone(&share.key.group),
-                name: (Arc::clone(parts.image.topic(topic)?), partition),
+                name: (Arc::clone(image.topic(topic)?), partition),
                 start_offset: machine.start_offset(),
                 in_flight: machine.held_records(),
                 redelivered: share.redelivered,
@@ -207,7 +209,8 @@ impl Delivery {
 pub(super) struct DeliveryHost<'a> {
     pub(super) now: Now,
     pub(super) delivery: &'a mut Delivery,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a mut PartitionService,
     pub(super) effects: &'a mut Effects,
     pub(super) metrics: &'a mut Metrics,
 }
@@ -215,7 +218,7 @@ pub(super) struct DeliveryHost<'a> {
 impl DeliveryHost<'_> {
     /// Routes the questions that this shard's requests and connections have queued.
     pub(super) fn route_questions(&mut self) {
-        for mut question in std::mem::take(&mut self.parts.outbound.delivery_questions) {
+        for mut question in std::mem::take(&mut self.service.outbound().delivery_questions) {
             if self.name_owner(&mut question.request) {
                 self.route(question);
             }
@@ -225,15 +228,15 @@ impl DeliveryHost<'_> {
     /// Serves a question, or sends it to the shard that does.
     fn route(&mut self, question: DeliveryQuestion) {
         let route = match &question.request {
-            DeliveryRequest::Partition(key, _) => self.parts.placement.route(key.partition),
+            DeliveryRequest::Partition(key, _) => self.view.placement.route(key.partition),
             DeliveryRequest::Session(..) | DeliveryRequest::Disconnected(_) => Some(ShardId::FIRST),
         };
         match (route, &question.request) {
             (None, DeliveryRequest::Partition(key, _)) => {
                 let held = HeldQuestion::Delivery(key.partition, Box::new(question));
-                self.parts.outbound.held.push_back(held);
+                self.service.outbound().held.push_back(held);
             }
-            (Some(other), _) if other != self.parts.shard => {
+            (Some(other), _) if other != self.view.shard => {
                 self.effects.send(other, Message::Delivery(Box::new(question)));
             }
             _ => self.asked(question),
@@ -320,15 +323,15 @@ impl DeliveryHost<'_> {
     }
 
     fn is_enabled(&self) -> bool {
-        self.parts.image.feature_level(SHARE_VERSION) >= SHARE_GROUPS_LEVEL
+        self.view.image.feature_level(SHARE_VERSION) >= SHARE_GROUPS_LEVEL
     }
 
     fn settings_of(&mut self, group: &Arc<str>) -> ShareGroupSettings {
         if let Some(settings) = self.delivery.group_settings.get(group) {
             return *settings;
         }
-        let broker = &self.parts.settings;
-        let Some(overrides) = self.parts.image.settings(resource_type::GROUP, group) else {
+        let broker = &self.view.settings;
+        let Some(overrides) = self.view.image.settings(resource_type::GROUP, group) else {
             return broker.group_defaults.share;
         };
         let settings = group_settings(overrides, broker);
@@ -343,18 +346,18 @@ impl DeliveryHost<'_> {
             locks_max: settings.record_locks_max.into(),
             is_renewable: settings.renewable,
             has_dead_letters: settings.has_dead_letter_topic
-                && self.parts.image.feature_level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL,
+                && self.view.image.feature_level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL,
         }
     }
 
     /// The partition's index in the store, if this shard serves it as its leader.
     fn led_slot(&self, id: TopicPartition) -> Option<u32> {
-        let store = &self.parts.store;
-        store.slot(id).filter(|slot| store.leads(*slot) && !self.parts.stopping)
+        let store = self.service.store();
+        store.slot(id).filter(|slot| store.leads(*slot) && !self.view.stopping)
     }
 
     fn reply_to(&self, id: ShareId) -> Reply {
-        Reply::new(self.parts.shard, Destination::Delivery, id.into())
+        Reply::new(self.view.shard, Destination::Delivery, id.into())
     }
 
     /// Passes an input to a share partition, then serves its fetches and sets its timer. Returns
@@ -382,7 +385,7 @@ impl DeliveryHost<'_> {
     /// Whether no other broker can have led the partition since the share partition was loaded.
     fn still_leads(&self, share: &mut HostedShare) -> bool {
         let slot = self.led_slot(share.key.partition).filter(|_| self.is_enabled());
-        let Some(epoch) = slot.map(|slot| self.parts.store.partition(slot).leader_epoch) else {
+        let Some(epoch) = slot.map(|slot| self.service.store().partition(slot).leader_epoch) else {
             return false;
         };
         let before = std::mem::replace(&mut share.leader_epoch, epoch);
@@ -405,7 +408,7 @@ impl DeliveryHost<'_> {
 
     fn unload(&mut self, share: HostedShare, reason: Unload) {
         let HostedShare { id, key, due, waiting, queued, reading, unwritten, writing, .. } = share;
-        stop_watching_log(self.parts, id, key.partition);
+        stop_watching_log(self.view.shard, self.service.store_mut(), id, key.partition);
         self.forget_letters(&key);
         let delivery = &mut *self.delivery;
         delivery.shares_bytes -= memory_bytes(&key);

@@ -4,22 +4,27 @@ use std::sync::Arc;
 
 use super::{Delivery, DeliveryHost, NO_SHARE};
 use crate::coordinator::share::ShareKey;
+use crate::partitions::Outbound;
 use crate::partitions::delivery::{
     DeliveryAnswer, DeliveryQuestion, DeliveryRequest, SessionOwner, SharePartitionCall,
     ShareSessionCall, ShareSessionKey,
 };
-use crate::shard::Parts;
 use crate::store::{Destination, Reply};
-use crate::types::ConnectionId;
+use crate::types::{ConnectionId, ShardId};
 
 impl Delivery {
     /// Ends the sessions of a closed connection. The question queues after any that the connection's
     /// last request has left.
-    pub(in crate::shard) fn connection_closed(&self, connection: ConnectionId, parts: &mut Parts) {
-        if self.owners.contains_key(&connection) || !parts.outbound.delivery_questions.is_empty() {
-            let owner = SessionOwner { shard: parts.shard, connection };
-            let reply = Reply::new(parts.shard, Destination::Delivery, NO_SHARE.into());
-            parts.outbound.ask_delivery(DeliveryRequest::Disconnected(owner), reply);
+    pub(in crate::shard) fn connection_closed(
+        &self,
+        connection: ConnectionId,
+        shard: ShardId,
+        outbound: &mut Outbound,
+    ) {
+        if self.owners.contains_key(&connection) || !outbound.delivery_questions.is_empty() {
+            let owner = SessionOwner { shard, connection };
+            let reply = Reply::new(shard, Destination::Delivery, NO_SHARE.into());
+            outbound.ask_delivery(DeliveryRequest::Disconnected(owner), reply);
         }
     }
 }
@@ -49,7 +54,7 @@ impl DeliveryHost<'_> {
         reply: Reply,
     ) {
         let lock = self.settings_of(&key.group).record_lock;
-        let sessions_max = self.parts.settings.share_groups.sessions_max;
+        let sessions_max = self.view.settings.share_groups.sessions_max;
         let view = self.delivery.sessions.serve(key, call, sessions_max, lock);
         self.delivery.answer(reply, DeliveryAnswer::Session(view));
     }
@@ -58,7 +63,7 @@ impl DeliveryHost<'_> {
     pub(super) fn end_sessions(&mut self, owner: SessionOwner) {
         while let Some(ended) = self.delivery.sessions.end_next_of(owner) {
             for &partition in &*ended.partitions {
-                if self.parts.image.partition(partition).is_some() {
+                if self.view.image.partition(partition).is_some() {
                     let key = ShareKey { group: Arc::clone(&ended.group), partition };
                     let call = SharePartitionCall::Release(ended.holder.clone());
                     let request = DeliveryRequest::Partition(key, call);

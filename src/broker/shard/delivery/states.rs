@@ -95,7 +95,9 @@ impl DeliveryHost<'_> {
 
     pub(super) fn ask_coordinator(&mut self, share: &HostedShare, call: ShareCall) {
         let reply = self.reply_to(share.id);
-        self.parts.outbound.ask_share_state(ShareRequest { key: share.key.clone(), call }, reply);
+        self.service
+            .outbound()
+            .ask_share_state(ShareRequest { key: share.key.clone(), call }, reply);
     }
 
     /// Sends the share partition's next write, if one is due.

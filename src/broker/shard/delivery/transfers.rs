@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::fetches::stop_watching_log;
 use super::{Delivery, HostedShare, ShareStage, memory_bytes};
-use crate::shard::Parts;
-use crate::types::{Instant, TopicPartition};
+use crate::store::Store;
+use crate::types::{Instant, ShardId, TopicPartition};
 
 /// The share partitions of one partition, in transit between two shards.
 #[derive(Debug)]
@@ -25,14 +25,15 @@ impl Delivery {
     pub(in crate::shard) fn give_away(
         &mut self,
         partition: TopicPartition,
-        parts: &mut Parts,
+        shard: ShardId,
+        store: &mut Store,
     ) -> TransferredShares {
         let mut shares = Vec::new();
         for id in self.ids.remove(&partition).into_iter().flat_map(BTreeMap::into_values) {
             let Some(share) = self.shares.remove(&id) else { continue };
             share.due.map(|due| self.timers.remove(&(due, id)));
             self.shares_bytes -= memory_bytes(&share.key);
-            stop_watching_log(parts, id, partition);
+            stop_watching_log(shard, store, id, partition);
             shares.push(*share);
         }
         TransferredShares(shares)

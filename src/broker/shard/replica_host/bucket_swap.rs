@@ -12,7 +12,7 @@ const PENDING_MAX: usize = 4;
 
 impl ReplicaHost<'_> {
     pub(in crate::shard) fn swap_bucket_setting(&mut self, now: Now, swap: &BucketSwap) {
-        let Some((_, address)) = self.parts.cluster.controller.clone() else { return };
+        let Some((_, address)) = self.view.cluster.controller.clone() else { return };
         if self.peers.pending(Lane::Usage, &address) >= PENDING_MAX {
             return;
         }
@@ -24,7 +24,7 @@ impl ReplicaHost<'_> {
             millstream_bucket: Array::new(&swaps),
             ..Default::default()
         };
-        let timeout = self.parts.settings.replication.socket_timeout;
+        let timeout = self.view.settings.replication.socket_timeout;
         self.caller().call(now, Lane::Usage, &address, Call::new(2..=3, &request), timeout, 0);
     }
 }

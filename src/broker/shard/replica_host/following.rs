@@ -6,7 +6,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
-use crate::partitions::TierRequest;
+use crate::metadata::Image;
+use crate::partitions::{PartitionService, ShardView, TierRequest};
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
@@ -16,7 +17,7 @@ use crate::replication::{
     FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, MoveThrottle, OffsetLookup,
     ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
 };
-use crate::shard::{Effects, Parts};
+use crate::shard::Effects;
 use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{
@@ -94,8 +95,12 @@ impl Following {
         lags.max().unwrap_or(0)
     }
 
-    pub(in crate::shard) fn figures(&self, parts: &Parts) -> ReplicationFigures {
-        let (store, leading) = (&parts.store, &parts.leading);
+    pub(in crate::shard) fn figures(
+        &self,
+        image: &Image,
+        service: &PartitionService,
+    ) -> ReplicationFigures {
+        let (store, leading) = (service.store(), service.leading());
         let count = |is_leader| store.partitions().filter(|it| it.is_leader() == is_leader).count();
         ReplicationFigures {
             leaders: count(true) as u64,
@@ -107,7 +112,7 @@ impl Following {
             scrubbed_bytes: store.figures().scrubbed_bytes,
             repairs: store.figures().repairs,
             damaged_places: store.damaged_places() as u64,
-            ..leading.leaderships.figures(&parts.image)
+            ..leading.leaderships.figures(image)
         }
     }
 }
@@ -120,14 +125,16 @@ struct FetcherHost<'a> {
     throttle: &'a mut ReplicationThrottle,
     moves: &'a mut MoveThrottle,
     bytes_in: &'a mut u64,
-    parts: &'a mut Parts,
+    view: &'a ShardView,
+    service: &'a mut PartitionService,
     effects: &'a mut Effects,
 }
 
 impl ReplicaHost<'_> {
     fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
         let Following { fetchers, throttle, moves, bytes_in, .. } = &mut *self.following;
-        let (fetcher, parts) = (fetchers.get_mut(&leader)?, &mut *self.parts);
+        let fetcher = fetchers.get_mut(&leader)?;
+        let Self { view, service, effects, .. } = self;
         Some(FetcherHost {
             now,
             leader,
@@ -135,8 +142,9 @@ impl ReplicaHost<'_> {
             throttle,
             moves,
             bytes_in,
-            parts,
-            effects: self.effects,
+            view,
+            service,
+            effects,
         })
     }
 
@@ -163,14 +171,14 @@ impl ReplicaHost<'_> {
     fn call_leader(&mut self, now: Now, leader: NodeId) {
         let (own, token) = (self.own_follower_id(), self.following.last_token + 1);
         let memory_bytes =
-            self.parts.store.tail_bytes_max() / (MEMORY_SHARE * self.following.fetchers.len());
+            self.service.store().tail_bytes_max() / (MEMORY_SHARE * self.following.fetchers.len());
         let Some(mut host) = self.fetcher_host(now, leader) else { return };
         host.settle();
-        let (image, settings) = (&*host.parts.image, &host.parts.settings.replication);
+        let (image, settings) = (&*host.view.image, &host.view.settings.replication);
         let context = FetcherContext { now: now.instant, own, image, settings, memory_bytes };
         let Some(call) = host.fetcher.next_call(&context, token) else { return };
         let timeout = settings.socket_timeout + settings.fetch_wait_max;
-        let Some(address) = host.parts.broker_address(leader) else {
+        let Some(address) = host.view.broker_address(leader) else {
             host.fetcher.answered(token);
             return host.call_failed(&"it has not registered a listener");
         };
@@ -206,11 +214,11 @@ impl FetcherHost<'_> {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
             let Some(slot) = self.slot(id) else { continue };
-            if !self.parts.store.follow_log_start(slot, committed.start) {
+            if !self.service.store_mut().follow_log_start(slot, committed.start) {
                 self.back_off(id, &"the write-ahead log is full");
                 continue;
             }
-            if !self.parts.store.is_settled(slot) {
+            if !self.service.store().is_settled(slot) {
                 return;
             }
             let position = self.log(slot).position(committed.start);
@@ -226,7 +234,7 @@ impl FetcherHost<'_> {
     /// Returns the partition's index in the store. If the store no longer has the partition, as
     /// after a log directory failure, stops fetching it.
     fn slot(&mut self, id: TopicPartition) -> Option<u32> {
-        let slot = self.parts.store.slot(id);
+        let slot = self.service.store().slot(id);
         if slot.is_none() {
             self.fetcher.set_step(id, FollowerStep::Rest);
         }
@@ -234,9 +242,9 @@ impl FetcherHost<'_> {
     }
 
     fn log(&self, slot: u32) -> FollowerLog<'_> {
-        let (partition, own) = (self.parts.store.partition(slot), self.parts.identity.node);
+        let (partition, own) = (self.service.store().partition(slot), self.view.identity.node);
         let is_dispensable = !partition.replica.is_current
-            && self.parts.image.partition(partition.id).is_some_and(|state| {
+            && self.view.image.partition(partition.id).is_some_and(|state| {
                 !state.in_sync_replicas.contains(&own) && !state.eligible_leaders.contains(&own)
             });
         FollowerLog::of(partition, is_dispensable)
@@ -244,7 +252,7 @@ impl FetcherHost<'_> {
 
     /// How long a replica that lags behind the leader's high watermark `end` has to wait.
     fn pause(&mut self, id: TopicPartition, end: Offset) -> Option<Duration> {
-        let (now, own) = (self.now.instant, self.parts.identity.node);
+        let (now, own) = (self.now.instant, self.view.identity.node);
         let throttled = self.throttle.pause(now).filter(|_| self.throttling(id) == Some(false));
         let moving = self
             .move_rate(id)
@@ -254,7 +262,8 @@ impl FetcherHost<'_> {
 
     /// The broker's rate for moves, if it applies to this replica.
     fn move_rate(&self, id: TopicPartition) -> Option<u64> {
-        let Parts { settings, store, image, identity, .. } = &*self.parts;
+        let (ShardView { settings, image, identity, .. }, store) =
+            (self.view, self.service.store());
         let rate = MoveThrottle::rate(&settings.balancing, store.is_yielding(self.now.instant))?;
         let state = image.partition(id).filter(|it| it.adding_replicas.contains(&identity.node))?;
         (!state.in_sync_replicas.contains(&identity.node)).then_some(rate)
@@ -263,28 +272,25 @@ impl FetcherHost<'_> {
     /// Returns `None` if the replica is not subject to the replication throttle, and otherwise
     /// whether the replica is in sync.
     fn throttling(&self, id: TopicPartition) -> Option<bool> {
-        let own = self.throttle.is_set().then_some(self.parts.identity.node)?;
-        let throttled = &self.parts.topics.by_id(id.topic)?.settings.follower_throttled;
-        let state = self.parts.image.partition(id)?;
+        let own = self.throttle.is_set().then_some(self.view.identity.node)?;
+        let throttled = &self.view.topics.by_id(id.topic)?.settings.follower_throttled;
+        let state = self.view.image.partition(id)?;
         throttled.contains(id.partition, own).then(|| state.in_sync_replicas.contains(&own))
     }
 
     fn call_failed(&mut self, why: &dyn Display) {
-        if self.fetcher.failed(self.now.instant, self.parts.settings.replication.fetch_backoff) {
+        if self.fetcher.failed(self.now.instant, self.view.settings.replication.fetch_backoff) {
             let problem = format!("cannot replicate from node {}: {why}", self.leader);
             self.effects.log(Event::ClusterProblem(problem));
         }
     }
 
     fn back_off(&mut self, id: TopicPartition, why: &dyn Display) {
-        if self.fetcher.back_off(
-            self.now.instant,
-            id,
-            self.parts.settings.replication.fetch_backoff,
-        ) {
+        if self.fetcher.back_off(self.now.instant, id, self.view.settings.replication.fetch_backoff)
+        {
             // Omit the partition number. Log lines are rate-limited by their text, so all
             // partitions of the topic then share one limit.
-            let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
+            let topic = self.view.image.topic(id.topic).map_or("", |topic| &topic.name);
             let problem =
                 format!("cannot replicate topic {topic} from node {}: {why}", self.leader);
             self.effects.log(Event::ClusterProblem(problem));
@@ -348,7 +354,7 @@ impl FetcherHost<'_> {
         let (start, end) = (Offset::new(data.log_start_offset), Offset::new(data.high_watermark));
         self.fetcher.set_committed(id, start..end);
         let records = data.records.as_ref().map_or(&[][..], Records::bytes);
-        let log = &self.parts.store.partition(slot).log;
+        let log = &self.service.store().partition(slot).log;
         if log.start_offset() == log.end_offset() && !records.is_empty() && self.skips(id, slot) {
             return;
         }
@@ -367,7 +373,7 @@ impl FetcherHost<'_> {
         if self.may_miss_deletions(slot, batches) {
             return self.copy_again(id, slot);
         }
-        let store = &mut self.parts.store;
+        let store = self.service.store_mut();
         let end = if planted(Bug::FollowerShowsLogEnd) { Offset::new(i64::MAX) } else { end };
         store.set_replicated(slot, Some(end));
         // Advance the log start now. `settle` would do it one partition at a time, and wait for a
@@ -386,8 +392,8 @@ impl FetcherHost<'_> {
         }
         if self.move_rate(id).is_some() {
             let offsets =
-                self.parts.store.partition(slot).end().offset.get().abs_diff(before.get());
-            let replica = (id, self.parts.identity.node);
+                self.service.store().partition(slot).end().offset.get().abs_diff(before.get());
+            let replica = (id, self.view.identity.node);
             self.moves.charge(self.now.instant, replica, offsets.max(1), batches.len() as u64);
         }
         self.fetcher.progressed(id);
@@ -400,7 +406,7 @@ impl FetcherHost<'_> {
     /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
     /// records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
-        let partition = self.parts.store.partition_mut(slot);
+        let partition = self.service.store_mut().partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
             return false;
@@ -416,12 +422,12 @@ impl FetcherHost<'_> {
     }
 
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {
-        let log = &self.parts.store.partition(slot).log;
+        let log = &self.service.store().partition(slot).log;
         let (directory, start, leader) = (log.directory(), log.start_offset(), self.leader);
         self.effects.log(Event::Cluster(format!(
             "{directory}: copying it again, since node {leader} has compacted records that it lacks"
         )));
-        self.parts.store.begin_anew(slot, start, self.now);
+        self.service.store_mut().begin_anew(slot, start, self.now);
         self.fetcher.set_step(id, FollowerStep::Rest);
     }
 
@@ -432,7 +438,7 @@ impl FetcherHost<'_> {
         let mut offsets = Map::default();
         for topic in listed.topics {
             for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                let id = self.parts.topics.partition(topic.name, found.partition_index);
+                let id = self.view.topics.partition(topic.name, found.partition_index);
                 offsets.extend(id.map(|id| (id, Offset::new(found.offset))));
             }
         }
@@ -441,7 +447,7 @@ impl FetcherHost<'_> {
             match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
                 Some(Some(LogRepair::BeginAnew(start)))
                     if lookup == OffsetLookup::LogStart
-                        && self.parts.store.partition(slot).settings.tiering.is_on() =>
+                        && self.service.store().partition(slot).settings.tiering.is_on() =>
                 {
                     self.cross_gap(id, slot, start);
                 }
@@ -456,8 +462,8 @@ impl FetcherHost<'_> {
 
     /// Whether the replica is tiered and out of sync.
     fn may_restart_tiered(&self, id: TopicPartition, slot: u32) -> bool {
-        let (own, state) = (self.parts.identity.node, self.parts.image.partition(id));
-        self.parts.store.partition(slot).settings.tiering.is_on()
+        let (own, state) = (self.view.identity.node, self.view.image.partition(id));
+        self.service.store().partition(slot).settings.tiering.is_on()
             && state.is_some_and(|it| !it.in_sync_replicas.contains(&own))
     }
 
@@ -465,9 +471,9 @@ impl FetcherHost<'_> {
     /// skip. Returns `false` if it has to copy the leader's local log.
     #[cold]
     fn skips(&mut self, id: TopicPartition, slot: u32) -> bool {
-        self.parts.store.partition_mut(slot).tier.gap_end = None;
+        self.service.store_mut().partition_mut(slot).tier.gap_end = None;
         if !self.may_restart_tiered(id, slot)
-            || core::mem::take(&mut self.parts.store.partition_mut(slot).tier.has_looked)
+            || core::mem::take(&mut self.service.store_mut().partition_mut(slot).tier.has_looked)
         {
             return false;
         }
@@ -477,7 +483,7 @@ impl FetcherHost<'_> {
 
     /// Restarts a tiered log that ends before `start`, where the leader's local log begins.
     fn cross_gap(&mut self, id: TopicPartition, slot: u32, start: Offset) {
-        if self.parts.store.partition_mut(slot).tier.must_ask_before(start) {
+        if self.service.store_mut().partition_mut(slot).tier.must_ask_before(start) {
             self.ask_bucket(id);
         } else {
             self.repair(id, slot, LogRepair::BeginAnew(start));
@@ -485,7 +491,7 @@ impl FetcherHost<'_> {
     }
 
     fn ask_bucket(&mut self, id: TopicPartition) {
-        self.parts.outbound.tier_requests.push(TierRequest::SkipUploaded(id));
+        self.service.outbound().tier_requests.push(TierRequest::SkipUploaded(id));
         self.fetcher.set_step(id, FollowerStep::Rest);
     }
 
@@ -502,7 +508,7 @@ impl FetcherHost<'_> {
     }
 
     fn repair(&mut self, id: TopicPartition, slot: u32, repair: LogRepair) {
-        let (store, leader) = (&mut self.parts.store, self.leader);
+        let (store, leader) = (self.service.store_mut(), self.leader);
         let partition = store.partition(slot);
         let (directory, end) = (partition.log.directory(), partition.end().offset);
         let (LogRepair::Truncate(offset) | LogRepair::BeginAnew(offset)) = repair;

@@ -4,9 +4,9 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use super::space::report_refusals;
-use crate::shard::{Effects, Message, Parts};
-use crate::store::DirectorySpace;
+use crate::partitions::{PartitionService, ShardView};
+use crate::shard::{Effects, Message};
+use crate::store::{DirectorySpace, Store};
 use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, ShardId, TopicPartition, Uuid};
 
@@ -29,9 +29,9 @@ pub(in crate::shard) struct ShardHealth {
 }
 
 impl ShardHealth {
-    pub(super) fn deadline(&self, parts: &Parts) -> Instant {
+    pub(super) fn deadline(&self, view: &ShardView) -> Instant {
         let Self { lapse, awaited, is_stalled, .. } = *self;
-        let session_until = parts.cluster.session_until.unwrap_or_default();
+        let session_until = view.cluster.session_until.unwrap_or_default();
         let contact = lapse.map_or(session_until, |(_, next_check)| next_check);
         awaited.filter(|_| !is_stalled).map_or(contact, |(_, overdue)| overdue.min(contact))
     }
@@ -43,10 +43,11 @@ impl ShardHealth {
     pub(in crate::shard) fn watch_session(
         &mut self,
         now: Now,
-        parts: &mut Parts,
+        view: &ShardView,
+        service: &mut PartitionService,
         effects: &mut Effects,
     ) -> bool {
-        let fetched_since = if parts.store.has_session(now.instant) {
+        let fetched_since = if service.store().has_session(now.instant) {
             if self.lapse.take().is_none() {
                 return false;
             }
@@ -57,20 +58,26 @@ impl ShardHealth {
                 return false;
             }
             *next_check = now.instant.after(CONTACT_INTERVAL);
-            let patience = parts.settings.replication.fetch_wait_max + 2 * CONTACT_INTERVAL;
+            let patience = view.settings.replication.fetch_wait_max + 2 * CONTACT_INTERVAL;
             now.instant.since(*since).checked_sub(patience).map(|time| since.after(time))
         };
-        check_contacts(now, fetched_since, parts, effects);
+        check_contacts(now, fetched_since, view, service, effects);
         true
     }
 
     /// Detects a stalled disk. Runs at the end of an event loop iteration, after its commit has
     /// begun.
-    pub(in crate::shard) fn watch_disk(&mut self, now: Now, parts: &Parts, effects: &mut Effects) {
-        let Some(settings) = parts.settings.cluster.as_ref().filter(|_| parts.serving) else {
+    pub(in crate::shard) fn watch_disk(
+        &mut self,
+        now: Now,
+        view: &ShardView,
+        store: &Store,
+        effects: &mut Effects,
+    ) {
+        let Some(settings) = view.settings.cluster.as_ref().filter(|_| view.serving) else {
             return;
         };
-        let (limit, store) = (settings.session_timeout * STALL_SESSIONS, &parts.store);
+        let limit = settings.session_timeout * STALL_SESSIONS;
         let durable = store.commit_progress();
         let unchanged = self.awaited.filter(|(before, _)| *before == durable);
         self.awaited = store
@@ -95,13 +102,16 @@ impl ShardHealth {
     pub(in crate::shard) fn watch_space(
         &mut self,
         now: Now,
-        parts: &mut Parts,
+        view: &ShardView,
+        service: &mut PartitionService,
         effects: &mut Effects,
     ) {
-        if parts.is_running() {
-            report_refusals(now, parts, effects);
+        if view.is_running() {
+            service.report_refusals(now.instant, |id, is_full| {
+                effects.send_to_all(|| Message::DirectoryFull { id, is_full })
+            });
         }
-        for DirectorySpace { directory, space, is_full } in parts.store.directories() {
+        for DirectorySpace { directory, space, is_full } in service.store().directories() {
             if is_full == self.full_directories.contains(&directory.id) {
                 continue;
             }
@@ -121,19 +131,23 @@ impl ShardHealth {
 fn check_contacts(
     now: Now,
     fetched_since: Option<Instant>,
-    parts: &mut Parts,
+    view: &ShardView,
+    service: &mut PartitionService,
     effects: &mut Effects,
 ) {
-    let led: Vec<TopicPartition> = parts.leading.leaderships.by_partition.keys().copied().collect();
-    let (mut partitions, mut has_stranded) = (parts.partitions(now), false);
+    let led: Vec<TopicPartition> =
+        service.leading().leaderships.by_partition.keys().copied().collect();
+    let mut has_stranded = false;
     for id in led {
+        let mut partitions = service.at(now, view);
         if partitions.with_leadership(id, |it, _| it.check_contact(fetched_since)) == Some(true) {
-            partitions.store.dismiss_clients(partitions.store.slot(id).expect("it is led"), now);
+            let store = service.store_mut();
+            store.dismiss_clients(store.slot(id).expect("it is led"), now);
             has_stranded = true;
         }
         // Make the followers' sessions read the partition again. They skip idle partitions, so the
         // next check would otherwise find no recent fetch.
-        partitions.leading.wake_followers(id);
+        service.leading_mut().wake_followers(id);
     }
     if has_stranded {
         let problem = "this broker has no session with the controller, and lacks in-sync \

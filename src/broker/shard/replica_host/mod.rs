@@ -11,11 +11,12 @@ mod usage;
 
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
-pub(super) use self::leading::{check_followers, has_news_for_followers, wake_followers};
+pub(super) use self::leading::{check_followers, wake_followers};
 pub(super) use self::roles::Roles;
+use super::Effects;
 use super::cluster::Caller;
-use super::{Effects, Parts};
 use crate::node::ClusterNode;
+use crate::partitions::{PartitionService, ShardView};
 use crate::peers::{Lane, Peers};
 use crate::protocol::CallResult;
 use crate::replication::FollowerId;
@@ -33,7 +34,8 @@ pub enum ReplicationInput {
 /// The fetchers, together with the shard state that the calls of replication work on.
 pub(super) struct ReplicaHost<'a> {
     pub(super) following: &'a mut Following,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a mut PartitionService,
     pub(super) peers: &'a mut Peers,
     pub(super) node: Option<&'a ClusterNode>,
     pub(super) effects: &'a mut Effects,
@@ -43,32 +45,38 @@ pub(super) struct ReplicaHost<'a> {
 pub(super) fn deadline(
     following: &Following,
     health: &ShardHealth,
-    parts: &Parts,
+    view: &ShardView,
+    service: &PartitionService,
 ) -> Option<Instant> {
-    let others = [following.deadline(), parts.store.scrubbing_deadline(), usage::deadline(parts)];
-    let due = leading::deadline(parts).min(health.deadline(parts));
-    parts.is_running().then(|| others.into_iter().flatten().fold(due, Instant::min))
+    let others = [
+        following.deadline(),
+        service.store().scrubbing_deadline(),
+        usage::deadline(view, service.leading()),
+    ];
+    let due = leading::deadline(view, service).min(health.deadline(view));
+    view.is_running().then(|| others.into_iter().flatten().fold(due, Instant::min))
 }
 
 impl ReplicaHost<'_> {
     fn caller(&mut self) -> Caller<'_> {
-        Caller { peers: self.peers, parts: self.parts, node: self.node, effects: self.effects }
+        Caller { peers: self.peers, view: self.view, node: self.node, effects: self.effects }
     }
 
     /// Sends the calls of leaders and followers that are due, and advances the scrub.
     pub(super) fn tick(&mut self, now: Now) {
         self.alter_partitions(now);
-        if usage::deadline(self.parts).is_some_and(|due| due <= now.instant) {
+        if usage::deadline(self.view, self.service.leading()).is_some_and(|due| due <= now.instant)
+        {
             self.report_usage(now);
         }
         self.tick_following(now);
-        self.parts.store.tick_scrubbing(now.instant);
+        self.service.store_mut().tick_scrubbing(now.instant);
     }
 
     pub(super) fn answered(&mut self, now: Now, lane: Lane, token: u64, result: CallResult<'_>) {
         match lane {
             // Ignore responses during shutdown: a write could come after the final checkpoint.
-            _ if self.parts.stopping => {}
+            _ if self.view.stopping => {}
             Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
             Lane::Repair => self.copy_answered(result),
             _ => self.in_sync_answered(now, result),
@@ -76,8 +84,8 @@ impl ReplicaHost<'_> {
     }
 
     fn own_follower_id(&self) -> FollowerId {
-        let node = self.parts.identity.node;
-        let registered = self.parts.image.brokers.get(&node);
+        let node = self.view.identity.node;
+        let registered = self.view.image.brokers.get(&node);
         FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
     }
 }

@@ -12,9 +12,9 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ReplicaHost<'_> {
     pub(in crate::shard) fn begin_scrubbing(&mut self, now: Now) {
-        let settings = &self.parts.settings.replication;
-        let rate = settings.scrub_bytes_per_second.div_ceil(self.parts.shards.into());
-        self.parts.store.begin_scrubbing(now.instant, rate, settings.scrub_interval);
+        let settings = &self.view.settings.replication;
+        let rate = settings.scrub_bytes_per_second.div_ceil(self.view.shards.into());
+        self.service.store_mut().begin_scrubbing(now.instant, rate, settings.scrub_interval);
     }
 
     /// Fetches intact batches from another in-sync replica. Each attempt tries the next replica.
@@ -25,14 +25,14 @@ impl ReplicaHost<'_> {
         offset: Offset,
         attempt: u32,
     ) {
-        let source = self.parts.image.partition(id).and_then(|state| {
+        let source = self.view.image.partition(id).and_then(|state| {
             let mut others =
-                state.in_sync_replicas.iter().filter(|it| **it != self.parts.identity.node);
+                state.in_sync_replicas.iter().filter(|it| **it != self.view.identity.node);
             let index = (attempt as usize).checked_rem(others.clone().count())?;
             Some((*others.nth(index)?, state.leader_epoch))
         });
         let source = source.and_then(|(id, epoch)| Some((self.caller().broker_peer(id)?, epoch)));
-        let Some((peer, epoch)) = source else { return self.parts.store.copy_arrived(&[]) };
+        let Some((peer, epoch)) = source else { return self.service.store_mut().copy_arrived(&[]) };
         self.caller().call_peer(
             now,
             Lane::Repair,
@@ -44,7 +44,9 @@ impl ReplicaHost<'_> {
     }
 
     pub(super) fn copy_answered(&mut self, result: CallResult<'_>) {
-        self.parts.store.copy_arrived(result.ok().and_then(copied_batches).unwrap_or_default());
+        self.service
+            .store_mut()
+            .copy_arrived(result.ok().and_then(copied_batches).unwrap_or_default());
         self.caller().hang_up(|lane, _| lane == Lane::Repair);
     }
 }

@@ -2,24 +2,25 @@
 
 use super::Following;
 use crate::metadata::PartitionState;
+use crate::partitions::{PartitionService, ShardView};
 use crate::planted::{Bug, planted};
 use crate::replication::{LeaderPolicy, Leadership};
-use crate::shard::Parts;
 use crate::shard::images::partitions_of;
 use crate::types::{Now, TopicPartition, Uuid};
 
 /// The shard state needed to make a replica a leader or a follower.
 pub(in crate::shard) struct Roles<'a> {
     pub(in crate::shard) following: &'a mut Following,
-    pub(in crate::shard) parts: &'a mut Parts,
+    pub(in crate::shard) view: &'a ShardView,
+    pub(in crate::shard) service: &'a mut PartitionService,
 }
 
 impl Roles<'_> {
     /// Updates the roles of all replicas in `topics`.
     pub(in crate::shard) fn take_all(&mut self, now: Now, topics: &[Uuid]) {
-        self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
+        self.service.store_mut().set_session(self.view.cluster.session_until.unwrap_or_default());
         for topic in topics {
-            let Some(topic) = self.parts.image.topic(*topic) else { continue };
+            let Some(topic) = self.view.image.topic(*topic) else { continue };
             for id in partitions_of(topic) {
                 self.take(now, id);
             }
@@ -30,28 +31,27 @@ impl Roles<'_> {
     /// Updates a replica's role. Does nothing during a truncation, even if this node is elected
     /// meanwhile.
     pub(in crate::shard) fn take(&mut self, now: Now, id: TopicPartition) {
-        let store = &self.parts.store;
+        let store = self.service.store();
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
-        if !self.parts.cluster.is_member || !self.parts.serving {
+        if !self.view.cluster.is_member || !self.view.serving {
             return;
         }
-        let image = std::sync::Arc::clone(&self.parts.image);
-        let Some(state) = image.partition(id) else { return };
+        let Some(state) = self.view.image.partition(id) else { return };
         // Set the disk-full flag only for a replica that has no role yet. For the others,
         // `review_space` sets it and also informs the leader or the followers.
-        if self.following.leader_of(id).is_none() && !self.parts.store.leads(slot) {
-            self.note_space(slot);
+        if self.following.leader_of(id).is_none() && !self.service.store().leads(slot) {
+            self.service.note_space(slot);
         }
-        let replica = &mut self.parts.store.partition_mut(slot).replica;
+        let replica = &mut self.service.store_mut().partition_mut(slot).replica;
         replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
-        replica.is_current |= state.in_sync_replicas.contains(&self.parts.identity.node);
-        if state.leader != self.parts.identity.node {
+        replica.is_current |= state.in_sync_replicas.contains(&self.view.identity.node);
+        if state.leader != self.view.identity.node {
             self.follow(now, slot, id, state);
-        } else if state.is_recovering && self.parts.store.partition(slot).awaits_comparison() {
+        } else if state.is_recovering && self.service.store().partition(slot).awaits_comparison() {
             // After an unclean election, the bucket may have records that this log lacks. The host
             // of tiered storage calls this method again.
             self.give_up(id);
-            self.parts.store.resign(slot, now);
+            self.service.store_mut().resign(slot, now);
         } else {
             self.lead(now, slot, id, state);
         }
@@ -59,7 +59,7 @@ impl Roles<'_> {
 
     /// Stops leading or following a partition. Does not change the store.
     pub(in crate::shard) fn give_up(&mut self, id: TopicPartition) {
-        self.parts.leading.resign(id);
+        self.service.leading_mut().resign(id);
         self.following.unfollow(id);
     }
 
@@ -67,8 +67,8 @@ impl Roles<'_> {
     /// the replica follows a leader.
     pub(in crate::shard) fn truncated(&mut self, now: Now, id: TopicPartition) -> bool {
         // Refresh the disk-full flag, which is not updated during a truncation.
-        if let Some(slot) = self.parts.store.slot(id) {
-            self.note_space(slot);
+        if let Some(slot) = self.service.store().slot(id) {
+            self.service.note_space(slot);
         }
         self.take(now, id);
         let Some(leader) = self.following.leader_of(id) else { return false };
@@ -77,49 +77,49 @@ impl Roles<'_> {
     }
 
     fn lead(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
-        let leaderships = &mut self.parts.leading.leaderships;
+        let leaderships = &mut self.service.leading_mut().leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.give_up(id);
             // If this broker is re-elected, its log is unchanged, so pending appends may go on. For
             // an internal topic, fail them anyway: the coordinator reloads, and would miss appends
             // that are still queued.
-            let is_internal = self.parts.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
-            if is_internal || !self.parts.store.leads(slot) {
-                self.parts.store.resign(slot, now);
+            let is_internal = self.view.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
+            if is_internal || !self.service.store().leads(slot) {
+                self.service.store_mut().resign(slot, now);
             }
-            let log_end = self.parts.store.partition(slot).end().offset;
+            let log_end = self.service.store().partition(slot).end().offset;
             let leadership = Leadership::new(now.instant, state, log_end);
-            self.parts.leading.leaderships.by_partition.insert(id, leadership);
+            self.service.leading_mut().leaderships.by_partition.insert(id, leadership);
         } else if leaderships.update(now.instant, id, state) {
-            self.parts.leading.wake_followers(id);
+            self.service.leading_mut().wake_followers(id);
         }
-        let settings = &self.parts.topics.by_id(id.topic).expect("the image has it").settings;
+        let settings = &self.view.topics.by_id(id.topic).expect("the image has it").settings;
         let policy = LeaderPolicy {
             in_sync_min: settings.in_sync_replicas_min as usize,
             allows_unclean_election: settings.unclean_election,
             is_throttled: settings.leader_throttled.contains(id.partition, state.leader),
         };
-        self.parts.partitions(now).with_leadership(id, |leadership, facts| {
+        self.service.at(now, self.view).with_leadership(id, |leadership, facts| {
             leadership.policy = policy;
             leadership.report_recovery(facts.image, state);
         });
     }
 
     fn follow(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
-        let own = self.parts.identity.node;
+        let own = self.view.identity.node;
         let is_leaving = !state.in_sync_replicas.contains(&own)
-            && self.parts.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
+            && self.view.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
         let leader = Some((state.leader, state.leader_epoch))
             .filter(|_| state.leader.get() >= 0 && !is_leaving);
         if leader.is_some() && self.following.leader_of(id) == leader {
             return;
         }
         self.give_up(id);
-        self.parts.store.resign(slot, now);
-        let partition = self.parts.store.partition(slot);
+        self.service.store_mut().resign(slot, now);
+        let partition = self.service.store().partition(slot);
         let high_watermark = partition.high_watermark().offset;
         if planted(Bug::TruncateToHighWatermark) && high_watermark < partition.end().offset {
-            return self.parts.store.truncate(slot, high_watermark, now);
+            return self.service.store_mut().truncate(slot, high_watermark, now);
         }
         if let Some(leader) = leader {
             self.following.follow(now.instant, id, leader);
@@ -130,11 +130,11 @@ impl Roles<'_> {
     /// share on its own. The share is proportional to the shard's number of throttled replicas that
     /// are catching up.
     pub(in crate::shard) fn share_throttles(&mut self, now: Now) {
-        let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
+        let (settings, own) = (&self.view.settings.replication, self.view.identity.node);
         let (mut led, mut followed) = ([0, 0], [0, 0]);
         let is_set = settings.leader_rate.or(settings.follower_rate).is_some();
-        for topic in self.parts.image.topics().take_while(|_| is_set) {
-            let Some(entry) = self.parts.topics.by_id(topic.id) else { continue };
+        for topic in self.view.image.topics().take_while(|_| is_set) {
+            let Some(entry) = self.view.topics.by_id(topic.id) else { continue };
             for (id, state) in partitions_of(topic).zip(&topic.partitions) {
                 let mut lagging =
                     state.replicas.iter().filter(|it| !state.in_sync_replicas.contains(it));
@@ -145,7 +145,7 @@ impl Roles<'_> {
                 if lagging.any(|it| state.leader == own || *it == own)
                     && throttled.contains(id.partition, own)
                 {
-                    counts[0] += u64::from(self.parts.placement.owner(id) == self.parts.shard);
+                    counts[0] += u64::from(self.view.placement.owner(id) == self.view.shard);
                     counts[1] += 1;
                 }
             }
@@ -153,15 +153,15 @@ impl Roles<'_> {
         let share = |rate: Option<u64>, [here, all]: [u64; 2]| {
             Some(rate?.saturating_mul(here.max(1)) / all.max(1))
         };
-        self.parts.leading.throttle.set_rate(now.instant, share(settings.leader_rate, led));
+        self.service.leading_mut().throttle.set_rate(now.instant, share(settings.leader_rate, led));
         self.following.throttle.set_rate(now.instant, share(settings.follower_rate, followed));
         self.share_move_rate();
     }
 
     /// Tells the throttles of moves which replicas this shard sends and receives.
     fn share_move_rate(&mut self) {
-        let Parts { image, settings, topics, placement, shard, identity, leading, .. } =
-            &mut *self.parts;
+        let ShardView { image, settings, topics, placement, shard, identity, .. } = self.view;
+        let leading = self.service.leading_mut();
         let may_throttle = settings.balancing.measure.is_some() || topics.has_objectives();
         let (mut sent, mut received) = (Vec::new(), Vec::new());
         for (id, state) in image.topics().take_while(|_| may_throttle).flat_map(|it| it.states()) {

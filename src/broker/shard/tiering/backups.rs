@@ -33,7 +33,7 @@ impl TieringHost<'_> {
 
     pub(super) fn backup_answered(&mut self, result: BucketResult) {
         let writer = self.tiering.backup.as_mut().expect("it has asked");
-        let image = &self.parts.image;
+        let image = &self.view.image;
         let unknown = |bytes: &[u8]| unknown_topics(bytes, image);
         match writer.completed(result, self.now.timestamp, image.next_producer_id, unknown) {
             Ok(Some(op)) => self.ask_bucket(Recipient::Backup, op),
@@ -43,8 +43,8 @@ impl TieringHost<'_> {
     }
 
     fn backup_round(&mut self) -> BackupRound {
-        let (image, store) = (&self.parts.image, &self.parts.store);
-        if !self.parts.is_running()
+        let (image, store) = (&self.view.image, self.service.store());
+        if !self.view.is_running()
             || !store.has_session(self.now.instant)
             || self.tiering.doubts_prefix()
             || self.is_read_only()
@@ -60,7 +60,7 @@ impl TieringHost<'_> {
         }
         let metadata = has_heartbeat.then(|| {
             let cached = &mut self.tiering.encoded_metadata;
-            let encode = || (image.at, backup_of(image, &self.parts.topics).encode());
+            let encode = || (image.at, backup_of(image, &self.view.topics).encode());
             cached.take_if(|(at, _)| *at != image.at);
             cached.get_or_insert_with(encode).1.clone()
         });

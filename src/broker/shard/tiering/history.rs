@@ -41,13 +41,13 @@ impl TieringHost<'_> {
     /// Whether this shard's offsets and logs are known to be the cluster's current ones.
     fn is_current(&self) -> bool {
         let trust = &self.tiering.trust;
-        self.parts.is_running()
-            && self.parts.store.has_session(self.now.instant)
+        self.view.is_running()
+            && self.service.store().has_session(self.now.instant)
             && !(trust.is_starting() || trust.is_replaced())
     }
 
     fn history_round(&self) -> Option<HistoryRound> {
-        let (image, trust) = (&self.parts.image, &self.tiering.trust);
+        let (image, trust) = (&self.view.image, &self.tiering.trust);
         // A leader of format 10 writes no marks, so no version would qualify.
         let is_wanted = self.tiering.has_backups && image.bucket_has_format_11();
         if !is_wanted || !self.is_current() || !self.may_change_bucket() || trust.is_behind() {
@@ -68,7 +68,8 @@ impl TieringHost<'_> {
     /// `None` unless this shard leads the partition, with a log that agrees with the bucket.
     fn end_of(&self, id: TopicPartition) -> Option<LeaderEnd> {
         let slot = self.hosted_slot(id).filter(|_| self.is_current())?;
-        let (hosted, partition) = (&self.tiering.leaders[&id], self.parts.store.partition(slot));
+        let (hosted, partition) =
+            (&self.tiering.leaders[&id], self.service.store().partition(slot));
         let is_doubted = hosted.held_until.or(hosted.checking_until).is_some()
             || hosted.machine.conflict().is_some();
         let end = partition.end().offset;

@@ -39,14 +39,14 @@ pub(super) struct HostedLeader {
 impl TieringHost<'_> {
     /// The slot of a partition that the image makes this shard lead.
     fn elected_slot(&self, id: TopicPartition) -> Option<u32> {
-        let state = self.parts.image.partition(id).filter(|_| self.parts.is_running())?;
-        self.parts.store.slot(id).filter(|_| state.leader == self.parts.identity.node)
+        let state = self.view.image.partition(id).filter(|_| self.view.is_running())?;
+        self.service.store().slot(id).filter(|_| state.leader == self.view.identity.node)
     }
 
     /// The slot of a partition whose hosted leader is up to date.
     pub(super) fn hosted_slot(&self, id: TopicPartition) -> Option<u32> {
         let (slot, hosted) = (self.elected_slot(id)?, self.tiering.leaders.get(&id)?);
-        let partition = self.parts.store.partition(slot);
+        let partition = self.service.store().partition(slot);
         let own = (hosted.machine.leader_epoch, hosted.generation);
         (own == (partition.leader_epoch, partition.generation)).then_some(slot)
     }
@@ -57,7 +57,7 @@ impl TieringHost<'_> {
             self.drop_leader(id);
         }
         let Some(slot) = self.elected_slot(id) else { return };
-        let mode = self.parts.store.partition(slot).settings.tiering;
+        let mode = self.service.store().partition(slot).settings.tiering;
         if mode != TierMode::Off && !self.tiering.leaders.contains_key(&id) {
             self.add_leader(id, slot);
         }
@@ -72,12 +72,12 @@ impl TieringHost<'_> {
     }
 
     fn add_leader(&mut self, id: TopicPartition, slot: u32) {
-        let partition = self.parts.store.partition(slot);
+        let partition = self.service.store().partition(slot);
         let (epoch, generation) = (partition.leader_epoch, partition.generation);
-        let may_lack_records = match self.parts.cluster.is_member {
+        let may_lack_records = match self.view.cluster.is_member {
             // Later, the source's manifest has records that the copy must not see.
             _ if self.is_read_only() => self.is_first_run(),
-            true => self.parts.image.partition(id).is_some_and(|state| state.is_recovering),
+            true => self.view.image.partition(id).is_some_and(|state| state.is_recovering),
             // The disk was replaced, or the partition given up.
             false => {
                 partition.end().offset == Offset::ZERO
@@ -90,12 +90,12 @@ impl TieringHost<'_> {
         let (end, is_new) = (partition.end().offset, partition.tier.untiered_start > Offset::ZERO);
         let due = if is_held || is_new { self.now.instant } else { self.tiering.quiet_until };
         match is_held {
-            true => self.parts.store.resign(slot, self.now),
+            true => self.service.store_mut().resign(slot, self.now),
             // Tiering may be turned on later in this epoch, and nothing would end a hold then.
-            false => self.parts.store.partition_mut(slot).tier.compared_in = Some(epoch),
+            false => self.service.store_mut().partition_mut(slot).tier.compared_in = Some(epoch),
         }
         let mut machine =
-            TierLeader::new(self.keys().partition(id), epoch, end, self.parts.prng.fork(), due);
+            TierLeader::new(self.keys().partition(id), epoch, end, self.prng.fork(), due);
         let checking_until = self.check_limit(id, end);
         if checking_until.is_some() || !self.tiering.ownership.has_claimed() {
             machine.look_now();
@@ -109,7 +109,7 @@ impl TieringHost<'_> {
             mode,
             held_until,
             checking_until,
-            is_unclean: may_lack_records && self.parts.cluster.is_member,
+            is_unclean: may_lack_records && self.view.cluster.is_member,
             lost_markers: Vec::new(),
             due: None,
             parked,
@@ -119,8 +119,8 @@ impl TieringHost<'_> {
 
     /// Whether `millstream restore` runs this broker.
     fn is_first_run(&self) -> bool {
-        let own = self.parts.image.brokers.get(&self.parts.identity.node);
-        !self.parts.cluster.is_member && own.is_some_and(|it| it.epoch.get() == 1)
+        let own = self.view.image.brokers.get(&self.view.identity.node);
+        !self.view.cluster.is_member && own.is_some_and(|it| it.epoch.get() == 1)
     }
 
     /// Lets all machines take the steps that they have skipped while the bucket was closed to them.
@@ -135,8 +135,8 @@ impl TieringHost<'_> {
         self.schedule_leader(id, None);
         let Some(hosted) = self.tiering.leaders.remove(&id) else { return };
         self.note_findings(id);
-        if let Some(slot) = self.parts.store.slot(id) {
-            self.parts.store.partition_mut(slot).tier.extent = TierExtent::default();
+        if let Some(slot) = self.service.store().slot(id) {
+            self.service.store_mut().partition_mut(slot).tier.extent = TierExtent::default();
         }
         hosted.parked.into_iter().for_each(|key| self.evaluate(key));
     }
@@ -165,12 +165,12 @@ impl TieringHost<'_> {
     ) -> T {
         let (may_change, is_read_only) = (self.may_change_bucket(), self.is_read_only());
         let new_folder = !self.tiering.doubts_prefix();
-        let (tiering, store) = (&mut *self.tiering, &self.parts.store);
+        let (tiering, store) = (&mut *self.tiering, self.service.store());
         let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
-        let topic = &self.parts.topics.by_id(id.topic).expect("it is led").settings;
+        let topic = &self.view.topics.by_id(id.topic).expect("it is led").settings;
         let (total, trust) = (topic.cleanup, &tiering.trust);
         // With these settings the operator has accepted that an election loses records.
-        let accepts_loss = self.parts.cluster.is_member
+        let accepts_loss = self.view.cluster.is_member
             && (topic.unclean_election
                 || store.partition(slot).settings.durability != Durability::Disk);
         let facts = TierFacts {
@@ -182,7 +182,7 @@ impl TieringHost<'_> {
                 bytes_max: total.retention_bytes.filter(|_| total.delete),
             },
             page_entries: self
-                .parts
+                .view
                 .image
                 .bucket_has_format_11()
                 .then_some(self.settings.page_entries),
@@ -203,7 +203,7 @@ impl TieringHost<'_> {
     /// Takes the machine's next step if one is due, and applies its state to the partition.
     pub(super) fn run_leader(&mut self, id: TopicPartition) {
         let Some(slot) = self.hosted_slot(id) else { return self.drop_leader(id) };
-        if self.parts.store.is_truncating(slot) {
+        if self.service.store().is_truncating(slot) {
             return self.schedule_leader(id, Some(self.now.instant.after(RESTART_POLL)));
         }
         self.release_if_compared(id, slot);
@@ -225,9 +225,12 @@ impl TieringHost<'_> {
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
         let uploaded_end = if is_owner { extent.uploaded_end } else { Offset::ZERO };
-        self.parts.store.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
+        self.service.store_mut().partition_mut(slot).tier.extent =
+            TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
-        start.into_iter().for_each(|start| _ = self.parts.store.follow_log_start(slot, start));
+        start
+            .into_iter()
+            .for_each(|start| _ = self.service.store_mut().follow_log_start(slot, start));
         self.schedule_leader(id, due);
         problems.iter().for_each(|problem| self.report(id, problem));
         step.into_iter().for_each(|step| self.take_step(id, slot, step));
@@ -236,7 +239,7 @@ impl TieringHost<'_> {
 
     fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
-        let is_empty = self.parts.store.partition(slot).end().offset == Offset::ZERO;
+        let is_empty = self.service.store().partition(slot).end().offset == Offset::ZERO;
         // A standalone broker has no earlier leader to fence, so its empty log needs no claim.
         let is_compared = hosted.machine.has_compared()
             || !hosted.mode.is_on()
@@ -249,7 +252,7 @@ impl TieringHost<'_> {
             return;
         }
         let markers = core::mem::take(&mut hosted.lost_markers);
-        let partition = self.parts.store.partition_mut(slot);
+        let partition = self.service.store_mut().partition_mut(slot);
         partition.tier.compared_in = Some(partition.leader_epoch);
         if !is_compared {
             self.report(
@@ -259,9 +262,9 @@ impl TieringHost<'_> {
             );
         }
         let now = self.now;
-        match self.parts.cluster.is_member {
+        match self.view.cluster.is_member {
             true => self.roles().take(now, id),
-            false => self.parts.store.lead_alone(slot),
+            false => self.service.store_mut().lead_alone(slot),
         }
         // They come first, or a coordinator's marker for a later transaction would decide these.
         self.take_step(id, slot, TierStep::EndTransactions(markers));
@@ -281,7 +284,7 @@ impl TieringHost<'_> {
             }
             TierStep::AwaitUpload if self.tiering.upload_queue.contains(&id) => {}
             TierStep::AwaitUpload => self.tiering.upload_queue.push_back(id),
-            TierStep::Roll => self.parts.store.seal_log(slot),
+            TierStep::Roll => self.service.store_mut().seal_log(slot),
             TierStep::BeginAfterUploaded => self.begin_restart(id, None),
             TierStep::EndTransactions(markers) => {
                 for ask in markers.into_iter().map(Ask::EndTransaction) {

@@ -26,12 +26,13 @@ use self::trust::BucketTrust;
 use super::coordinators::Coordinators;
 use super::images::partitions_of;
 use super::replica_host::{Following, Roles};
-use super::{Effect, Effects, Parts};
+use super::{Effect, Effects};
 use crate::config::{TIERING_SYSTEM, TierMode, TieringSettings, asks_for_tiering};
 use crate::controller::BucketSwap;
 use crate::metadata::LogIndex;
 use crate::metrics::TierMetrics;
-use crate::partitions::{Answer, TierRequest};
+use crate::partitions::{Answer, PartitionService, ShardView, TierRequest};
+use crate::prng::Prng;
 use crate::store::{Destination, Reply};
 use crate::tier::{
     BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, PageCache,
@@ -145,9 +146,9 @@ fn pop_due<T: Ord>(schedule: &mut BTreeSet<(Instant, T)>, now: Instant) -> Optio
 
 /// Refuses the start of a standalone broker whose tiered topics would lose their uploaded records.
 /// In a cluster, the controller refuses such a broker.
-pub(super) fn obstacle_to_start(parts: &Parts) -> Option<String> {
-    let is_exposed = parts.settings.tiering.is_none() && !parts.cluster.is_member;
-    let mut topics = parts.image.topics().take_while(|_| is_exposed);
+pub(super) fn obstacle_to_start(view: &ShardView) -> Option<String> {
+    let is_exposed = view.settings.tiering.is_none() && !view.cluster.is_member;
+    let mut topics = view.image.topics().take_while(|_| is_exposed);
     topics.find(|topic| asks_for_tiering(&topic.settings)).map(|topic| {
         format!(
             "topic {} is tiered, but tiered storage is off: set {TIERING_SYSTEM}=true and \
@@ -163,7 +164,9 @@ pub(super) struct TieringHost<'a> {
     pub(super) tiering: &'a mut Tiering,
     pub(super) following: &'a mut Following,
     pub(super) coordinators: &'a Coordinators,
-    pub(super) parts: &'a mut Parts,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a mut PartitionService,
+    pub(super) prng: &'a mut Prng,
     pub(super) effects: &'a mut Effects,
     pub(super) metrics: &'a mut TierMetrics,
 }
@@ -174,13 +177,13 @@ impl TieringHost<'_> {
         self.tiering.quiet_until = self.now.instant.after(self.settings.interval);
         let writer = BackupWriter::new(self.keys(), self.tiering.quiet_until);
         self.tiering.backup.get_or_insert(writer);
-        let history = HistoryWriter::new(self.parts.prng.next_u64(), self.tiering.quiet_until);
+        let history = HistoryWriter::new(self.prng.next_u64(), self.tiering.quiet_until);
         self.tiering.history.get_or_insert(history);
-        if self.parts.shard == ShardId::FIRST {
+        if self.view.shard == ShardId::FIRST {
             self.purge();
         }
         self.begin_checks();
-        self.topics_changed(&self.parts.image.topics().map(|it| it.id).collect::<Vec<_>>());
+        self.topics_changed(&self.view.image.topics().map(|it| it.id).collect::<Vec<_>>());
     }
 
     pub(super) fn stop(&mut self) {
@@ -197,7 +200,7 @@ impl TieringHost<'_> {
             let first = TopicPartition { topic: *topic, ..TopicPartition::default() };
             let hosted = self.tiering.leaders.range(first..).map(|(id, _)| *id);
             let mut ids: BTreeSet<_> = hosted.take_while(|id| id.topic == *topic).collect();
-            let entry = self.parts.topics.by_id(*topic).filter(|it| it.tiering != TierMode::Off);
+            let entry = self.view.topics.by_id(*topic).filter(|it| it.tiering != TierMode::Off);
             ids.extend(entry.into_iter().flat_map(|it| partitions_of(&it.topic)));
             for id in ids {
                 self.review_leader(id);
@@ -208,7 +211,7 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn topic_deleted(&mut self, topic: Uuid) {
-        if !self.tiering.ownership.uses_bucket() && self.parts.serving {
+        if !self.tiering.ownership.uses_bucket() && self.view.serving {
             return;
         }
         self.tiering.history.iter_mut().for_each(|it| it.topic_deleted(topic));
@@ -226,13 +229,13 @@ impl TieringHost<'_> {
     fn purge(&mut self) -> &mut TopicPurge {
         let (keys, due) = (self.keys(), self.tiering.quiet_until);
         // In a cluster, the removed topics include those that restored controllers have forgotten.
-        let recalls = self.parts.shard == ShardId::FIRST && !self.parts.cluster.is_member;
-        let deleted = self.parts.image.removed.iter().copied().take_while(|_| recalls);
+        let recalls = self.view.shard == ShardId::FIRST && !self.view.cluster.is_member;
+        let deleted = self.view.image.removed.iter().copied().take_while(|_| recalls);
         self.tiering.purge.get_or_insert_with(|| TopicPurge::new(keys, deleted.collect(), due))
     }
 
     pub(super) fn take_requests(&mut self) {
-        for request in core::mem::take(&mut self.parts.outbound.tier_requests) {
+        for request in core::mem::take(&mut self.service.outbound().tier_requests) {
             match request {
                 TierRequest::Ask(id, ask, reply) => self.asked(id, ask, reply),
                 TierRequest::SkipUploaded(id) => self.begin_skip(id),
@@ -263,10 +266,10 @@ impl TieringHost<'_> {
 
     /// Whether this is the one shard that does the work of the whole cluster.
     fn acts_for_cluster(&self) -> bool {
-        let Parts { image, identity, shard, store, cluster, .. } = &*self.parts;
+        let ShardView { image, identity, shard, cluster, .. } = self.view;
         let first_broker = image.brokers.values().find(|it| !it.is_fenced).map(|it| it.id);
         *shard == ShardId::FIRST
-            && store.has_session(self.now.instant)
+            && self.service.store().has_session(self.now.instant)
             && (!cluster.is_member || first_broker == Some(identity.node))
     }
 
@@ -301,7 +304,7 @@ impl TieringHost<'_> {
             Recipient::OwnerWatch => self.watch_answered(result),
             Recipient::OwnerKeeper => self.keeper_answered(result),
             Recipient::Purge => {
-                let (now, image) = (self.now.instant, Arc::clone(&self.parts.image));
+                let (now, image) = (self.now.instant, Arc::clone(&self.view.image));
                 let (next, exists) = (image.next_producer_id, |id| image.topic(id).is_some());
                 if let Err(problem) = self.purge().completed(result, now, next, exists) {
                     self.effects.log(Event::BucketProblem(problem));
@@ -338,25 +341,25 @@ impl TieringHost<'_> {
         ask: impl FnOnce(&mut crate::partitions::Partitions<'_>, Reply) -> Option<Answer>,
     ) {
         let token = self.tiering.await_result(recipient);
-        let reply = Reply::new(self.parts.shard, Destination::Tiering, token);
-        if let Some(answer) = ask(&mut self.parts.partitions(self.now), reply) {
+        let reply = Reply::new(self.view.shard, Destination::Tiering, token);
+        if let Some(answer) = ask(&mut self.service.at(self.now, self.view), reply) {
             self.answered(token, answer);
         }
     }
 
     fn keys(&self) -> ClusterKeys {
-        let image = &self.parts.image;
+        let image = &self.view.image;
         ClusterKeys(image.bucket_source().unwrap_or(image.cluster_id.digest()))
     }
 
     fn roles(&mut self) -> Roles<'_> {
-        Roles { following: self.following, parts: self.parts }
+        Roles { following: self.following, view: self.view, service: self.service }
     }
 
     /// Logs a problem under its topic's name. Lines are limited by their text, so all partitions of a
     /// topic with the same problem share one limit.
     fn report(&mut self, id: TopicPartition, problem: &str) {
-        let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
+        let topic = self.view.image.topic(id.topic).map_or("", |topic| &topic.name);
         self.effects.log(Event::BucketProblem(format!("topic {topic}: {problem}")));
     }
 }

@@ -105,12 +105,12 @@ impl TieringHost<'_> {
             stamps,
             is_upgrading: stamps.is_none()
                 && (has_earlier_brokers || self.has_earlier_controller()),
-            has_session: self.parts.is_running()
-                && self.parts.store.has_session(self.now.instant)
+            has_session: self.view.is_running()
+                && self.service.store().has_session(self.now.instant)
                 && !self.tiering.trust.is_replaced(),
             logs_match,
             lag_max: self
-                .parts
+                .view
                 .settings
                 .cluster
                 .as_ref()
@@ -123,8 +123,8 @@ impl TieringHost<'_> {
 
     /// Such a controller ignores the requests for a stamp.
     fn has_earlier_controller(&self) -> bool {
-        let active = self.parts.cluster.controller.as_ref();
-        active.and_then(|(id, _)| self.parts.image.controllers.get(id)).is_some_and(|it| {
+        let active = self.view.cluster.controller.as_ref();
+        active.and_then(|(id, _)| self.view.image.controllers.get(id)).is_some_and(|it| {
             it.features.get(MILLSTREAM_REPLICATION).is_none_or(|range| range.1 < FORMAT_11_LEVEL)
         })
     }
@@ -140,14 +140,14 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        self.parts.image.bucket_source().is_some()
+        self.view.image.bucket_source().is_some()
     }
 
     /// Takes a new image, in which these topics have changed.
     pub(super) fn review_ownership(&mut self, changed: &[Uuid]) {
-        let (image, topics) = (&self.parts.image, &self.parts.topics);
-        let is_broker = image.brokers.contains_key(&self.parts.identity.node);
-        if !self.parts.is_running() || !is_broker || self.is_read_only() {
+        let (image, topics) = (&self.view.image, &self.view.topics);
+        let is_broker = image.brokers.contains_key(&self.view.identity.node);
+        if !self.view.is_running() || !is_broker || self.is_read_only() {
             return;
         }
         let own = &mut self.tiering.ownership;
@@ -160,8 +160,8 @@ impl TieringHost<'_> {
             && image.brokers.values().any(|it| !it.is_fenced && is_full(image, it.id));
         let is_tiered = |id: &Uuid| topics.by_id(*id).is_some_and(|it| it.tiering != TierMode::Off);
         if own.watch.is_none() && (own.stamps.is_some() || changed.iter().any(is_tiered)) {
-            own.keeper = (self.parts.shard == ShardId::FIRST)
-                .then(|| OwnerKeeper::new(self.parts.prng.fork(), self.now.instant));
+            own.keeper = (self.view.shard == ShardId::FIRST)
+                .then(|| OwnerKeeper::new(self.prng.fork(), self.now.instant));
             self.tiering.trust.look_at_fence();
             self.tiering.ownership.watch = Some(OwnerWatch::new(&self.owner_facts()));
         }
@@ -202,13 +202,14 @@ impl TieringHost<'_> {
             let problem = format!("cannot claim or renew the ownership of the bucket: {error}");
             self.effects.log(Event::BucketProblem(problem));
         }
-        let (facts, image) = (self.owner_facts(), &self.parts.image);
+        let (facts, image) = (self.owner_facts(), &self.view.image);
         let keeper = self.tiering.ownership.keeper.as_mut().expect("it has asked");
         let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
         let step = keeper.completed(result, &facts, is_known);
         self.take_keeper_step(step);
-        let (node, has_no_room) = (self.parts.identity.node, self.parts.store.has_full_directory());
-        if has_no_room != is_full(&self.parts.image, node) {
+        let (node, has_no_room) =
+            (self.view.identity.node, self.service.store().has_full_directory());
+        if has_no_room != is_full(&self.view.image, node) {
             self.swap(format!("{BUCKET_FULL}{node}"), has_no_room.to_string());
         }
         self.run_ownership();
@@ -228,12 +229,12 @@ impl TieringHost<'_> {
         if own.stamps.is_none() || own.has_claimed() || !trust.has_passed_fence() {
             return;
         }
-        let name = format!("{BUCKET_MATCHED}{}", self.parts.identity.node);
+        let name = format!("{BUCKET_MATCHED}{}", self.view.identity.node);
         let place = place_of(&self.settings.location);
-        let count = self.parts.image.bucket_setting(&name).and_then(|it| it.strip_prefix(&place));
+        let count = self.view.image.bucket_setting(&name).and_then(|it| it.strip_prefix(&place));
         let Ok(count) = count.unwrap_or("0").parse::<u16>() else { return };
         // The broker may have had more cores when the count began.
-        let (shard, last) = (self.parts.shard.get(), self.parts.shards - 1);
+        let (shard, last) = (self.view.shard.get(), self.view.shards - 1);
         let mut leaders = self.tiering.leaders.values();
         if count.min(last) == shard && leaders.all(|it| it.machine.matches_manifest()) {
             let count = if shard == last { ALL_SHARDS.to_owned() } else { (count + 1).to_string() };
@@ -242,8 +243,8 @@ impl TieringHost<'_> {
     }
 
     fn swap(&mut self, name: String, value: String) {
-        let expected = self.parts.image.bucket_setting(&name).map(str::to_owned);
-        if self.parts.is_running() {
+        let expected = self.view.image.bucket_setting(&name).map(str::to_owned);
+        if self.view.is_running() {
             self.tiering.ownership.swaps.push(BucketSwap { name, expected, value });
         }
     }

@@ -116,7 +116,7 @@ impl TieringHost<'_> {
         }
         let answer = match (self.served_slot(id).filter(|_| !has_failed), kind) {
             (Some(slot), AnswerKind::Records) if reply.to == Destination::Request => {
-                self.parts.partitions(self.now).nothing_read(slot)
+                self.service.at(self.now, self.view).nothing_read(slot)
             }
             (Some(_), AnswerKind::Runs) => Answer::Runs(Box::<BatchRuns>::default()),
             _ => self.tiering.questions[&key].refusal(AskError::Storage),
@@ -127,7 +127,7 @@ impl TieringHost<'_> {
 
     /// The slot of a partition that is still tiered, and whose clients this shard serves.
     pub(super) fn served_slot(&self, id: TopicPartition) -> Option<u32> {
-        let store = &self.parts.store;
+        let store = self.service.store();
         let is_served =
             |slot: &u32| store.leads(*slot) && store.partition(*slot).settings.tiering.is_on();
         self.hosted_slot(id).filter(is_served)
@@ -137,7 +137,7 @@ impl TieringHost<'_> {
     pub(super) fn evaluate(&mut self, key: u64) {
         let Some(id) = self.tiering.questions.get(&key).map(|it| it.id) else { return };
         let Some(slot) = self.served_slot(id) else { return self.refuse(key, AskError::NotHere) };
-        let (partition, tiering) = (self.parts.store.partition(slot), &mut *self.tiering);
+        let (partition, tiering) = (self.service.store().partition(slot), &mut *self.tiering);
         let machine = &mut tiering.leaders.get_mut(&id).expect("it is served").machine;
         let question = tiering.questions.get_mut(&key).expect("it is open");
         question.local_start = partition.log.start_offset();
@@ -201,7 +201,7 @@ impl TieringHost<'_> {
         let Some(slot) = self.served_slot(id) else { return self.refuse(key, AskError::NotHere) };
         let answer = match answer {
             Answer::Deleted(Ok(_)) => {
-                Answer::Deleted(Ok(self.parts.store.partition(slot).log_start()))
+                Answer::Deleted(Ok(self.service.store().partition(slot).log_start()))
             }
             Answer::Found(Ok(found)) => return self.locally_found(key, slot, found),
             other => other,

@@ -83,7 +83,7 @@ impl TieringHost<'_> {
                     log_start: manifest.start,
                     query,
                     bytes_per_second: self.settings.download_bytes_per_second,
-                    views_bytes_max: self.settings.views_bytes_max(self.parts.shards),
+                    views_bytes_max: self.settings.views_bytes_max(self.view.shards),
                 };
                 self.tiering.read_queue.begin(key, start);
                 self.tiering.reader.start(key, Box::new(read));
@@ -91,7 +91,7 @@ impl TieringHost<'_> {
             }
             ReadSource::LocalLog => self.read_locally(key, slot),
             ReadSource::Deleted => {
-                let answer = self.parts.partitions(self.now).out_of_range(slot);
+                let answer = self.service.at(self.now, self.view).out_of_range(slot);
                 self.answer(key, Some(answer));
             }
         }
@@ -105,7 +105,7 @@ impl TieringHost<'_> {
             TierAsk::Find(target) => return self.search_locally(key, slot, target),
             TierAsk::Read { bytes_max, first_whole, read_committed, .. } => {
                 let read = Ask::own_read(offset, bytes_max, first_whole, read_committed);
-                self.parts.partitions(self.now).serve(id, read, reply)
+                self.service.at(self.now, self.view).serve(id, read, reply)
             }
             _ => Some(Answer::Runs(Box::new(BatchRuns { runs: Vec::new(), reached: offset }))),
         };
@@ -120,7 +120,7 @@ impl TieringHost<'_> {
 
     pub(super) fn locally_found(&mut self, key: u64, slot: u32, found: Option<FoundRecord>) {
         let question = self.tiering.questions.get_mut(&key).expect("it is open");
-        let (partition, local_start) = (self.parts.store.partition(slot), question.local_start);
+        let (partition, local_start) = (self.service.store().partition(slot), question.local_start);
         if partition.log.start_offset() != local_start {
             // The search may have missed records that left the local log meanwhile.
             return self.evaluate(key);
@@ -176,7 +176,7 @@ impl TieringHost<'_> {
             }
             Ok(done) => {
                 self.metrics.read_bytes += done.bytes();
-                let answer = self.parts.partitions(self.now).read_ended(id, reply, Ok(done));
+                let answer = self.service.at(self.now, self.view).read_ended(id, reply, Ok(done));
                 self.answer(key, answer);
             }
             Err(problem) => {

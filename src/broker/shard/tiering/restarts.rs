@@ -89,7 +89,7 @@ impl TieringHost<'_> {
     }
 
     fn has_gap(&self, id: TopicPartition) -> bool {
-        let store = &self.parts.store;
+        let store = self.service.store();
         store.slot(id).is_some_and(|slot| store.partition(slot).tier.gap_end.is_some())
     }
 
@@ -103,7 +103,7 @@ impl TieringHost<'_> {
             }
             Ok(_) => return false,
         };
-        let pause_max = self.parts.settings.replication.fetch_backoff;
+        let pause_max = self.view.settings.replication.fetch_backoff;
         if !self.following.back_off(self.now.instant, id, pause_max) {
             return true;
         }
@@ -122,7 +122,7 @@ impl TieringHost<'_> {
     /// Restarts the log at the uploaded end if that is still right, and lets the replica go on.
     pub(super) fn end_restart(&mut self, id: TopicPartition, mut found: LookupResult) {
         let Some(PendingRestart { followed, .. }) = self.take_restart(id) else { return };
-        let store = &self.parts.store;
+        let store = self.service.store();
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
         let Some((_, epoch)) = followed else {
             let is_held = self.tiering.leaders.get(&id).is_some_and(|it| it.held_until.is_some());
@@ -150,7 +150,7 @@ impl TieringHost<'_> {
                     found = Ok(None);
                 }
                 None => {
-                    let pause_max = self.parts.settings.replication.fetch_backoff;
+                    let pause_max = self.view.settings.replication.fetch_backoff;
                     self.following.back_off(self.now.instant, id, pause_max);
                     return;
                 }
@@ -159,7 +159,7 @@ impl TieringHost<'_> {
         if self.defers(id, epoch, &found) {
             return;
         }
-        let partition = self.parts.store.partition_mut(slot);
+        let partition = self.service.store_mut().partition_mut(slot);
         partition.tier.has_looked = true;
         let (start, own_end) = (partition.log.start_offset(), partition.end().offset);
         // Only a manifest that the leader has claimed is known to agree with its log.
@@ -178,16 +178,17 @@ impl TieringHost<'_> {
 
     fn restart_log(&mut self, id: TopicPartition, slot: u32, end: UploadedEnd) {
         self.roles().give_up(id);
-        let (directory, offset) = (self.parts.store.partition(slot).log.directory(), end.offset);
+        let (directory, offset) =
+            (self.service.store().partition(slot).log.directory(), end.offset);
         self.effects.log(Event::Cluster(format!(
             "{directory}: the log begins at {offset}, after the records in tiered storage"
         )));
         let mut producers = end.producers.unwrap_or_default();
         // A disk from a backup hands out the uploaded producers' ids again. A new producer's first
         // batch would then pass for a retry, and be acknowledged without being stored.
-        if !self.parts.cluster.is_member && self.parts.store.partition(slot).generation > 0 {
+        if !self.view.cluster.is_member && self.service.store().partition(slot).generation > 0 {
             producers.expire(self.now, Duration::ZERO);
         }
-        self.parts.store.begin_after_uploaded(slot, offset, producers, self.now);
+        self.service.store_mut().begin_after_uploaded(slot, offset, producers, self.now);
     }
 }

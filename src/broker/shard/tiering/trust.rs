@@ -95,9 +95,9 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn begin_checks(&mut self) {
-        let (image, now, wait) = (&self.parts.image, self.now.instant, self.check_wait());
+        let (image, now, wait) = (&self.view.image, self.now.instant, self.check_wait());
         // A node that is only a controller has no local image to compare.
-        if self.parts.cluster.is_member && !image.brokers.contains_key(&self.parts.identity.node) {
+        if self.view.cluster.is_member && !image.brokers.contains_key(&self.view.identity.node) {
             return;
         }
         if self.is_read_only() {
@@ -105,7 +105,7 @@ impl TieringHost<'_> {
         }
         let has_tiered_topic = image.topics().any(|topic| asks_for_tiering(&topic.settings));
         let tiered =
-            self.parts.store.partitions().filter(|it| it.settings.tiering != TierMode::Off);
+            self.service.store().partitions().filter(|it| it.settings.tiering != TierMode::Off);
         let trust = &mut self.tiering.trust;
         trust.from_disk = tiered.map(|it| (it.id, it.end().offset)).collect();
         trust.starting_until = has_tiered_topic.then(|| now.after(wait));
@@ -121,14 +121,14 @@ impl TieringHost<'_> {
         let Tiering { trust, ownership, .. } = &mut *self.tiering;
         let has_looked = trust.fence.has_looked() && ownership.has_looked();
         trust.starting_until.take_if(|it| *it <= now || (has_looked && trust.checking.is_empty()));
-        self.parts.store.bar_all(match trust.is_replaced() || ownership.is_replaced() {
+        self.service.store_mut().bar_all(match trust.is_replaced() || ownership.is_replaced() {
             true => Some(AppendBarrier::Replaced),
             false => (trust.is_starting() && !has_looked).then_some(AppendBarrier::Checking),
         });
     }
 
     pub(super) fn fence_answered(&mut self, result: BucketResult) {
-        let (fence, next) = (&mut self.tiering.trust.fence, self.parts.image.next_producer_id);
+        let (fence, next) = (&mut self.tiering.trust.fence, self.view.image.next_producer_id);
         fence.completed(result, next, self.now.instant, self.settings.interval);
         if fence.is_replaced() {
             self.effects.log(Event::BucketProblem(REPLACED.to_owned()));
@@ -148,7 +148,9 @@ impl TieringHost<'_> {
         let (Tiering { trust, leaders, .. }, now) = (&mut *self.tiering, self.now.instant);
         trust.checking.remove(&id);
         trust.conflicts.remove(&id);
-        let Some(hosted) = leaders.get_mut(&id) else { return self.parts.store.bar(id, None) };
+        let Some(hosted) = leaders.get_mut(&id) else {
+            return self.service.store_mut().bar(id, None);
+        };
         let (machine, conflict) = (&hosted.machine, hosted.machine.conflict());
         hosted.checking_until.take_if(|until| machine.has_looked() || *until <= now);
         trust.checking.extend(hosted.checking_until.map(|_| id));
@@ -156,7 +158,7 @@ impl TieringHost<'_> {
         trust.has_found_manifest |= machine.has_found_manifest();
         let barrier = if let Some(TierConflict::Behind { .. }) = conflict {
             // The next leader epoch must not open the partition for a moment.
-            let store = &self.parts.store;
+            let store = self.service.store();
             trust.from_disk.extend(store.slot(id).map(|it| (id, store.partition(it).end().offset)));
             Some(AppendBarrier::BehindBucket)
         } else {
@@ -165,6 +167,6 @@ impl TieringHost<'_> {
         if machine.claimed_manifest().is_some() {
             trust.from_disk.remove(&id);
         }
-        self.parts.store.bar(id, barrier);
+        self.service.store_mut().bar(id, barrier);
     }
 }
