@@ -135,7 +135,6 @@ impl Operation {
 
     /// Handles a partition's answer.
     pub fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Settled {
-        let (correlation_id, version) = (self.correlation_id, self.version);
         if let Answer::Appended(Ok(appended)) = &answer {
             let stamps = &mut self.stamps;
             stamps.appended = stamps.appended.max(appended.at.0);
@@ -143,20 +142,20 @@ impl Operation {
             stamps.checkpoint_until = stamps.checkpoint_until.max(appended.checkpoint_until);
         }
         match &mut self.kind {
-            Kind::Produce(produce) => match produce.answered(item, answer, version) {
-                true => return settle_produce(produce, ctx, correlation_id, version),
+            Kind::Produce(produce) => match produce.answered(item, answer, self.version) {
+                true => return settle_produce(produce, ctx),
                 false => return Settled::Waiting,
             },
             Kind::Fetch(fetch) => match fetch.answered(ctx, item, answer) {
-                fetch::Progress::Done => fetch.respond(ctx, correlation_id),
+                fetch::Progress::Done => fetch.respond(ctx),
                 fetch::Progress::Waiting => return Settled::Waiting,
             },
             Kind::FollowerFetch(fetch) => match fetch.answered(ctx, item, answer) {
-                true => fetch.respond(ctx, correlation_id, version),
+                true => fetch.respond(ctx),
                 false => return Settled::Waiting,
             },
             Kind::Other(pending) => {
-                let step = pending.answered(ctx, item, answer, correlation_id);
+                let step = pending.answered(ctx, item, answer);
                 return self.follow(step);
             }
         }
@@ -169,7 +168,7 @@ impl Operation {
         let Kind::Other(pending) = &mut self.kind else {
             unreachable!("{:?} asks no controller", self.kind)
         };
-        let step = pending.commanded(ctx, answer, self.correlation_id);
+        let step = pending.commanded(ctx, answer);
         self.follow(step)
     }
 
@@ -177,19 +176,19 @@ impl Operation {
     pub fn look_again(&mut self, ctx: &mut Context<'_>) -> Settled {
         match &mut self.kind {
             Kind::Fetch(fetch) => match fetch.look_again(ctx) {
-                fetch::Progress::Done => fetch.respond(ctx, self.correlation_id),
+                fetch::Progress::Done => fetch.respond(ctx),
                 fetch::Progress::Waiting => return Settled::Waiting,
             },
             Kind::FollowerFetch(fetch) => match fetch.look_again(ctx) {
-                true => fetch.respond(ctx, self.correlation_id, self.version),
+                true => fetch.respond(ctx),
                 false => return Settled::Waiting,
             },
             Kind::Produce(produce) => {
                 produce.time_out();
-                produce.respond(ctx, self.correlation_id, self.version);
+                produce.respond(ctx);
             }
             Kind::Other(pending) => {
-                let step = pending.look_again(ctx, self.correlation_id);
+                let step = pending.look_again(ctx);
                 return self.follow(step);
             }
         }
@@ -220,7 +219,7 @@ impl Operation {
         if !produce.refused(item, invalid) {
             return Settled::Waiting;
         }
-        settle_produce(produce, ctx, self.correlation_id, self.version)
+        settle_produce(produce, ctx)
     }
 
     /// Cleans up an operation whose response is no longer needed.
@@ -234,14 +233,9 @@ impl Operation {
     }
 }
 
-fn settle_produce(
-    produce: &Produce,
-    ctx: &mut Context<'_>,
-    correlation_id: i32,
-    version: i16,
-) -> Settled {
+fn settle_produce(produce: &Produce, ctx: &mut Context<'_>) -> Settled {
     if !produce.is_silent() {
-        produce.respond(ctx, correlation_id, version);
+        produce.respond(ctx);
         return Settled::Responded;
     }
     produce.first_error().map_or(Settled::Silent, Settled::Unacknowledged)
@@ -317,17 +311,6 @@ impl Operations {
     pub fn get_mut(&mut self, id: OperationId) -> Option<&mut Operation> {
         let slot = self.slot(id)?;
         Some(&mut self.slots[slot].1)
-    }
-
-    /// Sets or moves an operation's deadline.
-    pub fn set_deadline(&mut self, id: OperationId, deadline: Option<Instant>) {
-        let Some(slot) = self.slot(id) else { return };
-        let operation = &mut self.slots[slot].1;
-        if let Some(before) = operation.deadline.take() {
-            self.deadlines.remove(&(before, id));
-        }
-        operation.deadline = deadline;
-        self.deadlines.extend(deadline.map(|deadline| (deadline, id)));
     }
 
     /// The next deadline.

@@ -15,14 +15,13 @@ use crate::protocol::messages::add_offsets_to_txn::{
 };
 use crate::protocol::{ApiKey, Message as _};
 use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::error::transaction_error_code;
 
 /// A request that has not been sent to the coordinator yet.
 #[derive(Debug)]
 struct AddOffsetsToTxn {
-    caller: Caller,
     transactional_id: Arc<str>,
     producer: TransactionalProducer,
     group: String,
@@ -32,21 +31,16 @@ struct AddOffsetsToTxn {
 struct OffsetsAdded;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AddOffsetsToTxnRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AddOffsetsToTxn request that cannot be decoded");
-    };
+    let request = decode!(frame, AddOffsetsToTxnRequest, "an AddOffsetsToTxn");
     let who = frame.requester;
     let denial = ctx
         .denial(who, AclOperation::Write, AclResource::TransactionalId, request.transactional_id)
         .or_else(|| ctx.denial(who, AclOperation::Read, AclResource::Group, request.group_id));
     if let Some(error) = denial {
-        return ctx.respond(
-            frame,
-            &AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() },
-        );
+        return ctx
+            .respond(&AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() });
     }
     let add = AddOffsetsToTxn {
-        caller: Caller::of(frame),
         transactional_id: request.transactional_id.into(),
         producer: TransactionalProducer::new(request.producer_id, request.producer_epoch),
         group: request.group_id.to_owned(),
@@ -64,17 +58,17 @@ impl AddOffsetsToTxn {
     fn ask(&self, ctx: &mut Context<'_>) -> NextWait {
         let Some(partition) = ctx.partition_of_group(&self.group) else {
             let refused = TransactionResponse::Refused(TransactionError::Unavailable);
-            return OffsetsAdded.go_on(ctx, vec![refused], self.caller);
+            return OffsetsAdded.go_on(ctx, vec![refused]);
         };
         let (producer, protocol) = (self.producer, TransactionProtocol::V1);
         let add = ProducerRequest::Add { producer, partitions: vec![partition], protocol };
         let add = TransactionRequest::Producer(Arc::clone(&self.transactional_id), add);
-        ctx.ask_transactions(self.caller, [add], OffsetsAdded)
+        ctx.ask_transactions([add], OffsetsAdded)
     }
 }
 
 impl Pending for AddOffsetsToTxn {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         // The response has no field for an error message, so a failure's reason is only logged.
         ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
         self.ask(ctx).into()
@@ -82,11 +76,10 @@ impl Pending for AddOffsetsToTxn {
 }
 
 impl Respond<TransactionResponse> for OffsetsAdded {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let code =
-            |error| transaction_error_code(error, ApiKey::AddOffsetsToTxn, to.version).code();
+            |error| transaction_error_code(error, ApiKey::AddOffsetsToTxn, ctx.version).code();
         let error_code = only(answers).granted().err().map_or(0, code);
-        let response = AddOffsetsToTxnResponse { error_code, ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&AddOffsetsToTxnResponse { error_code, ..Default::default() });
     }
 }

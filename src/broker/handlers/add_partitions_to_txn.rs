@@ -9,6 +9,7 @@ use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+use crate::handlers::messages::nest;
 use crate::partitions::is_internal;
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -16,7 +17,7 @@ use crate::protocol::messages::add_partitions_to_txn::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
 use crate::types::{ClientFault, TopicPartition};
 
@@ -33,15 +34,12 @@ struct AddPartitionsToTxn {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");
-    };
+    let request = decode!(frame, AddPartitionsToTxnRequest, "an AddPartitionsToTxn");
     if frame.version >= BATCHED_FROM
         && !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
     {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        return ctx
-            .respond(frame, &AddPartitionsToTxnResponse { error_code, ..Default::default() });
+        return ctx.respond(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
     let single = (frame.version < BATCHED_FROM).then_some(AddPartitionsToTxnTransaction {
         transactional_id: request.v3_and_below_transactional_id,
@@ -63,7 +61,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         denied.unwrap_or_else(|| look_up(ctx, &it, protocol, &mut questions))
     });
     let api = AddPartitionsToTxn { transactions: transactions.collect() };
-    ctx.ask_transactions(Caller::of(frame), questions, api).into()
+    ctx.ask_transactions(questions, api).into()
 }
 
 /// Authorizes a client's transaction. Returns the errors of its partitions if anything is denied.
@@ -133,11 +131,11 @@ fn look_up(
 }
 
 impl Respond<TransactionResponse> for AddPartitionsToTxn {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let result = |&(partition_index, question): &(i32, Result<usize, ErrorCode>)| {
             let code = match question.map(|question| &answers[question]) {
                 Ok(TransactionResponse::Refused(error)) => {
-                    transaction_error_code(*error, ApiKey::AddPartitionsToTxn, to.version)
+                    transaction_error_code(*error, ApiKey::AddPartitionsToTxn, ctx.version)
                 }
                 Ok(_) => ErrorCode::None,
                 Err(code) => code,
@@ -147,13 +145,9 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
         let topics = || self.transactions.iter().flat_map(|(_, topics)| topics);
         let partitions: Vec<Vec<_>> =
             topics().map(|(_, partitions)| partitions.iter().map(result).collect()).collect();
-        let topics: Vec<_> = topics()
-            .zip(&partitions)
-            .map(|((name, _), results)| AddPartitionsToTxnTopicResult {
-                name,
-                results_by_partition: Array::new(results),
-            })
-            .collect();
+        let topics = nest(topics(), &partitions, |(name, _), results_by_partition| {
+            AddPartitionsToTxnTopicResult { name, results_by_partition }
+        });
         let mut rest = &topics[..];
         let transactions: Vec<_> = self
             .transactions
@@ -164,11 +158,10 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
             })
             .collect();
         // Fill both fields: the encoder writes only the one that the response's version has.
-        let response = AddPartitionsToTxnResponse {
+        ctx.write(&AddPartitionsToTxnResponse {
             results_by_transaction: Array::new(&transactions),
             results_by_topic_v3_and_below: Array::new(&topics),
             ..Default::default()
-        };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        });
     }
 }

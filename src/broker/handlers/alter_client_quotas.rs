@@ -2,6 +2,7 @@
 
 use super::audit_trail::AuditTrail;
 use crate::controller::{Answer, Command, QuotaAlteration};
+use crate::handlers::messages::nest;
 use crate::metadata::{QuotaEntity, QuotaValue};
 use crate::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry, EntityData,
@@ -13,15 +14,12 @@ use crate::types::CollectTree as _;
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterClientQuotas {
-    version: i16,
     entities: Vec<QuotaEntity>,
     audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AlterClientQuotasRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterClientQuotas request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterClientQuotasRequest, "an AlterClientQuotas");
     let alterations = request.entries.iter().map(|entry| {
         let parts = entry.entity.iter();
         let quotas = entry
@@ -40,8 +38,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let audit =
         AuditTrail::new(ctx, frame, request.validate_only, alterations.iter().map(describe));
     ctx.command(Command::AlterQuotas { alterations, validate_only: request.validate_only });
-    let operation = AlterClientQuotas { version: frame.version, entities, audit };
-    Handled::wait_for(operation)
+    Handled::wait_for(AlterClientQuotas { entities, audit })
 }
 
 fn describe(QuotaAlteration { entity, quotas }: &QuotaAlteration) -> String {
@@ -58,10 +55,8 @@ fn describe(QuotaAlteration { entity, quotas }: &QuotaAlteration) -> String {
 }
 
 impl Pending for AlterClientQuotas {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::QuotasAltered(results) = answer else {
-            unreachable!("an alteration of quotas was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::QuotasAltered);
         self.audit.record(ctx, &results);
         let entities: Vec<Vec<EntityData<'_>>> = self
             .entities
@@ -76,21 +71,16 @@ impl Pending for AlterClientQuotas {
                     .collect()
             })
             .collect();
-        let entries: Vec<AlteredEntry<'_>> = results
-            .iter()
-            .zip(&entities)
-            .map(|(result, entity)| AlteredEntry {
-                error_code: match result {
-                    Ok(()) => ErrorCode::None.code(),
-                    Err(_) => ErrorCode::InvalidRequest.code(),
-                },
-                error_message: result.as_ref().err().map(String::as_str),
-                entity: Array::new(entity),
-            })
-            .collect();
+        let entries = nest(&results, &entities, |result, entity| AlteredEntry {
+            error_code: match result {
+                Ok(()) => ErrorCode::None.code(),
+                Err(_) => ErrorCode::InvalidRequest.code(),
+            },
+            error_message: result.as_ref().err().map(String::as_str),
+            entity,
+        });
         let entries = Array::new(&entries);
-        let response = AlterClientQuotasResponse { entries, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&AlterClientQuotasResponse { entries, ..Default::default() });
         Step::Responded
     }
 }

@@ -29,7 +29,6 @@ const NEEDLESS_REMOVALS_MAX: usize = 16;
 /// An AlterConfigs or IncrementalAlterConfigs request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterConfigs {
-    version: i16,
     incremental: bool,
     /// Resource types and names, in request order.
     resources: Vec<(i8, String)>,
@@ -42,9 +41,7 @@ struct AlterConfigs {
 
 /// Handles AlterConfigs.
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AlterConfigsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterConfigs request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterConfigsRequest, "an AlterConfigs");
     let alterations = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| SettingChange {
             name: config.name.to_owned(),
@@ -65,9 +62,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 /// Handles IncrementalAlterConfigs.
 pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = IncrementalAlterConfigsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an IncrementalAlterConfigs request that cannot be decoded");
-    };
+    let request = decode!(frame, IncrementalAlterConfigsRequest, "an IncrementalAlterConfigs");
     let alterations = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| SettingChange {
             name: config.name.to_owned(),
@@ -105,10 +100,10 @@ fn begin(
         true => alterations.iter().map(|it| without_padding(ctx.image, it)).collect(),
         false => Vec::new(),
     };
-    let (version, author) = (frame.version, ChangeAuthor::of(ctx, frame));
+    let author = ChangeAuthor::of(ctx, frame);
     let unasked = screening.refuses_all().then(|| Answer::Altered(Vec::new()));
-    let request = AlterConfigs { version, incremental, resources, screening, author, audited };
-    submit(ctx, frame, (Command::AlterSettings { alterations, validate_only }, unasked), request)
+    let request = AlterConfigs { incremental, resources, screening, author, audited };
+    submit(ctx, Command::AlterSettings { alterations, validate_only }, unasked, request)
 }
 
 /// The faults that a Kafka broker reports before it forwards a request, and so before a denial.
@@ -180,53 +175,33 @@ fn describe_change(SettingChange { name, operation, value }: &SettingChange) -> 
 }
 
 impl Pending for AlterConfigs {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::Altered(results) = answer else {
-            unreachable!("an alteration was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Altered);
         for (alteration, _) in self.audited.iter().zip(&results).filter(|it| it.1.is_ok()) {
             for description in describe(alteration) {
                 self.author.record(ctx, ErrorCode::None.code(), || description);
             }
         }
         let results = self.screening.merge(results, alter_settings_error_code);
-        let rows: Vec<_> = results
-            .into_iter()
-            .map(|result| match result {
-                Ok(()) => (ErrorCode::None.code(), None),
-                Err((code, message)) => (code.code(), Some(message)),
-            })
-            .collect();
-        let rows = rows.iter().zip(&self.resources);
-        if self.incremental {
-            let responses: Vec<_> = rows
-                .map(|((error_code, message), (resource_type, resource_name))| {
-                    incremental_alter_configs::AlterConfigsResourceResponse {
-                        error_code: *error_code,
-                        error_message: message.as_deref(),
-                        resource_type: *resource_type,
-                        resource_name,
-                    }
-                })
-                .collect();
-            let responses = Array::new(&responses);
-            let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
-            ctx.state.responder.respond(correlation_id, self.version, &response, []);
-            return Step::Responded;
+        let failures = results.iter().map(|result| result.as_ref().err()).zip(&self.resources);
+        // The two APIs have different types with the same fields.
+        macro_rules! respond {
+            ($api:ident, $response:ident) => {{
+                let rows =
+                    failures.map(|(failure, (kind, name))| $api::AlterConfigsResourceResponse {
+                        error_code: failure.map_or(0, |(code, _)| code.code()),
+                        error_message: failure.map(|(_, message)| &**message),
+                        resource_type: *kind,
+                        resource_name: name,
+                    });
+                let rows = Vec::from_iter(rows);
+                ctx.write(&$response { responses: Array::new(&rows), ..Default::default() });
+            }};
         }
-        let responses: Vec<_> = rows
-            .map(|((error_code, message), (resource_type, resource_name))| {
-                alter_configs::AlterConfigsResourceResponse {
-                    error_code: *error_code,
-                    error_message: message.as_deref(),
-                    resource_type: *resource_type,
-                    resource_name,
-                }
-            })
-            .collect();
-        let response =
-            AlterConfigsResponse { responses: Array::new(&responses), ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        match self.incremental {
+            true => respond!(incremental_alter_configs, IncrementalAlterConfigsResponse),
+            false => respond!(alter_configs, AlterConfigsResponse),
+        }
         Step::Responded
     }
 }

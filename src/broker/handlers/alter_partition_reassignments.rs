@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments: starts and cancels moves of partitions between brokers (KIP-455).
 
 use crate::controller::{ControlError, InvalidAssignment, check_reassignment};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -26,9 +27,8 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     mut reassign: impl FnMut(TopicPartition, Option<&[NodeId]>, bool) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = AlterPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterPartitionReassignments request that cannot be decoded");
-    };
+    let request =
+        decode!(frame, AlterPartitionReassignmentsRequest, "an AlterPartitionReassignments");
     let may_grow = request.allow_replication_factor_change;
     let results: Vec<Vec<_>> = request
         .topics
@@ -52,21 +52,14 @@ pub(super) fn serve(
         .collect();
     let partitions: Vec<Vec<ReassignablePartitionResponse<'_>>> =
         results.iter().map(|results| results.iter().map(response).collect()).collect();
-    let responses: Vec<ReassignableTopicResponse<'_>> = request
-        .topics
-        .iter()
-        .zip(&partitions)
-        .map(|(topic, partitions)| ReassignableTopicResponse {
-            name: topic.name,
-            partitions: Array::new(partitions),
-        })
-        .collect();
-    let response = AlterPartitionReassignmentsResponse {
+    let responses = nest(request.topics, &partitions, |topic, partitions| {
+        ReassignableTopicResponse { name: topic.name, partitions }
+    });
+    ctx.respond(&AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: may_grow,
         responses: Array::new(&responses),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 fn describe(topic: &str, index: i32, target: Option<&[NodeId]>) -> String {

@@ -19,16 +19,13 @@ use crate::request::error::move_partition_error_code;
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterReplicaLogDirs {
-    version: i16,
     /// The requested topics and partitions, in the same order as the controller's results.
     topics: Vec<(String, Vec<i32>)>,
     audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AlterReplicaLogDirsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterReplicaLogDirs request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterReplicaLogDirsRequest, "an AlterReplicaLogDirs");
     let mut moves = Vec::new();
     for directory in request.dirs {
         for topic in directory.topics {
@@ -45,15 +42,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let audit = AuditTrail::new(ctx, frame, false, changes);
     ctx.command(Command::MovePartitions { moves });
-    let operation = AlterReplicaLogDirs { version: frame.version, topics, audit };
-    Handled::wait_for(operation)
+    Handled::wait_for(AlterReplicaLogDirs { topics, audit })
 }
 
 impl Pending for AlterReplicaLogDirs {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::Moving(results) = answer else {
-            unreachable!("moves were answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Moving);
         self.audit.record(ctx, &results);
         let mut topics = BTreeMap::<&str, Vec<AlterReplicaLogDirPartitionResult>>::new();
         let mut results = results.into_iter();
@@ -73,8 +67,7 @@ impl Pending for AlterReplicaLogDirs {
             })
             .collect();
         let results = Array::new(&results);
-        let response = AlterReplicaLogDirsResponse { results, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&AlterReplicaLogDirsResponse { results, ..Default::default() });
         Step::Responded
     }
 }

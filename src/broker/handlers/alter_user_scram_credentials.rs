@@ -19,15 +19,12 @@ use crate::types::{CollectTree as _, Requester};
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterCredentials {
-    version: i16,
     requester: Requester,
     users: BTreeSet<String>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AlterUserScramCredentialsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterUserScramCredentials request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterUserScramCredentialsRequest, "an AlterUserScramCredentials");
     let deletions = request.deletions.iter().map(|it| CredentialChange {
         user: it.name.to_owned(),
         mechanism: it.mechanism,
@@ -44,12 +41,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let changes = Vec::from_iter(deletions.chain(upsertions));
     let pending = AlterCredentials {
-        version: frame.version,
         requester: frame.requester.clone(),
         users: changes.iter().map(|change| change.user.clone()).collect_tree(),
     };
     if let Err(refusal) = authorize(ctx, frame, AclOperation::Alter) {
-        pending.refuse(ctx, frame.correlation_id, refusal);
+        pending.refuse(ctx, refusal);
         return Handled::Responded;
     }
     ctx.command(Command::Security(SecurityCommand::AlterCredentials(changes)));
@@ -57,14 +53,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl AlterCredentials {
-    fn refuse(&self, ctx: &mut Context<'_>, correlation_id: i32, refusal: SecurityRefusal) {
-        self.respond(ctx, correlation_id, self.users.iter().map(|user| (user, Some(refusal))));
+    fn refuse(&self, ctx: &mut Context<'_>, refusal: SecurityRefusal) {
+        self.respond(ctx, self.users.iter().map(|user| (user, Some(refusal))));
     }
 
     fn respond<'a>(
         &self,
         ctx: &mut Context<'_>,
-        correlation_id: i32,
         results: impl Iterator<Item = (&'a String, Option<SecurityRefusal>)>,
     ) {
         let results =
@@ -74,17 +69,16 @@ impl AlterCredentials {
                 error_message: refusal.map(|it| it.message),
             }));
         let results = Array::new(&results);
-        let response = AlterUserScramCredentialsResponse { results, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
 }
 
 impl Pending for AlterCredentials {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let results = match answer {
             Answer::Security(Ok(SecurityAnswer::CredentialsAltered(results))) => results,
             Answer::Security(Err(refusal)) => {
-                self.refuse(ctx, correlation_id, refusal);
+                self.refuse(ctx, refusal);
                 return Step::Responded;
             }
             other => unreachable!("an alteration of credentials was answered by {other:?}"),
@@ -96,7 +90,7 @@ impl Pending for AlterCredentials {
                 format!("{action} the {mechanism} credential of {user}")
             });
         }
-        self.respond(ctx, correlation_id, results.iter().map(|(user, it)| (user, it.err())));
+        self.respond(ctx, results.iter().map(|(user, it)| (user, it.err())));
         Step::Responded
     }
 }

@@ -37,12 +37,10 @@ pub(crate) fn list(
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
 ) -> Handled {
     if !VERSIONS.contains(&frame.version) {
-        let frame = Frame { version: 0, ..*frame };
-        return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code(), None);
+        ctx.version = 0;
+        return respond(ctx, apis, ErrorCode::UnsupportedVersion.code(), None);
     }
-    let Ok(request) = ApiVersionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an ApiVersions request that cannot be decoded");
-    };
+    let request = decode!(frame, ApiVersionsRequest, "an ApiVersions");
     let valid = |name: &str| {
         let inside = |letter: char| letter.is_ascii_alphanumeric();
         name.starts_with(inside)
@@ -52,7 +50,7 @@ pub(crate) fn list(
     let named = frame.version >= 3;
     if named && !(valid(request.client_software_name) && valid(request.client_software_version)) {
         let error_code = ErrorCode::InvalidRequest.code();
-        return ctx.respond(frame, &ApiVersionsResponse { error_code, ..Default::default() });
+        return ctx.respond(&ApiVersionsResponse { error_code, ..Default::default() });
     }
     if named {
         let kept = |text: &str| text.chars().take(SOFTWARE_BYTES_MAX).collect();
@@ -70,7 +68,7 @@ pub(crate) fn list(
     };
     let is_from_node = request.node_id >= 0 && request.client_software_name == NODE_SOFTWARE;
     let hint = listener_hint(ctx, frame).filter(|_| is_from_node && error_code == 0);
-    respond(ctx, frame, apis, error_code, hint.as_deref())
+    respond(ctx, apis, error_code, hint.as_deref())
 }
 
 fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
@@ -98,7 +96,6 @@ fn features_epoch(ctx: &Context<'_>) -> i64 {
 
 fn respond(
     ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
     error_code: i16,
     listener_hint: Option<&str>,
@@ -115,7 +112,7 @@ fn respond(
     let supported: Vec<SupportedFeatureKey<'_>> =
         known_features(ctx.view.settings.cluster.is_some())
             .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
-            .filter(|feature| feature.level_min > 0 || frame.version >= LEVEL_0_VERSION)
+            .filter(|feature| feature.level_min > 0 || ctx.version >= LEVEL_0_VERSION)
             .map(|feature| SupportedFeatureKey {
                 name: feature.name,
                 min_version: feature.level_min,
@@ -145,5 +142,5 @@ fn respond(
         finalized_features: Array::new(&finalized),
         ..Default::default()
     };
-    ctx.respond(frame, &response)
+    ctx.respond(&response)
 }

@@ -5,17 +5,15 @@ use core::time::Duration;
 
 use crate::acl::{AclOperation, AclResource};
 use crate::controller::GROUP_VERSION;
-use crate::coordinator::group::{
-    ConsumerHeartbeat, ConsumerHeartbeatRequest as Beat, GroupError, Refused, Request, Response,
-};
+use crate::coordinator::group::{ConsumerHeartbeatRequest as Beat, GroupError, Request, Response};
+use crate::handlers::messages::nest;
+use crate::protocol::Message as _;
 use crate::protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
-use crate::request::error::group_error_code;
-use crate::types::{PartitionIndex, Requester, TopicPartition, Uuid};
+use crate::request::coordinator_call::{Respond, only};
+use crate::types::{PartitionIndex, Requester, TopicPartition};
 
 /// The first version in which clients generate their own member ids.
 const OWN_MEMBER_ID_FROM: i16 = 1;
@@ -24,12 +22,10 @@ const OWN_MEMBER_ID_FROM: i16 = 1;
 struct ConsumerGroupHeartbeat;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ConsumerGroupHeartbeatRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ConsumerGroupHeartbeat request that cannot be decoded");
-    };
+    let request = decode!(frame, ConsumerGroupHeartbeatRequest, "a ConsumerGroupHeartbeat");
     if let Err(error) = admit(ctx, frame, &request) {
-        respond(ctx, &Err(error.into()), frame.correlation_id, frame.version);
-        return Handled::Responded;
+        let refused = Response::ConsumerHeartbeat(Err(error.into()));
+        return ConsumerGroupHeartbeat.go_on(ctx, vec![refused]).into();
     }
     let rebalance_timeout = u64::try_from(request.rebalance_timeout_ms).ok();
     let owned = request.topic_partitions.map(|topics| {
@@ -54,12 +50,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         owned,
         makes_member_id: frame.version >= OWN_MEMBER_ID_FROM,
     };
-    let id = ctx.partition_of_group(request.group_id);
+
     let beat = match ctx.topic_screen(frame.requester) {
         Some(screen) => Request::ScreenedHeartbeat(beat, Box::new(screen)),
         None => Request::ConsumerHeartbeat(beat),
     };
-    ctx.ask_groups(frame, vec![(id, beat)], ConsumerGroupHeartbeat)
+    ctx.ask_group(request.group_id, beat, ConsumerGroupHeartbeat).into()
 }
 
 fn admit(
@@ -99,54 +95,41 @@ impl Context<'_> {
     }
 }
 
-impl Respond for ConsumerGroupHeartbeat {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::ConsumerHeartbeat(result) = only(answers) else {
-            unreachable!("a heartbeat was asked for")
-        };
-        respond(ctx, &result, to.correlation_id, to.version);
-    }
+/// Writes the response of this API or of ShareGroupHeartbeat, whose types have the same fields.
+macro_rules! write_heartbeat {
+    ($ctx:ident, $result:expr, $response:ident) => {
+        match $result {
+            Ok(beat) => {
+                let assigned = beat.assignment.as_deref().unwrap_or_default();
+                let topics = || assigned.chunk_by(|one, next| one.topic == next.topic);
+                let lists = topics().map(|all| all.iter().map(|it| it.partition.get()).collect());
+                let lists = Vec::from_iter(lists);
+                let topics = nest(topics(), &lists, |all, partitions| TopicPartitions {
+                    topic_id: all[0].topic,
+                    partitions,
+                });
+                let interval = i32::try_from(beat.heartbeat_interval.as_millis());
+                let assignment = Assignment { topic_partitions: (&topics).into() };
+                $ctx.write(&$response {
+                    member_id: Some(&beat.member_id),
+                    member_epoch: beat.epoch,
+                    heartbeat_interval_ms: interval.unwrap_or(i32::MAX),
+                    assignment: beat.assignment.as_ref().map(|_| assignment),
+                    ..Default::default()
+                });
+            }
+            Err(refused) => {
+                let (error_code, error_message) = $crate::request::error::group_refusal(refused);
+                $ctx.write(&$response { error_code, error_message, ..Default::default() });
+            }
+        }
+    };
 }
+pub(super) use write_heartbeat;
 
-fn respond(
-    ctx: &mut Context<'_>,
-    result: &Result<ConsumerHeartbeat, Refused>,
-    correlation_id: i32,
-    version: i16,
-) {
-    let beat = match result {
-        Ok(beat) => beat,
-        Err(Refused { error, message }) => {
-            let response = ConsumerGroupHeartbeatResponse {
-                error_code: group_error_code(*error).code(),
-                error_message: Some(message.as_str()).filter(|message| !message.is_empty()),
-                ..Default::default()
-            };
-            return ctx.state.responder.respond(correlation_id, version, &response, []);
-        }
-    };
-    let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
-    for TopicPartition { topic, partition } in beat.assignment.iter().flatten() {
-        if topics.last().is_none_or(|(last, _)| last != topic) {
-            topics.push((*topic, Vec::new()));
-        }
-        topics.last_mut().expect("pushed above").1.push(partition.get());
+impl Respond for ConsumerGroupHeartbeat {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::ConsumerHeartbeat);
+        write_heartbeat!(ctx, &result, ConsumerGroupHeartbeatResponse);
     }
-    let topics: Vec<TopicPartitions<'_>> = topics
-        .iter()
-        .map(|(topic_id, partitions)| TopicPartitions {
-            topic_id: *topic_id,
-            partitions: partitions.into(),
-        })
-        .collect();
-    let assignment = Assignment { topic_partitions: Array::new(&topics) };
-    let response = ConsumerGroupHeartbeatResponse {
-        member_id: Some(&beat.member_id),
-        member_epoch: beat.epoch,
-        heartbeat_interval_ms: i32::try_from(beat.heartbeat_interval.as_millis())
-            .unwrap_or(i32::MAX),
-        assignment: beat.assignment.as_ref().map(|_| assignment),
-        ..Default::default()
-    };
-    ctx.state.responder.respond(correlation_id, version, &response, []);
 }

@@ -27,7 +27,6 @@ const DENIED: Reason<'static> = (
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreatePartitions {
-    version: i16,
     validate_only: bool,
     names: Vec<String>,
     screening: Screening,
@@ -35,9 +34,7 @@ struct CreatePartitions {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = CreatePartitionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a CreatePartitions request that cannot be decoded");
-    };
+    let request = decode!(frame, CreatePartitionsRequest, "a CreatePartitions");
     let topics = request.topics.iter().map(|topic| NewPartitions {
         topic: topic.name.to_owned(),
         count: topic.count,
@@ -48,8 +45,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let mut topics: Vec<NewPartitions> = topics.collect();
     let names = topics.iter().map(|topic| topic.topic.clone()).collect();
-    let (version, validate_only) = (frame.version, request.validate_only);
-    let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
+    let validate_only = request.validate_only;
+    let allowance = ctx.allowance_from(THROTTLED_FROM);
     let objection = |ctx: &mut Context<'_>, it: &NewPartitions| {
         let may = ctx.may(frame.requester, AclOperation::Alter, AclResource::Topic, &it.topic);
         (!may).then_some(DENIED)
@@ -60,19 +57,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let audit = AuditTrail::new(ctx, frame, validate_only, changes);
     let command = Command::CreatePartitions { topics, validate_only, allowance };
     let unasked = screening.refuses_all().then(|| Answer::PartitionsCreated(Vec::new()));
-    let request = CreatePartitions { version, validate_only, names, screening, audit };
-    submit(ctx, frame, (command, unasked), request)
+    let request = CreatePartitions { validate_only, names, screening, audit };
+    submit(ctx, command, unasked, request)
 }
 
 impl Pending for CreatePartitions {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::PartitionsCreated(results) = answer else {
-            unreachable!("new partitions were answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::PartitionsCreated);
         let exhausted =
             results.iter().any(|result| matches!(result, Err(CreatePartitionsError::Exhausted(_))));
         let created = results.iter().flatten().filter(|_| !self.validate_only);
-        let waits = exhausted || self.version < THROTTLED_FROM;
+        let waits = exhausted || ctx.version < THROTTLED_FROM;
         ctx.state.mutations = Mutations { partitions: created.sum(), waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_partitions_error_code);
@@ -85,8 +80,7 @@ impl Pending for CreatePartitions {
             })
             .collect();
         let results = Array::new(&results);
-        let response = CreatePartitionsResponse { results, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&CreatePartitionsResponse { results, ..Default::default() });
         Step::Responded
     }
 }

@@ -31,7 +31,6 @@ const RESERVED: Reason<'static> =
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreateTopics {
-    version: i16,
     validate_only: bool,
     /// Each topic's name, and whether the client may see the topic's settings.
     names: Vec<(String, bool)>,
@@ -40,9 +39,7 @@ struct CreateTopics {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = CreateTopicsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a CreateTopics request that cannot be decoded");
-    };
+    let request = decode!(frame, CreateTopicsRequest, "a CreateTopics");
     let mut topics: Vec<NewTopic> = request.topics.iter().map(|topic| new_topic(&topic)).collect();
     let who = frame.requester;
     let names = topics.iter().map(|NewTopic { name, .. }| {
@@ -55,13 +52,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         (!may).then_some(if name == METADATA_LOG { RESERVED } else { DENIED })
     };
     let screening = Screening::apply(ctx, &mut topics, |it| it.name.clone(), objection);
-    let (version, validate_only) = (frame.version, request.validate_only);
+    let validate_only = request.validate_only;
     let audit = AuditTrail::of_parts(ctx, frame, validate_only, topics.iter().map(describe));
-    let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
+    let allowance = ctx.allowance_from(THROTTLED_FROM);
     let command = Command::CreateTopics { topics, validate_only, allowance };
     let unasked = screening.refuses_all().then(|| Answer::Created(Vec::new()));
-    let request = CreateTopics { version, validate_only, names, screening, audit };
-    submit(ctx, frame, (command, unasked), request)
+    let request = CreateTopics { validate_only, names, screening, audit };
+    submit(ctx, command, unasked, request)
 }
 
 /// Describes a creation for the audit log.
@@ -93,15 +90,13 @@ fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
 }
 
 impl Pending for CreateTopics {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::Created(results) = answer else {
-            unreachable!("a creation was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Created);
         let exhausted =
             results.iter().any(|result| matches!(result, Err(CreateTopicError::Exhausted(_))));
         let created = results.iter().flatten().filter(|_| !self.validate_only);
         let partitions = created.map(|created| created.partitions as usize).sum();
-        let waits = exhausted || self.version < THROTTLED_FROM;
+        let waits = exhausted || ctx.version < THROTTLED_FROM;
         ctx.state.mutations = Mutations { partitions, waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
@@ -143,8 +138,7 @@ impl Pending for CreateTopics {
             })
             .collect();
         let topics = Array::new(&topics);
-        let response = CreateTopicsResponse { topics, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&CreateTopicsResponse { topics, ..Default::default() });
         Step::Responded
     }
 }

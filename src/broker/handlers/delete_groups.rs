@@ -10,7 +10,7 @@ use crate::protocol::messages::delete_groups::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, NextWait};
-use crate::request::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond, in_order};
+use crate::request::coordinator_call::{CallingApi, QUESTIONS_MAX, Respond, in_order};
 use crate::request::error::group_error_code;
 
 #[derive(Debug)]
@@ -27,9 +27,7 @@ struct DeleteShareGroups {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DeleteGroupsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DeleteGroups request that cannot be decoded");
-    };
+    let request = decode!(frame, DeleteGroupsRequest, "a DeleteGroups");
     let groups = (request.groups_names.iter().map(str::to_owned), String::as_str);
     let (question, author) = (|groups| Request::Delete { groups }, ChangeAuthor::of(ctx, frame));
     let api = |places| DeleteGroups { places, author };
@@ -38,20 +36,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 impl DeleteGroups {
     fn results(&self, answers: Vec<Response>) -> DeleteShareGroups {
-        let deleted = answers.into_iter().flat_map(|answer| match answer {
-            Response::Delete(groups) => groups,
-            other => unreachable!("a deletion was answered by {other:?}"),
-        });
+        let deleted = answers.into_iter().flat_map(|it| answer_of!(it, Response::Delete));
         DeleteShareGroups { groups: in_order(&self.places, deleted), author: self.author.clone() }
     }
 }
 
 impl Respond for DeleteGroups {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        self.results(answers).respond(ctx, Vec::new(), to);
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        self.results(answers).respond(ctx, Vec::new());
     }
 
-    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) -> NextWait {
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>) -> NextWait {
         let next = self.results(answers);
         let shares = next.groups.iter().filter(|(_, it)| *it == Err(GroupError::IsShareGroup));
         let questions = shares.take(QUESTIONS_MAX).map(|(group, _)| {
@@ -60,12 +55,12 @@ impl Respond for DeleteGroups {
             (ctx.partition_of_group(group), CoordinatorRequest::Groups(Box::new(request)))
         });
         let questions: Vec<_> = questions.collect();
-        ctx.call_coordinators(to, questions, CallingApi::Groups(Box::new(next)))
+        ctx.call_coordinators(questions, CallingApi::Groups(Box::new(next)))
     }
 }
 
 impl Respond for DeleteShareGroups {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let mut of_shares = answers.into_iter().map(|answer| match answer {
             Response::ChangeShareState(Ok(outcome)) => {
                 outcome.failures.values().next().map_or(ErrorCode::None, |failure| failure.code)
@@ -87,7 +82,6 @@ impl Respond for DeleteShareGroups {
             DeletableGroupResult { group_id, error_code: code.code(), error_message: None }
         });
         let results: Vec<_> = results.collect();
-        let response = DeleteGroupsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&DeleteGroupsResponse { results: Array::new(&results), ..Default::default() });
     }
 }

@@ -19,7 +19,6 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
-use crate::request::responder::Responder;
 use crate::types::{Instant, Offset, TopicPartition};
 
 /// The requested offset that means "up to the high watermark".
@@ -29,7 +28,6 @@ const NO_LOW_WATERMARK: i64 = -1;
 
 #[derive(Debug)]
 struct DeleteRecords {
-    version: i16,
     /// Deadline of the wait for followers. `None` for a standalone broker.
     until: Option<Instant>,
     author: ChangeAuthor,
@@ -47,13 +45,11 @@ struct DeletionItem {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DeleteRecordsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DeleteRecords request that cannot be decoded");
-    };
+    let request = decode!(frame, DeleteRecordsRequest, "a DeleteRecords");
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = ctx.view.cluster.is_member.then(|| ctx.now.instant.after(timeout));
     let author = ChangeAuthor::of(ctx, frame);
-    let mut call = PartitionCall::new(DeleteRecords { version: frame.version, until, author });
+    let mut call = PartitionCall::new(DeleteRecords { until, author });
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         call.begin_topic(topic.name);
@@ -77,7 +73,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             call.add_asked(ctx, item, answer);
         }
     }
-    call.finish(ctx, frame.correlation_id)
+    call.finish(ctx)
 }
 
 fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPartition, ErrorCode> {
@@ -120,9 +116,7 @@ impl PartitionApi for DeleteRecords {
         item: &mut DeletionItem,
         answer: Answer,
     ) -> bool {
-        let Answer::Deleted(deleted) = answer else {
-            unreachable!("a deletion was answered by {answer:?}")
-        };
+        let deleted = answer_of!(answer, Answer::Deleted);
         let result = deleted.map_err(ask_error_code);
         self.audit(ctx, item, result);
         if let (Ok(offset), Some(until), Some(id)) = (result, self.until, item.at_leader.take()) {
@@ -133,17 +127,11 @@ impl PartitionApi for DeleteRecords {
         true
     }
 
-    fn respond(
-        &self,
-        items: &ByTopic<DeletionItem>,
-        responder: &mut Responder,
-        correlation_id: i32,
-    ) {
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<DeletionItem>) {
         let partitions: Vec<_> = items.iter().map(partition_result).collect();
         let topics = items
             .group(&partitions, |name, partitions| DeleteRecordsTopicResult { name, partitions });
-        let response = DeleteRecordsResponse { topics: Array::new(&topics), ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&DeleteRecordsResponse { topics: Array::new(&topics), ..Default::default() });
     }
 
     fn deadline(&self) -> Option<Instant> {

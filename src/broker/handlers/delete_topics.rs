@@ -35,7 +35,6 @@ const UNKNOWN_ID: Reason<'static> = (ErrorCode::UnknownTopicId, "there is no top
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct DeleteTopics {
-    version: i16,
     /// The name and the id that each topic has in the response, if it is not deleted.
     topics: Vec<(Option<String>, Uuid)>,
     screening: Screening,
@@ -43,9 +42,7 @@ struct DeleteTopics {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DeleteTopicsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DeleteTopics request that cannot be decoded");
-    };
+    let request = decode!(frame, DeleteTopicsRequest, "a DeleteTopics");
     let names = request.topic_names.iter().map(|name| TopicReference::Name(name.to_owned()));
     let states = request.topics.iter().map(|state| match state.name {
         Some(name) if state.topic_id == Uuid::ZERO => TopicReference::Name(name.to_owned()),
@@ -69,11 +66,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     let author = ChangeAuthor::of(ctx, frame);
-    let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
+    let allowance = ctx.allowance_from(THROTTLED_FROM);
     let command = Command::DeleteTopics { topics: permitted, allowance };
     let unasked = screening.refuses_all().then(|| Answer::Deleted(Vec::new()));
-    let request = DeleteTopics { version: frame.version, topics, screening, author };
-    submit(ctx, frame, (command, unasked), request)
+    let request = DeleteTopics { topics, screening, author };
+    submit(ctx, command, unasked, request)
 }
 
 /// Why a client without DELETE on the cluster cannot delete a topic.
@@ -104,14 +101,12 @@ fn objection(
 }
 
 impl Pending for DeleteTopics {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::Deleted(results) = answer else {
-            unreachable!("a deletion was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Deleted);
         let exhausted =
             results.iter().any(|result| matches!(result, Err(DeleteTopicError::Exhausted(_))));
         let deleted = results.iter().flatten().map(|deleted| deleted.partitions);
-        let waits = exhausted || self.version < THROTTLED_FROM;
+        let waits = exhausted || ctx.version < THROTTLED_FROM;
         ctx.state.mutations = Mutations { partitions: deleted.sum(), waits };
         for deleted in results.iter().flatten() {
             let description = || format!("deleted topic {}", deleted.name);
@@ -136,8 +131,7 @@ impl Pending for DeleteTopics {
             })
             .collect();
         let responses = Array::new(&responses);
-        let response = DeleteTopicsResponse { responses, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&DeleteTopicsResponse { responses, ..Default::default() });
         Step::Responded
     }
 }

@@ -24,19 +24,16 @@ enum Match<'a> {
 type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeClientQuotasRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeClientQuotas request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeClientQuotasRequest, "a DescribeClientQuotas");
     let filter = match filter(&request.components) {
         Ok(filter) => filter,
         Err((code, message)) => {
-            let response = DescribeClientQuotasResponse {
+            return ctx.respond(&DescribeClientQuotasResponse {
                 error_code: code.code(),
                 error_message: Some(&message),
                 entries: None,
                 ..Default::default()
-            };
-            return ctx.respond(frame, &response);
+            });
         }
     };
     let quotas = std::sync::Arc::clone(&ctx.image.quotas);
@@ -61,7 +58,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         })
         .collect();
     let entries = Some(Array::new(&entries));
-    ctx.respond(frame, &DescribeClientQuotasResponse { entries, ..Default::default() })
+    ctx.respond(&DescribeClientQuotasResponse { entries, ..Default::default() })
 }
 
 fn filter<'a>(

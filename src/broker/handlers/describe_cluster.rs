@@ -25,19 +25,16 @@ pub(crate) fn requested_operations(ctx: &mut Context<'_>, frame: &Frame<'_>) -> 
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeClusterRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeCluster request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeClusterRequest, "a DescribeCluster");
     let image = ctx.image;
     let cluster_id = image.cluster_id.to_string();
     if request.endpoint_type != BROKERS {
-        let response = DescribeClusterResponse {
+        return ctx.respond(&DescribeClusterResponse {
             error_code: ErrorCode::MismatchedEndpointType.code(),
             error_message: Some("this is a broker: ask it for brokers, not for controllers"),
             cluster_id: "",
             ..Default::default()
-        };
-        return ctx.respond(frame, &response);
+        });
     }
     let brokers: Vec<DescribeClusterBroker<'_>> =
         named_brokers(image, frame.listener, request.include_fenced_brokers)
@@ -49,13 +46,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 is_fenced: broker.is_fenced,
             })
             .collect();
-    let response = DescribeClusterResponse {
+    let operations = requested_operations(ctx, frame).unwrap_or(NO_OPERATIONS);
+    ctx.respond(&DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: &cluster_id,
         controller_id: super::metadata::controller_id(ctx),
         brokers: Array::new(&brokers),
-        cluster_authorized_operations: requested_operations(ctx, frame).unwrap_or(NO_OPERATIONS),
+        cluster_authorized_operations: operations,
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }

@@ -2,13 +2,14 @@
 
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
     DescribedGroupMember,
 };
 use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::coordinator_call::{Respond, in_order};
 use crate::request::error::group_error_code;
 use crate::types::Requester;
 
@@ -23,9 +24,7 @@ struct DescribeGroups {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeGroupsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeGroups request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeGroupsRequest, "a DescribeGroups");
     let (requester, has_operations) =
         (frame.requester.clone(), request.include_authorized_operations);
     let api = |places| DescribeGroups { places, requester, has_operations };
@@ -40,37 +39,29 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Respond for DescribeGroups {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let described = answers.into_iter().flat_map(|answer| match answer {
-            Response::Describe(groups) => groups,
-            other => unreachable!("a description was answered by {other:?}"),
-        });
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let described = answers.into_iter().flat_map(|it| answer_of!(it, Response::Describe));
         let groups = in_order(&self.places, described);
         let members: Vec<Vec<DescribedGroupMember<'_>>> = groups.iter().map(members_of).collect();
-        let groups: Vec<Described<'_>> = groups
-            .iter()
-            .zip(&members)
-            .map(|(group, members)| Described {
-                error_code: error_code(group, to.version),
-                error_message: group.message.as_deref(),
-                group_id: &group.group,
-                group_state: match group.error {
-                    Some(GroupError::GroupAuthorizationFailed) => "",
-                    _ => group.state.name(),
-                },
-                protocol_type: &group.protocol_type,
-                protocol_data: &group.protocol,
-                members: Array::new(members),
-                authorized_operations: ctx.authorized_operations(
-                    &self.requester,
-                    self.has_operations && error_code(group, to.version) == 0,
-                    AclResource::Group,
-                    &group.group,
-                ),
-            })
-            .collect();
-        let response = DescribeGroupsResponse { groups: Array::new(&groups), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        let groups = nest(&groups, &members, |group, members| Described {
+            error_code: error_code(group, ctx.version),
+            error_message: group.message.as_deref(),
+            group_id: &group.group,
+            group_state: match group.error {
+                Some(GroupError::GroupAuthorizationFailed) => "",
+                _ => group.state.name(),
+            },
+            protocol_type: &group.protocol_type,
+            protocol_data: &group.protocol,
+            members,
+            authorized_operations: ctx.authorized_operations(
+                &self.requester,
+                self.has_operations && error_code(group, ctx.version) == 0,
+                AclResource::Group,
+                &group.group,
+            ),
+        });
+        ctx.write(&DescribeGroupsResponse { groups: Array::new(&groups), ..Default::default() });
     }
 }
 

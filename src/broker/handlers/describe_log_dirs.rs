@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::handlers::messages::nest;
 use crate::metadata::DirectoryState;
 use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
@@ -12,18 +13,13 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
 use crate::types::{CollectTree as _, Uuid};
 
 /// A request that waits for the sizes of partitions on other shards.
 #[derive(Debug)]
-struct DescribeLogDirs {
-    version: i16,
-    /// Topic names, each with the index of the topic's first partition in `items`.
-    topics: Vec<(String, usize)>,
-    items: Vec<ReplicaItem>,
-    waiting: usize,
-}
+struct DescribeLogDirs;
 
 #[derive(Debug)]
 struct ReplicaItem {
@@ -36,9 +32,7 @@ struct ReplicaItem {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeLogDirsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeLogDirs request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeLogDirsRequest, "a DescribeLogDirs");
     let mut wanted = BTreeMap::<&str, BTreeSet<i32>>::new();
     let image = std::sync::Arc::clone(ctx.image);
     match request.topics {
@@ -52,51 +46,53 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             }
         }
     }
-    let mut operation = DescribeLogDirs {
-        version: frame.version,
-        topics: Vec::new(),
-        items: Vec::new(),
-        waiting: 0,
-    };
+    let mut call = PartitionCall::new(DescribeLogDirs);
     for (topic, partitions) in wanted {
-        operation.topics.push((topic.to_owned(), operation.items.len()));
+        call.begin_topic(topic);
         for partition in partitions {
             let Some(id) = ctx.view.topics.partition(topic, partition) else { continue };
             let known = ctx.view.topics.by_id(id.topic).expect("it has this partition");
             let state = &known.topic.partitions[partition as usize];
             let (log_directory, next_log_directory) =
                 (state.log_directory, state.next_log_directory);
-            let answer = ctx.ask(id, Ask::Size, operation.items.len());
-            operation.waiting += usize::from(answer.is_none());
-            let size = answer.and_then(size);
-            operation.items.push(ReplicaItem {
-                partition,
-                log_directory,
-                next_log_directory,
-                size,
-            });
+            let answer = ctx.ask(id, Ask::Size, call.next_index());
+            let item = ReplicaItem { partition, log_directory, next_log_directory, size: None };
+            call.add_asked(ctx, item, answer);
         }
     }
-    if operation.waiting > 0 {
-        return Handled::wait_for(operation);
-    }
-    operation.respond(ctx, frame.correlation_id);
-    Handled::Responded
+    call.finish(ctx)
 }
 
-fn size(answer: Answer) -> Option<PartitionSize> {
-    match answer {
-        Answer::Size(size) => size.ok(),
-        other => unreachable!("a size was answered by {other:?}"),
-    }
+/// Returns the partitions in a directory, grouped by topic.
+fn partitions_in(
+    items: &ByTopic<ReplicaItem>,
+    id: Uuid,
+) -> Vec<(&str, Vec<DescribeLogDirsPartition>)> {
+    let inside =
+        |all: &[ReplicaItem]| Vec::from_iter(all.iter().filter_map(|it| it.in_directory(id)));
+    let topics = items.topics().map(|(name, items)| (name, inside(items)));
+    topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
 }
 
-impl DescribeLogDirs {
-    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+impl PartitionApi for DescribeLogDirs {
+    type Item = ReplicaItem;
+
+    fn answered(
+        &mut self,
+        _: &mut Context<'_>,
+        _: usize,
+        item: &mut ReplicaItem,
+        answer: Answer,
+    ) -> bool {
+        item.size = answer_of!(answer, Answer::Size).ok();
+        true
+    }
+
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<ReplicaItem>) {
         let broker = ctx.image.brokers.get(&ctx.view.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
         let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
-        let partitions: Vec<_> = directories.iter().map(|it| self.partitions_in(it.id)).collect();
+        let partitions: Vec<_> = directories.iter().map(|it| partitions_in(items, it.id)).collect();
         let topics: Vec<Vec<DescribeLogDirsTopic<'_>>> = partitions
             .iter()
             .map(|topics| {
@@ -108,7 +104,7 @@ impl DescribeLogDirs {
             })
             .collect();
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-        let results = directories.iter().zip(&topics).map(|(directory, topics)| {
+        let results = nest(&directories, &topics, |directory, topics| {
             if !directory.is_online {
                 let error_code = ErrorCode::KafkaStorageError.code();
                 let log_dir = directory.path.as_str();
@@ -125,50 +121,15 @@ impl DescribeLogDirs {
                     .any(|id| id == directory.id);
             DescribeLogDirsResult {
                 log_dir: &directory.path,
-                topics: Array::new(topics),
+                topics,
                 total_bytes: space.map_or(-1, |space| bytes(space.total_bytes)),
                 usable_bytes: space.map_or(-1, |it| if is_full { 0 } else { bytes(it.free_bytes) }),
                 is_cordoned: ctx.view.settings.is_cordoned(&directory.path),
                 ..Default::default()
             }
         });
-        let results: Vec<_> = results.collect();
         let results = Array::new(&results);
-        let response = DescribeLogDirsResponse { results, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
-    }
-
-    /// Returns the partitions in a directory, grouped by topic.
-    fn partitions_in(&self, log_directory: Uuid) -> Vec<(&str, Vec<DescribeLogDirsPartition>)> {
-        let ends = self.topics.iter().skip(1).map(|(_, start)| *start).chain([self.items.len()]);
-        let topics = self.topics.iter().zip(ends).map(|((name, start), end)| {
-            let items = self.items[*start..end].iter();
-            let inside = items.filter_map(|item| item.in_directory(log_directory));
-            (name.as_str(), inside.collect::<Vec<_>>())
-        });
-        topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
-    }
-}
-
-impl Pending for DescribeLogDirs {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        self.items[item as usize].size = size(answer);
-        self.waiting -= 1;
-        if self.waiting > 0 {
-            return Step::Waiting;
-        }
-        self.respond(ctx, correlation_id);
-        Step::Responded
-    }
-
-    fn memory_bytes(&self) -> Option<usize> {
-        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
+        ctx.write(&DescribeLogDirsResponse { results, ..Default::default() });
     }
 }
 

@@ -12,7 +12,6 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
-use crate::request::responder::Responder;
 
 /// Maximum number of producers in one response. A limit is needed because each partition may have
 /// 65,536.
@@ -25,20 +24,17 @@ type ProducersItem = (i32, Option<ProducersResult>);
 
 #[derive(Debug)]
 struct DescribeProducers {
-    version: i16,
     /// Number of producers found so far, in all partitions.
     producers: usize,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeProducersRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeProducers request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeProducersRequest, "a DescribeProducers");
     let mut wanted = BTreeMap::<&str, BTreeSet<i32>>::new();
     for topic in request.topics {
         wanted.entry(topic.name).or_default().extend(topic.partition_indexes.iter());
     }
-    let mut call = PartitionCall::new(DescribeProducers { version: frame.version, producers: 0 });
+    let mut call = PartitionCall::new(DescribeProducers { producers: 0 });
     for (topic, partitions) in wanted {
         call.begin_topic(topic);
         let denial = ctx.denial(frame.requester, AclOperation::Read, AclResource::Topic, topic);
@@ -56,14 +52,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             call.add_asked(ctx, (partition, None), answer);
         }
     }
-    call.finish(ctx, frame.correlation_id)
+    call.finish(ctx)
 }
 
 impl DescribeProducers {
     fn take(&mut self, answer: Answer) -> ProducersResult {
-        let Answer::Producers(found) = answer else {
-            unreachable!("producers were answered by {answer:?}")
-        };
+        let found = answer_of!(answer, Answer::Producers);
         let found = found.map_err(|error| (ask_error_code(error), "the partition is not here"))?;
         self.producers += found.len();
         if self.producers > PRODUCERS_MAX {
@@ -87,12 +81,7 @@ impl PartitionApi for DescribeProducers {
         true
     }
 
-    fn respond(
-        &self,
-        items: &ByTopic<ProducersItem>,
-        responder: &mut Responder,
-        correlation_id: i32,
-    ) {
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<ProducersItem>) {
         let found = |item: &ProducersItem| {
             let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
             producers.into_iter().flatten().map(producer_state).collect()
@@ -103,8 +92,7 @@ impl PartitionApi for DescribeProducers {
         let topics =
             items.group(&partitions, |name, partitions| TopicResponse { name, partitions });
         let topics = Array::new(&topics);
-        let response = DescribeProducersResponse { topics, ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&DescribeProducersResponse { topics, ..Default::default() });
     }
 }
 

@@ -4,6 +4,7 @@
 
 use crate::calls::controller::NO_CONTROLLER;
 use crate::controller::METADATA_LOG;
+use crate::handlers::messages::nest;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionQuorum, ReplicaState,
     TopicQuorum,
@@ -17,15 +18,14 @@ use crate::types::Uuid;
 const LISTENER: &str = "CONTROLLER";
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeQuorum request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeQuorumRequest, "a DescribeQuorum");
     if ctx.view.cluster.is_member {
         let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER));
-        return ctx.respond(
-            frame,
-            &DescribeQuorumResponse { error_code, error_message, ..Default::default() },
-        );
+        return ctx.respond(&DescribeQuorumResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
     }
     let (node, at, now) = (ctx.view.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
     // Metadata entries are numbered from 1 but Kafka offsets from 0, so the number of the last
@@ -65,18 +65,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             partitions.map(|wanted| quorum(topic.topic_name, wanted.partition_index)).collect()
         })
         .collect();
-    let topics: Vec<TopicQuorum<'_>> = request
-        .topics
-        .iter()
-        .zip(&partitions)
-        .map(|(topic, partitions)| TopicQuorum {
-            topic_name: topic.topic_name,
-            partitions: Array::new(partitions),
-        })
-        .collect();
+    let topics = nest(request.topics, &partitions, |topic, partitions| TopicQuorum {
+        topic_name: topic.topic_name,
+        partitions,
+    });
     let endpoint = ctx.image.endpoint(ctx.view.identity.node, frame.listener);
     let listener = endpoint.map(|it| Listener { name: LISTENER, host: &it.host, port: it.port });
     let nodes = [Node { node_id: node, listeners: Array::new(listener.as_slice()) }];
     let (topics, nodes) = (Array::new(&topics), Array::new(&nodes));
-    ctx.respond(frame, &DescribeQuorumResponse { topics, nodes, ..Default::default() })
+    ctx.respond(&DescribeQuorumResponse { topics, nodes, ..Default::default() })
 }

@@ -33,9 +33,7 @@ impl Shown<'_> {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeTopicPartitionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeTopicPartitions request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeTopicPartitionsRequest, "a DescribeTopicPartitions");
     if request.cursor.is_some_and(|cursor| cursor.partition_index < 0) {
         let refused = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
             error_code: ErrorCode::InvalidRequest.code(),
@@ -44,8 +42,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         });
         let refused: Vec<_> = refused.collect();
         let topics = Array::new(&refused);
-        return ctx
-            .respond(frame, &DescribeTopicPartitionsResponse { topics, ..Default::default() });
+        return ctx.respond(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
     let image = Arc::clone(ctx.image);
     let from = request.cursor.map_or("", |cursor| cursor.topic_name);
@@ -117,8 +114,7 @@ fn respond(
     });
     let topics: Vec<DescribeTopicPartitionsResponseTopic<'_>> = topics.chain(denied).collect();
     let topics = Array::new(&topics);
-    let response = DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() };
-    ctx.respond(frame, &response)
+    ctx.respond(&DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() })
 }
 
 fn partitions_of<'a>(

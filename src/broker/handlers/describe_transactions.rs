@@ -12,7 +12,7 @@ use crate::protocol::messages::describe_transactions::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
 use crate::types::{ClientFault, Requester};
 
@@ -24,9 +24,7 @@ struct DescribeTransactions {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeTransactionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeTransactions request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeTransactionsRequest, "a DescribeTransactions");
     if request.transactional_ids.len() > QUESTIONS_MAX {
         let problem = "a DescribeTransactions request of too many ids";
         return Handled::Refuse(ClientFault::TooLarge, problem);
@@ -40,16 +38,16 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let api = DescribeTransactions { requester, ids, denied };
     let questions: Vec<_> = api.ids.iter().cloned().map(TransactionRequest::Describe).collect();
     if ctx.view.topics.by_name(TRANSACTIONS_TOPIC).is_some() {
-        return ctx.ask_transactions(Caller::of(frame), questions, api).into();
+        return ctx.ask_transactions(questions, api).into();
     }
     let errors = questions.iter().map(|it| it.check(&ctx.view.settings.transactions).err());
     let errors = errors.map(|error| error.unwrap_or(TransactionError::NotFound));
     let answers = errors.map(TransactionResponse::Refused).collect();
-    api.go_on(ctx, answers, Caller::of(frame)).into()
+    api.go_on(ctx, answers).into()
 }
 
 impl Respond<TransactionResponse> for DescribeTransactions {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let partitions: Vec<_> = answers
             .iter()
             .map(|answer| match answer {
@@ -67,7 +65,7 @@ impl Respond<TransactionResponse> for DescribeTransactions {
             })
             .collect();
         let states = self.ids.iter().zip(&answers).zip(&topics);
-        let states = states.map(|((id, it), topics)| state(id, it, topics, to));
+        let states = states.map(|((id, it), topics)| state(id, it, topics, ctx.version));
         let denied = self.denied.iter().map(|transactional_id| TransactionState {
             error_code: ErrorCode::TransactionalIdAuthorizationFailed.code(),
             transactional_id,
@@ -75,8 +73,7 @@ impl Respond<TransactionResponse> for DescribeTransactions {
         });
         let states: Vec<_> = states.chain(denied).collect();
         let transaction_states = Array::new(&states);
-        let response = DescribeTransactionsResponse { transaction_states, ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&DescribeTransactionsResponse { transaction_states, ..Default::default() });
     }
 }
 
@@ -84,7 +81,7 @@ fn state<'a>(
     transactional_id: &'a str,
     answer: &TransactionResponse,
     topics: &'a [TopicData<'a>],
-    to: Caller,
+    version: i16,
 ) -> TransactionState<'a> {
     match answer {
         TransactionResponse::Described(metadata) => TransactionState {
@@ -98,7 +95,7 @@ fn state<'a>(
             topics: Array::new(topics),
         },
         TransactionResponse::Refused(error) => {
-            let error = transaction_error_code(*error, ApiKey::DescribeTransactions, to.version);
+            let error = transaction_error_code(*error, ApiKey::DescribeTransactions, version);
             TransactionState { error_code: error.code(), transactional_id, ..Default::default() }
         }
         other => unreachable!("a description was answered by {other:?}"),

@@ -20,20 +20,18 @@ const TWICE: SecurityRefusal =
     SecurityRefusal::new(ErrorCode::DuplicateResource, "the request names the user twice");
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeUserScramCredentialsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeUserScramCredentials request that cannot be decoded");
-    };
+    let request =
+        decode!(frame, DescribeUserScramCredentialsRequest, "a DescribeUserScramCredentials");
     let names = Vec::from_iter(request.users.into_iter().flatten().map(|user| user.name));
     if let Err(refusal) = authorize(ctx, frame, AclOperation::Describe) {
         // Kafka has one result for each requested user here, without the user's name.
         let results = vec![refused("", refusal); names.len()];
-        let response = DescribeUserScramCredentialsResponse {
+        return ctx.respond(&DescribeUserScramCredentialsResponse {
             error_code: refusal.code.code(),
             error_message: Some(refusal.message),
             results: Array::new(&results),
             ..Default::default()
-        };
-        return ctx.respond(frame, &response);
+        });
     }
     let users = credentials(ctx.image, &names);
     let results = Vec::from_iter(users.iter().map(|(user, found)| match found {
@@ -46,12 +44,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             credential_infos: Array::new(infos),
         },
     }));
-    let response = DescribeUserScramCredentialsResponse {
+    ctx.respond(&DescribeUserScramCredentialsResponse {
         error_message: Some(""),
         results: Array::new(&results),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 fn refused(user: &str, refusal: SecurityRefusal) -> DescribeUserScramCredentialsResult<'_> {

@@ -4,6 +4,7 @@
 //! If the request covers all partitions, the response omits partitions that need no election.
 
 use crate::controller::{ControlError, ElectionKind};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
@@ -22,9 +23,7 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     mut elect: impl FnMut(TopicPartition, ElectionKind) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = ElectLeadersRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an ElectLeaders request that cannot be decoded");
-    };
+    let request = decode!(frame, ElectLeadersRequest, "an ElectLeaders");
     let kind = match request.election_type {
         0 => Ok(ElectionKind::Preferred),
         1 => Ok(ElectionKind::Unclean),
@@ -59,17 +58,15 @@ pub(super) fn serve(
         }
     }
     let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();
-    let topics = decided.iter().zip(&results).map(|((topic, _), results)| ReplicaElectionResult {
+    let topics = nest(&decided, &results, |(topic, _), partition_result| ReplicaElectionResult {
         topic,
-        partition_result: Array::new(results),
+        partition_result,
     });
-    let topics: Vec<_> = topics.collect();
-    let response = ElectLeadersResponse {
+    ctx.respond(&ElectLeadersResponse {
         error_code: error_code(&kind),
         replica_election_results: Array::new(&topics),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 fn result((index, (code, message)): &(i32, (i16, Option<String>))) -> PartitionResult<'_> {

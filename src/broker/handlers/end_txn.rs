@@ -9,7 +9,7 @@ use crate::coordinator::transaction::{
 use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use crate::protocol::{ApiKey, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::transaction_error_code;
 
 /// The first version that gives each transaction an epoch of its own (KIP-890).
@@ -19,13 +19,10 @@ const RAISES_EPOCH_FROM: i16 = 5;
 struct EndTxn;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = EndTxnRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an EndTxn request that cannot be decoded");
-    };
+    let request = decode!(frame, EndTxnRequest, "an EndTxn");
     let (who, id) = (frame.requester, request.transactional_id);
     if let Some(error) = ctx.denial(who, AclOperation::Write, AclResource::TransactionalId, id) {
-        return ctx
-            .respond(frame, &EndTxnResponse { error_code: error.code(), ..Default::default() });
+        return ctx.respond(&EndTxnResponse { error_code: error.code(), ..Default::default() });
     }
     let end = ProducerRequest::End {
         producer: TransactionalProducer::new(request.producer_id, request.producer_epoch),
@@ -33,11 +30,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         protocol: TransactionProtocol::of_version(frame.version, RAISES_EPOCH_FROM),
     };
     let end = TransactionRequest::Producer(id.into(), end);
-    ctx.ask_transactions(Caller::of(frame), [end], EndTxn).into()
+    ctx.ask_transactions([end], EndTxn).into()
 }
 
 impl Respond<TransactionResponse> for EndTxn {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let response = match only(answers).granted() {
             Ok(next) => EndTxnResponse {
                 producer_id: next.id.get(),
@@ -45,10 +42,10 @@ impl Respond<TransactionResponse> for EndTxn {
                 ..Default::default()
             },
             Err(error) => EndTxnResponse {
-                error_code: transaction_error_code(error, ApiKey::EndTxn, to.version).code(),
+                error_code: transaction_error_code(error, ApiKey::EndTxn, ctx.version).code(),
                 ..Default::default()
             },
         };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&response);
     }
 }

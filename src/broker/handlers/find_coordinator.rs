@@ -36,16 +36,13 @@ type AuthorizedKey = (String, Option<Reason<'static>>);
 #[derive(Debug)]
 struct FindCoordinator {
     kind: CoordinatorKind,
-    version: i16,
     /// The listener whose addresses go into the response.
     listener: Arc<str>,
     keys: Vec<AuthorizedKey>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = FindCoordinatorRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a FindCoordinator request that cannot be decoded");
-    };
+    let request = decode!(frame, FindCoordinatorRequest, "a FindCoordinator");
     let keys: Vec<&str> = match frame.version {
         ..BATCHED_FROM => vec![request.key],
         _ => request.coordinator_keys.iter().collect(),
@@ -65,10 +62,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     {
         ctx.create_coordinator_topic(kind);
         let listener = Arc::clone(frame.listener);
-        let find = FindCoordinator { kind, version: frame.version, listener, keys };
+        let find = FindCoordinator { kind, listener, keys };
         return Handled::wait_for(find);
     }
-    respond(ctx, frame.correlation_id, frame.version, frame.listener, &keys, &kind);
+    respond(ctx, frame.listener, &keys, &kind);
     Handled::Responded
 }
 
@@ -94,10 +91,10 @@ fn denial(
 }
 
 impl Pending for FindCoordinator {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let created = ctx.coordinator_topic_created(self.kind, answer).map(|()| self.kind);
         let created = created.map_err(|problem| (ErrorCode::CoordinatorNotAvailable, problem));
-        respond(ctx, correlation_id, self.version, &self.listener, &self.keys, &created);
+        respond(ctx, &self.listener, &self.keys, &created);
         Step::Responded
     }
 }
@@ -105,8 +102,6 @@ impl Pending for FindCoordinator {
 /// Writes the response. If `result` is an error, every allowed key gets that error.
 fn respond(
     ctx: &mut Context<'_>,
-    correlation_id: i32,
-    version: i16,
     listener: &str,
     keys: &[AuthorizedKey],
     result: &Result<CoordinatorKind, (ErrorCode, String)>,
@@ -132,24 +127,22 @@ fn respond(
         }
         (None, Err((error, message))) => none(*error, message),
     };
-    if version < BATCHED_FROM {
+    if ctx.version < BATCHED_FROM {
         let coordinator = coordinator_of(&keys[0]);
         let Coordinator { node_id, host, port, error_code, error_message, .. } = coordinator;
-        let response = FindCoordinatorResponse {
+        return ctx.write(&FindCoordinatorResponse {
             error_code,
             error_message,
             node_id,
             host,
             port,
             ..Default::default()
-        };
-        return ctx.state.responder.respond(correlation_id, version, &response, []);
+        });
     }
     let coordinators: Vec<Coordinator<'_>> =
         keys.iter().map(|key| Coordinator { key: &key.0, ..coordinator_of(key) }).collect();
     let coordinators = Array::new(&coordinators);
-    let response = FindCoordinatorResponse { coordinators, ..Default::default() };
-    ctx.state.responder.respond(correlation_id, version, &response, []);
+    ctx.write(&FindCoordinatorResponse { coordinators, ..Default::default() });
 }
 
 fn leader_of<'a>(

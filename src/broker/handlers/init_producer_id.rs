@@ -14,15 +14,13 @@ use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, Trans
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::transaction_error_code;
-use crate::request::responder::Responder;
 use crate::types::{Instant, ProducerId, Requester};
 
 /// A request that waits for the controller.
 #[derive(Debug)]
 struct InitProducerId {
-    version: i16,
     /// Deadline of the wait for the controller. Set only in a cluster.
     deadline: Option<Instant>,
 }
@@ -36,15 +34,13 @@ struct InitTransactions {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = InitProducerIdRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an InitProducerId request that cannot be decoded");
-    };
+    let request = decode!(frame, InitProducerIdRequest, "an InitProducerId");
     if let Some(error) = denial(ctx, frame.requester, request.transactional_id) {
-        return ctx.respond(frame, &refused(error));
+        return ctx.respond(&refused(error));
     }
     let is_half_named = (request.producer_id < 0) != (request.producer_epoch < 0);
     if is_half_named || request.transactional_id == Some("") {
-        return ctx.respond(frame, &refused(ErrorCode::InvalidRequest));
+        return ctx.respond(&refused(ErrorCode::InvalidRequest));
     }
     if let Some(id) = request.transactional_id {
         let named = TransactionalProducer::new(request.producer_id, request.producer_epoch);
@@ -55,19 +51,19 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             id: short_name(id).to_owned(),
             author: ChangeAuthor::of(ctx, frame),
         };
-        return ctx.ask_transactions(Caller::of(frame), [init], api).into();
+        return ctx.ask_transactions([init], api).into();
     }
     // Without a transactional id, a producer gets a new id even if it names its old one (KIP-360).
     match ctx.producer_ids.take() {
-        Some(id) => ctx.respond(frame, &granted(id)),
+        Some(id) => ctx.respond(&granted(id)),
         None if ctx.producer_ids.is_overdue(ctx.now.instant) => {
-            ctx.respond(frame, &refused(ErrorCode::CoordinatorLoadInProgress))
+            ctx.respond(&refused(ErrorCode::CoordinatorLoadInProgress))
         }
         None => {
             let deadline =
                 ctx.view.cluster.is_member.then(|| ctx.now.instant.after(BRIEF_PATIENCE));
             ctx.command(Command::AllocateProducerIds);
-            Handled::wait_for(InitProducerId { version: frame.version, deadline })
+            Handled::wait_for(InitProducerId { deadline })
         }
     }
 }
@@ -96,15 +92,13 @@ fn granted(id: ProducerId) -> InitProducerIdResponse {
 
 impl Pending for InitProducerId {
     /// Responds after the controller has allocated a block of ids.
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::ProducerIds(first) = answer else {
-            unreachable!("producer ids were answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let first = answer_of!(answer, Answer::ProducerIds);
         let id = ctx.producer_ids.take().unwrap_or_else(|| {
             ctx.producer_ids.refill(first);
             ctx.producer_ids.take().expect("a block has ids")
         });
-        write(&mut ctx.state.responder, correlation_id, self.version, id);
+        ctx.write(&granted(id));
         Step::Responded
     }
 
@@ -112,29 +106,25 @@ impl Pending for InitProducerId {
         self.deadline
     }
 
-    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+    fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
         let response =
             ctx.producer_ids.take().map_or(refused(ErrorCode::CoordinatorLoadInProgress), granted);
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&response);
         Step::Responded
     }
 }
 
 impl Respond<TransactionResponse> for InitTransactions {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let response = match only(answers).granted() {
             Ok(it) => InitProducerIdResponse { producer_epoch: it.epoch.get(), ..granted(it.id) },
             Err(error) => {
-                refused(transaction_error_code(error, ApiKey::InitProducerId, to.version))
+                refused(transaction_error_code(error, ApiKey::InitProducerId, ctx.version))
             }
         };
         self.author.record(ctx, response.error_code, || {
             format!("fenced any earlier producer of transactional id {}", self.id)
         });
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&response);
     }
-}
-
-fn write(responder: &mut Responder, correlation_id: i32, version: i16, id: ProducerId) {
-    responder.respond(correlation_id, version, &granted(id), []);
 }

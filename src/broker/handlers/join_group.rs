@@ -9,7 +9,7 @@ use crate::protocol::messages::join_group::{
 };
 use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
 
 /// The first version in which clients obtain a member id before they join (KIP-394).
@@ -23,9 +23,7 @@ const SKIP_ASSIGNMENT_FROM: i16 = 9;
 struct JoinGroup;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = JoinGroupRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a JoinGroup request that cannot be decoded");
-    };
+    let request = decode!(frame, JoinGroupRequest, "a JoinGroup");
     let protocols = request
         .protocols
         .iter()
@@ -56,25 +54,24 @@ fn millis(millis: i32) -> Duration {
 }
 
 impl Respond for JoinGroup {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::Join(result) = only(answers) else { unreachable!("a join was asked for") };
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::Join);
         match result {
-            Ok(joined) => respond_joined(ctx, &joined, to),
+            Ok(joined) => respond_joined(ctx, &joined),
             Err(JoinRefused { error, member_id }) => {
-                let response = JoinGroupResponse {
+                ctx.write(&JoinGroupResponse {
                     error_code: group_error_code(error).code(),
                     generation_id: -1,
-                    protocol_name: (to.version < NO_PROTOCOL_FROM).then_some(""),
+                    protocol_name: (ctx.version < NO_PROTOCOL_FROM).then_some(""),
                     member_id: &member_id,
                     ..Default::default()
-                };
-                ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+                });
             }
         }
     }
 }
 
-fn respond_joined(ctx: &mut Context<'_>, joined: &Joined, to: Caller) {
+fn respond_joined(ctx: &mut Context<'_>, joined: &Joined) {
     let members: Vec<JoinGroupResponseMember<'_>> = joined
         .members
         .iter()
@@ -84,8 +81,8 @@ fn respond_joined(ctx: &mut Context<'_>, joined: &Joined, to: Caller) {
             metadata: &member.metadata,
         })
         .collect();
-    let no_protocol = (to.version < NO_PROTOCOL_FROM).then_some("");
-    let response = JoinGroupResponse {
+    let no_protocol = (ctx.version < NO_PROTOCOL_FROM).then_some("");
+    ctx.write(&JoinGroupResponse {
         generation_id: joined.generation,
         protocol_type: joined.protocol_type.as_deref(),
         protocol_name: joined.protocol.as_deref().or(no_protocol),
@@ -94,6 +91,5 @@ fn respond_joined(ctx: &mut Context<'_>, joined: &Joined, to: Caller) {
         member_id: &joined.member_id,
         members: Array::new(&members),
         ..Default::default()
-    };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    });
 }

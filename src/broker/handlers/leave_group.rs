@@ -8,7 +8,7 @@ use crate::protocol::messages::leave_group::{
 };
 use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
 
 /// The first version that names many members.
@@ -21,9 +21,7 @@ struct LeaveGroup {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = LeaveGroupRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a LeaveGroup request that cannot be decoded");
-    };
+    let request = decode!(frame, LeaveGroupRequest, "a LeaveGroup");
     let members = if frame.version < BATCHED_FROM {
         let member_id = request.member_id.to_owned();
         vec![LeavingMember { member_id, instance_id: None, reason: None }]
@@ -41,8 +39,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Respond for LeaveGroup {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::Leave(result) = only(answers) else { unreachable!("a leave was asked for") };
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::Leave);
         let code = |result: Result<(), GroupError>| {
             result.err().map_or(0, |error| group_error_code(error).code())
         };
@@ -60,7 +58,7 @@ impl Respond for LeaveGroup {
                 format!("removed member {name} from group {group}")
             });
         }
-        if let ([only], ..BATCHED_FROM) = (&left[..], to.version) {
+        if let ([only], ..BATCHED_FROM) = (&left[..], ctx.version) {
             error_code = code(only.result);
         }
         let members: Vec<MemberResponse<'_>> = left
@@ -71,9 +69,8 @@ impl Respond for LeaveGroup {
                 error_code: code(left.result),
             })
             .collect();
-        let members = if to.version < BATCHED_FROM { &[][..] } else { &members };
+        let members = if ctx.version < BATCHED_FROM { &[][..] } else { &members };
         let members = Array::new(members);
-        let response = LeaveGroupResponse { error_code, members, ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&LeaveGroupResponse { error_code, members, ..Default::default() });
     }
 }

@@ -19,14 +19,11 @@ const TYPES: [i8; 5] = [
 ];
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListConfigResourcesRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListConfigResources request that cannot be decoded");
-    };
+    let request = decode!(frame, ListConfigResourcesRequest, "a ListConfigResources");
     let wanted: Vec<i8> = request.resource_types.iter().collect();
     if wanted.iter().any(|wanted| !TYPES.contains(wanted)) {
         let error_code = ErrorCode::UnsupportedVersion.code();
-        return ctx
-            .respond(frame, &ListConfigResourcesResponse { error_code, ..Default::default() });
+        return ctx.respond(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
     let is_wanted = |kind: &i8| match frame.version {
         0 => *kind == resource_type::CLIENT_METRICS,
@@ -46,7 +43,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         })
         .collect();
     let config_resources = Array::new(&resources);
-    ctx.respond(frame, &ListConfigResourcesResponse { config_resources, ..Default::default() })
+    ctx.respond(&ListConfigResourcesResponse { config_resources, ..Default::default() })
 }
 
 fn names(image: &Image, kind: i8) -> Vec<String> {

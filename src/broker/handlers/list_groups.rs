@@ -3,12 +3,13 @@
 
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{ListRequest, Request, Response};
+use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
 };
 use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond};
+use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::error::group_error_code;
 use crate::types::Requester;
@@ -17,24 +18,23 @@ use crate::types::Requester;
 struct ListGroups(Requester);
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListGroupsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListGroups request that cannot be decoded");
-    };
+    let request = decode!(frame, ListGroupsRequest, "a ListGroups");
     let list = ListRequest {
         states: request.states_filter.iter().map(str::to_owned).collect(),
         types: request.types_filter.iter().map(str::to_owned).collect(),
     };
     let ids = CoordinatorKind::Groups.partitions(ctx);
-    let questions = ids.map(|id| (Some(id), Request::List(list.clone()))).collect();
-    ctx.ask_groups(frame, questions, ListGroups(frame.requester.clone()))
+    let request = || CoordinatorRequest::Groups(Box::new(Request::List(list.clone())));
+    let api = CallingApi::Groups(Box::new(ListGroups(frame.requester.clone())));
+    ctx.call_coordinators(ids.map(|id| (Some(id), request())), api).into()
 }
 
 impl Respond for ListGroups {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let mut error_code = 0;
         let mut groups = Vec::new();
         for answer in answers {
-            let Response::List(result) = answer else { unreachable!("a list was asked for") };
+            let result = answer_of!(answer, Response::List);
             match result {
                 Ok(listed) => groups.extend(listed),
                 // As in Kafka, the groups of the other partitions are still listed.
@@ -56,7 +56,6 @@ impl Respond for ListGroups {
             })
             .collect();
         let groups = Array::new(&listed);
-        let response = ListGroupsResponse { error_code, groups, ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&ListGroupsResponse { error_code, groups, ..Default::default() });
     }
 }

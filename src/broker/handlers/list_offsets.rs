@@ -18,8 +18,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
-use crate::request::responder::Responder;
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -42,7 +41,6 @@ const SPECIAL: [(i64, i16); 6] = [
 
 #[derive(Debug)]
 struct ListOffsets {
-    version: i16,
     read_committed: bool,
     is_replica: bool,
 }
@@ -67,11 +65,8 @@ struct ListedOffset {
 const NONE: ListedOffset = ListedOffset { offset: -1, timestamp: -1, leader_epoch: -1 };
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListOffsetsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListOffsets request that cannot be decoded");
-    };
+    let request = decode!(frame, ListOffsetsRequest, "a ListOffsets");
     let mut call = PartitionCall::new(ListOffsets {
-        version: frame.version,
         read_committed: request.isolation_level == READ_COMMITTED,
         is_replica: ctx.is_replica(request.replica_id),
     });
@@ -102,7 +97,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             }
         }
     }
-    call.finish(ctx, frame.correlation_id)
+    call.finish(ctx)
 }
 
 impl ListOffsets {
@@ -117,18 +112,12 @@ impl ListOffsets {
         let timestamp = wanted.timestamp;
         let known = SPECIAL
             .iter()
-            .any(|(special, version)| *special == timestamp && self.version >= *version);
+            .any(|(special, version)| *special == timestamp && ctx.version >= *version);
         if timestamp < 0 && !known {
             return Some(Err(ErrorCode::UnsupportedVersion));
         }
-        let entry = ctx.view.topics.by_name(topic).filter(|entry| {
-            usize::try_from(wanted.partition_index)
-                .is_ok_and(|index| index < entry.topic.partitions.len())
-        });
-        let Some(entry) = entry else { return Some(Err(ErrorCode::UnknownTopicOrPartition)) };
-        let id = TopicPartition {
-            topic: entry.topic.id,
-            partition: PartitionIndex::new(wanted.partition_index),
+        let Some(id) = ctx.view.topics.partition(topic, wanted.partition_index) else {
+            return Some(Err(ErrorCode::UnknownTopicOrPartition));
         };
         let current_leader_epoch = LeaderEpoch::new(wanted.current_leader_epoch);
         let boundary = |boundary| Ask::Boundary { boundary, current_leader_epoch };
@@ -170,13 +159,12 @@ impl PartitionApi for ListOffsets {
         item.result.is_some()
     }
 
-    fn respond(&self, items: &ByTopic<OffsetItem>, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<OffsetItem>) {
         let partitions: Vec<_> =
-            items.iter().map(|item| partition_response(item, self.version)).collect();
+            items.iter().map(|item| partition_response(item, ctx.version)).collect();
         let topics = items
             .group(&partitions, |name, partitions| ListOffsetsTopicResponse { name, partitions });
-        let response = ListOffsetsResponse { topics: Array::new(&topics), ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&ListOffsetsResponse { topics: Array::new(&topics), ..Default::default() });
     }
 }
 

@@ -12,9 +12,7 @@ use crate::request::context::{Context, Frame, Handled};
 use crate::types::TopicPartition;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListPartitionReassignments request that cannot be decoded");
-    };
+    let request = decode!(frame, ListPartitionReassignmentsRequest, "a ListPartitionReassignments");
     let image = ctx.image;
     let mut moving = BTreeMap::<&str, BTreeMap<i32, [Vec<i32>; 3]>>::new();
     let mut add = |name, (id, state): (TopicPartition, &PartitionState)| {
@@ -41,7 +39,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         topics.map(|(name, rows)| OngoingTopicReassignment { name, partitions: Array::new(rows) });
     let topics: Vec<_> = topics.collect();
     let topics = Array::new(&topics);
-    ctx.respond(frame, &ListPartitionReassignmentsResponse { topics, ..Default::default() })
+    ctx.respond(&ListPartitionReassignmentsResponse { topics, ..Default::default() })
 }
 
 fn ongoing<'a>((index, lists): (&i32, &'a [Vec<i32>; 3])) -> OngoingPartitionReassignment<'a> {

@@ -15,7 +15,7 @@ use crate::protocol::messages::list_transactions::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::error::transaction_error_code;
 use crate::types::{CollectTree as _, ProducerId, Requester, Timestamp};
@@ -31,13 +31,11 @@ struct ListTransactions {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListTransactionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListTransactions request that cannot be decoded");
-    };
+    let request = decode!(frame, ListTransactionsRequest, "a ListTransactions");
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     let Ok(pattern) = pattern.map(re2::whole).transpose() else {
         let error_code = ErrorCode::InvalidRegularExpression.code();
-        return ctx.respond(frame, &ListTransactionsResponse { error_code, ..Default::default() });
+        return ctx.respond(&ListTransactionsResponse { error_code, ..Default::default() });
     };
     let (states, producers) = (request.state_filters, request.producer_id_filters);
     let started_before = ctx.now.timestamp.get().saturating_sub(request.duration_filter);
@@ -60,11 +58,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         requester: frame.requester.clone(),
         unknown_states,
     }));
-    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+    ctx.call_coordinators(questions, api).into()
 }
 
 impl Respond<TransactionResponse> for ListTransactions {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let (mut error_code, mut states) = (ErrorCode::None, Vec::new());
         for answer in &answers {
             match answer {
@@ -79,7 +77,7 @@ impl Respond<TransactionResponse> for ListTransactions {
                 TransactionResponse::Refused(TransactionError::NotCoordinator) => {}
                 TransactionResponse::Refused(error) => {
                     error_code =
-                        transaction_error_code(*error, ApiKey::ListTransactions, to.version);
+                        transaction_error_code(*error, ApiKey::ListTransactions, ctx.version);
                 }
                 other => unreachable!("a listing was answered by {other:?}"),
             }
@@ -93,12 +91,11 @@ impl Respond<TransactionResponse> for ListTransactions {
             (error_code, states) = (ErrorCode::MessageTooLarge, Vec::new());
         }
         let unknown: Vec<&str> = self.unknown_states.iter().map(String::as_str).collect();
-        let response = ListTransactionsResponse {
+        ctx.write(&ListTransactionsResponse {
             error_code: error_code.code(),
             unknown_state_filters: Array::new(&unknown),
             transaction_states: Array::new(&states),
             ..Default::default()
-        };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        });
     }
 }

@@ -64,9 +64,7 @@ struct Metadata {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = MetadataRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a Metadata request that cannot be decoded");
-    };
+    let request = decode!(frame, MetadataRequest, "a Metadata");
     let operations = (
         request.include_cluster_authorized_operations,
         request.include_topic_authorized_operations,
@@ -102,7 +100,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         is_allowed
     });
     if topics.is_empty() {
-        query.respond(ctx, who, frame.correlation_id);
+        query.respond(ctx, who);
         return Handled::Responded;
     }
     let missing = topics.iter().map(|topic| topic.name.clone()).collect();
@@ -113,10 +111,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 impl Pending for Metadata {
     /// Records the topics that the controller could not create.
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
-        let Answer::Created(results) = answer else {
-            unreachable!("a creation was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Created);
         for (topic, result) in std::mem::take(&mut self.missing).into_iter().zip(results) {
             let Err(error) = result else {
                 ctx.audit_implicit_creation(&self.requester, ApiKey::Metadata, &topic);
@@ -147,8 +143,8 @@ impl Pending for Metadata {
         Step::Waiting
     }
 
-    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
-        self.query.respond(ctx, &self.requester, correlation_id);
+    fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
+        self.query.respond(ctx, &self.requester);
         Step::Responded
     }
 }
@@ -203,16 +199,16 @@ impl MetadataQuery {
         MetadataView { cluster_operations, topics }
     }
 
-    fn respond(&mut self, ctx: &mut Context<'_>, who: &Requester, correlation_id: i32) {
+    fn respond(&mut self, ctx: &mut Context<'_>, who: &Requester) {
         self.view = ctx.has_authorizer().then(|| self.view_of(ctx, who));
         if let Some(frame) = ctx.state.shared_responses.find(self, ctx.image) {
-            return ctx.state.responder.repeat(correlation_id, frame);
+            return ctx.state.responder.repeat(ctx.correlation_id, frame);
         }
-        self.build(ctx, correlation_id);
+        self.build(ctx);
         ctx.state.shared_responses.offer(self, ctx.image, &mut ctx.state.responder);
     }
 
-    fn build(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn build(&self, ctx: &mut Context<'_>) {
         let image = Arc::clone(ctx.image);
         let unrestricted = |is_requested, resource: AclResource| match is_requested {
             true => resource.operation_bits(),
@@ -262,7 +258,7 @@ impl MetadataQuery {
             .map(|((wanted, topic), partitions)| self.topic(*wanted, topic, partitions))
             .collect();
         let cluster_id = image.cluster_id.to_string();
-        let response = MetadataResponse {
+        ctx.write(&MetadataResponse {
             brokers: Array::new(&brokers),
             cluster_id: Some(&cluster_id),
             controller_id: controller_id(ctx),
@@ -272,8 +268,7 @@ impl MetadataQuery {
                 None => unrestricted(self.operations.0, AclResource::Cluster),
             },
             ..Default::default()
-        };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        });
     }
 
     fn topic<'a>(

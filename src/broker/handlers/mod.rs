@@ -1,6 +1,9 @@
 //! The request handlers, one file per API. Each decodes its request, asks partitions, coordinators
 //! or the controller, and writes the response. The table in `gate` has a row for each.
 
+#[macro_use]
+mod messages;
+
 pub(crate) mod acls;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
@@ -35,6 +38,7 @@ pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
+mod group_description;
 pub(crate) mod heartbeat;
 pub(crate) mod init_producer_id;
 pub(crate) mod join_group;

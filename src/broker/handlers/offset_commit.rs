@@ -9,13 +9,14 @@ use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
+use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
 use crate::types::{CollectTree as _, LeaderEpoch, Offset, PartitionIndex, Requester, Uuid};
 
@@ -53,9 +54,7 @@ struct OutsideCommit {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = OffsetCommitRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an OffsetCommit request that cannot be decoded");
-    };
+    let request = decode!(frame, OffsetCommitRequest, "an OffsetCommit");
     let who = frame.requester;
     let denial = ctx.denial(who, AclOperation::Read, AclResource::Group, request.group_id);
     let mut outline = CommitOutline::new(denial);
@@ -70,7 +69,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     });
     let topics: Vec<CommitTopic> = topics.collect();
     if topics.is_empty() {
-        return outline.go_on(ctx, vec![Response::Commit(Vec::new())], Caller::of(frame)).into();
+        return outline.go_on(ctx, vec![Response::Commit(Vec::new())]).into();
     }
     let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
     let commit = CommitRequest {
@@ -82,17 +81,16 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         retention,
         topics,
     };
-    let id = ctx.partition_of_group(request.group_id);
-    let questions = vec![(id, Request::Commit(commit))];
+    let commit = Request::Commit(commit);
     if request.generation_id_or_member_epoch >= 0 || !ctx.has_audit_file() {
-        return ctx.ask_groups(frame, questions, outline);
+        return ctx.ask_group(request.group_id, commit, outline).into();
     }
     let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
-    ctx.ask_groups(frame, questions, OutsideCommit { outline, group, author })
+    ctx.ask_group(request.group_id, commit, OutsideCommit { outline, group, author }).into()
 }
 
 impl Respond for OutsideCommit {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let [Response::Commit(topics)] = &answers[..] else {
             unreachable!("a commit was asked for")
         };
@@ -105,7 +103,7 @@ impl Respond for OutsideCommit {
                 });
             }
         }
-        self.outline.respond(ctx, answers, to);
+        self.outline.respond(ctx, answers);
     }
 }
 
@@ -171,7 +169,7 @@ pub(super) fn commit_codes(
     response: Response,
     code: impl Fn(GroupError) -> ErrorCode,
 ) -> impl Iterator<Item = ErrorCode> {
-    let Response::Commit(committed) = response else { unreachable!("a commit was asked for") };
+    let committed = answer_of!(response, Response::Commit);
     let results = committed.into_iter().flat_map(|topic| topic.partitions);
     results.map(move |(_, result)| result.err().map_or(ErrorCode::None, &code))
 }
@@ -193,22 +191,14 @@ fn error_code(error: GroupError, version: i16) -> ErrorCode {
 }
 
 impl Respond for CommitOutline {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let codes = commit_codes(only(answers), |error| error_code(error, to.version));
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let codes = commit_codes(only(answers), |error| error_code(error, ctx.version));
         let partitions = self.results(codes, |partition_index, error_code| {
             OffsetCommitResponsePartition { partition_index, error_code }
         });
-        let topics: Vec<OffsetCommitResponseTopic<'_>> = self
-            .topics
-            .iter()
-            .zip(&partitions)
-            .map(|(topic, partitions)| OffsetCommitResponseTopic {
-                name: &topic.name,
-                topic_id: topic.id,
-                partitions: Array::new(partitions),
-            })
-            .collect();
-        let response = OffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        let topics = nest(&self.topics, &partitions, |topic, partitions| {
+            OffsetCommitResponseTopic { name: &topic.name, topic_id: topic.id, partitions }
+        });
+        ctx.write(&OffsetCommitResponse { topics: Array::new(&topics), ..Default::default() });
     }
 }

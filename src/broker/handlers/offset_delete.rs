@@ -3,13 +3,14 @@
 use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
     OffsetDeleteResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
 use crate::types::PartitionIndex;
 
@@ -29,16 +30,12 @@ struct Topic {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = OffsetDeleteRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an OffsetDelete request that cannot be decoded");
-    };
+    let request = decode!(frame, OffsetDeleteRequest, "an OffsetDelete");
     let who = frame.requester;
     if let Some(error) = ctx.denial(who, AclOperation::Delete, AclResource::Group, request.group_id)
     {
-        return ctx.respond(
-            frame,
-            &OffsetDeleteResponse { error_code: error.code(), ..Default::default() },
-        );
+        return ctx
+            .respond(&OffsetDeleteResponse { error_code: error.code(), ..Default::default() });
     }
     let mut outline = Vec::new();
     let mut topics = Vec::new();
@@ -57,25 +54,22 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     let delete = DeleteOffsetsRequest { group: request.group_id.to_owned(), topics };
-    let id = ctx.partition_of_group(request.group_id);
-    let question = (id, Request::DeleteOffsets(delete));
+    let question = Request::DeleteOffsets(delete);
     let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
-    ctx.ask_groups(frame, vec![question], OffsetDelete { group, topics: outline, author })
+    ctx.ask_group(request.group_id, question, OffsetDelete { group, topics: outline, author })
+        .into()
 }
 
 impl Respond for OffsetDelete {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::DeleteOffsets(result) = only(answers) else {
-            unreachable!("a deletion was asked for")
-        };
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::DeleteOffsets);
         let deleted = match result {
             Ok(deleted) => deleted,
             Err(error) => {
                 let error_code = group_error_code(error).code();
                 self.author
                     .record(ctx, error_code, || format!("deleted offsets of group {}", self.group));
-                let response = OffsetDeleteResponse { error_code, ..Default::default() };
-                return ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+                return ctx.write(&OffsetDeleteResponse { error_code, ..Default::default() });
             }
         };
         let mut results = deleted.iter().flat_map(|topic| &topic.partitions);
@@ -101,16 +95,9 @@ impl Respond for OffsetDelete {
                 });
             }
         }
-        let topics: Vec<OffsetDeleteResponseTopic<'_>> = self
-            .topics
-            .iter()
-            .zip(&partitions)
-            .map(|(topic, partitions)| OffsetDeleteResponseTopic {
-                name: &topic.name,
-                partitions: Array::new(partitions),
-            })
-            .collect();
-        let response = OffsetDeleteResponse { topics: Array::new(&topics), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        let topics = nest(&self.topics, &partitions, |topic, partitions| {
+            OffsetDeleteResponseTopic { name: &topic.name, partitions }
+        });
+        ctx.write(&OffsetDeleteResponse { topics: Array::new(&topics), ..Default::default() });
     }
 }

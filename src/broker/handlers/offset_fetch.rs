@@ -2,9 +2,9 @@
 
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
-    FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, FetchedTopic, Request,
-    Response,
+    FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, Request, Response,
 };
+use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -12,9 +12,9 @@ use crate::protocol::messages::offset_fetch::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::coordinator_call::{Respond, in_order};
 use crate::request::error::group_error_code;
-use crate::types::{LeaderEpoch, PartitionIndex, Requester, Uuid};
+use crate::types::{PartitionIndex, Requester, Uuid};
 
 /// The first version whose response has an error for the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
@@ -39,9 +39,7 @@ struct OffsetFetch {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = OffsetFetchRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an OffsetFetch request that cannot be decoded");
-    };
+    let request = decode!(frame, OffsetFetchRequest, "an OffsetFetch");
     let mut groups: Vec<FetchGroup> = match frame.version {
         ..BATCHED_FROM => vec![only_group(&request)],
         _ => request.groups.iter().map(|group| look_up(ctx, frame.version, &group)).collect(),
@@ -118,11 +116,8 @@ fn look_up(ctx: &Context<'_>, version: i16, group: &OffsetFetchRequestGroup<'_>)
 }
 
 impl Respond for OffsetFetch {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let fetched = answers.into_iter().flat_map(|answer| match answer {
-            Response::Fetch(groups) => groups,
-            other => unreachable!("a fetch was answered by {other:?}"),
-        });
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let fetched = answers.into_iter().flat_map(|it| answer_of!(it, Response::Fetch));
         let mut groups = in_order(&self.places, fetched);
         // A request for all topics has not named the topics that the coordinator found.
         for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut().ok()) {
@@ -130,11 +125,11 @@ impl Respond for OffsetFetch {
                 ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, &it.name)
             });
         }
-        if to.version < BATCHED_FROM {
+        if ctx.version < BATCHED_FROM {
             let group = groups.pop().expect("one group was asked about");
-            return self.respond_one(ctx, &group, to);
+            return self.respond_one(ctx, &group);
         }
-        if to.version >= TOPIC_IDS_FROM {
+        if ctx.version >= TOPIC_IDS_FROM {
             for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut().ok()) {
                 for topic in topics.iter_mut().filter(|topic| topic.id == Uuid::ZERO) {
                     topic.id =
@@ -144,65 +139,63 @@ impl Respond for OffsetFetch {
                 topics.retain(|topic| topic.id != Uuid::ZERO);
             }
         }
-        self.respond_all(ctx, &groups, to);
+        self.respond_all(ctx, &groups);
     }
 }
 
+/// Builds the lists of partitions for the topics that the coordinator has found, and then for the
+/// refused ones. Old and new versions have different types with the same fields.
+macro_rules! partitions {
+    ($row:ident, $group:expr, $refused:expr) => {{
+        let found = $group.topics.iter().flatten().map(|topic| {
+            Vec::from_iter(topic.partitions.iter().map(|partition| $row {
+                partition_index: partition.partition.get(),
+                committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
+                committed_leader_epoch: partition.leader_epoch.get(),
+                metadata: Some(&partition.metadata),
+                error_code: error_code(partition),
+            }))
+        });
+        Vec::from_iter(found.chain($refused.iter().map(|(topic, error)| {
+            Vec::from_iter(topic.partitions.iter().map(|partition| $row {
+                partition_index: partition.get(),
+                committed_offset: -1,
+                committed_leader_epoch: -1,
+                metadata: Some(""),
+                error_code: error.code(),
+            }))
+        })))
+    }};
+}
+
 impl OffsetFetch {
-    fn respond_one(&self, ctx: &mut Context<'_>, group: &FetchedGroup, to: Caller) {
+    fn respond_one(&self, ctx: &mut Context<'_>, group: &FetchedGroup) {
         let code = group.topics.as_ref().err().map_or(0, |error| group_error_code(*error).code());
-        let per_partition = code != 0 && to.version < GROUP_ERROR_FROM;
-        let refused: Vec<(FetchedTopic, i16)> = match &group.topics {
-            Ok(_) => self.refused[0]
-                .iter()
-                .map(|(it, error)| (without_offsets(it), error.code()))
-                .collect(),
-            Err(_) => self.topics.iter().map(|it| (without_offsets(it), code)).collect(),
+        let per_partition = code != 0 && ctx.version < GROUP_ERROR_FROM;
+        let refused: Vec<_> = match &group.topics {
+            Ok(_) => self.refused[0].iter().map(|(topic, error)| (topic, *error)).collect(),
+            Err(error) => self.topics.iter().map(|it| (it, group_error_code(*error))).collect(),
         };
-        let fetched = group.topics.iter().flatten().map(|topic| (topic, None));
-        let topics: Vec<_> =
-            fetched.chain(refused.iter().map(|(it, code)| (it, Some(*code)))).collect();
-        let partitions: Vec<Vec<OffsetFetchResponsePartition<'_>>> = topics
-            .iter()
-            .map(|(topic, refusal)| {
-                let partitions = topic.partitions.iter().map(|partition| {
-                    let error_code = refusal.unwrap_or_else(|| error_code(partition));
-                    OffsetFetchResponsePartition {
-                        partition_index: partition.partition.get(),
-                        committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
-                        committed_leader_epoch: partition.leader_epoch.get(),
-                        metadata: Some(&partition.metadata),
-                        error_code,
-                    }
-                });
-                partitions.collect()
-            })
-            .collect();
-        let topics: Vec<OffsetFetchResponseTopic<'_>> = topics
-            .iter()
-            .zip(&partitions)
-            .map(|((topic, _), partitions)| OffsetFetchResponseTopic {
-                name: &topic.name,
-                partitions: Array::new(partitions),
-            })
-            .collect();
-        let response = OffsetFetchResponse {
+        let partitions = partitions!(OffsetFetchResponsePartition, group, refused);
+        let found = group.topics.iter().flatten().map(|topic| &topic.name);
+        let names = found.chain(refused.iter().map(|(topic, _)| &topic.name));
+        let topics = nest(names, &partitions, |name, partitions| OffsetFetchResponseTopic {
+            name,
+            partitions,
+        });
+        ctx.write(&OffsetFetchResponse {
             topics: Array::new(&topics),
             error_code: if per_partition { 0 } else { code },
             ..Default::default()
-        };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        });
     }
 
-    fn respond_all(&self, ctx: &mut Context<'_>, groups: &[FetchedGroup], to: Caller) {
-        let partitions: Vec<Vec<Vec<OffsetFetchResponsePartitions<'_>>>> = groups
+    fn respond_all(&self, ctx: &mut Context<'_>, groups: &[FetchedGroup]) {
+        let partitions = groups
             .iter()
             .zip(&self.refused)
-            .map(|(group, refused)| {
-                let known = group.topics.iter().flatten().map(|topic| fetched(&topic.partitions));
-                known.chain(refused.iter().map(refused_partitions)).collect()
-            })
-            .collect();
+            .map(|(group, refused)| partitions!(OffsetFetchResponsePartitions, group, refused));
+        let partitions = Vec::from_iter(partitions);
         let topics: Vec<Vec<OffsetFetchResponseTopics<'_>>> = groups
             .iter()
             .zip(&self.refused)
@@ -228,8 +221,7 @@ impl OffsetFetch {
                 }
             })
             .collect();
-        let response = OffsetFetchResponse { groups: Array::new(&groups), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&OffsetFetchResponse { groups: Array::new(&groups), ..Default::default() });
     }
 }
 
@@ -237,43 +229,4 @@ impl OffsetFetch {
 /// change gets UNSTABLE_OFFSET_COMMIT (KIP-447).
 fn error_code(partition: &FetchedPartition) -> i16 {
     if partition.is_unstable { ErrorCode::UnstableOffsetCommit.code() } else { 0 }
-}
-
-fn fetched(partitions: &[FetchedPartition]) -> Vec<OffsetFetchResponsePartitions<'_>> {
-    partitions
-        .iter()
-        .map(|partition| OffsetFetchResponsePartitions {
-            partition_index: partition.partition.get(),
-            committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
-            committed_leader_epoch: partition.leader_epoch.get(),
-            metadata: Some(&partition.metadata),
-            error_code: error_code(partition),
-        })
-        .collect()
-}
-
-fn refused_partitions((topic, error): &RefusedTopic) -> Vec<OffsetFetchResponsePartitions<'_>> {
-    topic
-        .partitions
-        .iter()
-        .map(|partition| OffsetFetchResponsePartitions {
-            partition_index: partition.get(),
-            committed_offset: -1,
-            committed_leader_epoch: -1,
-            metadata: Some(""),
-            error_code: error.code(),
-        })
-        .collect()
-}
-
-fn without_offsets(topic: &FetchTopic) -> FetchedTopic {
-    let partition = |partition: &PartitionIndex| FetchedPartition {
-        partition: *partition,
-        offset: None,
-        leader_epoch: LeaderEpoch::UNKNOWN,
-        metadata: String::new(),
-        is_unstable: false,
-    };
-    let partitions = topic.partitions.iter().map(partition).collect();
-    FetchedTopic { name: topic.name.clone(), id: topic.id, partitions }
 }

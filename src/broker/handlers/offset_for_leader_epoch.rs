@@ -11,13 +11,10 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
-use crate::request::responder::Responder;
 use crate::types::{LeaderEpoch, Offset};
 
 #[derive(Debug)]
-struct OffsetForLeaderEpoch {
-    version: i16,
-}
+struct OffsetForLeaderEpoch;
 
 type EpochEnd = Option<(LeaderEpoch, Offset)>;
 
@@ -28,10 +25,8 @@ struct EpochItem {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = OffsetForLeaderEpochRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an OffsetForLeaderEpoch request that cannot be decoded");
-    };
-    let mut call = PartitionCall::new(OffsetForLeaderEpoch { version: frame.version });
+    let request = decode!(frame, OffsetForLeaderEpochRequest, "an OffsetForLeaderEpoch");
+    let mut call = PartitionCall::new(OffsetForLeaderEpoch);
     let is_misplaced = ctx.is_misplaced_replica(request.replica_id, frame);
     let who = frame.requester;
     let is_broker = ctx.holds_on_cluster(who, AclOperation::ClusterAction);
@@ -57,7 +52,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             }
         }
     }
-    call.finish(ctx, frame.correlation_id)
+    call.finish(ctx)
 }
 
 impl PartitionApi for OffsetForLeaderEpoch {
@@ -70,22 +65,19 @@ impl PartitionApi for OffsetForLeaderEpoch {
         item: &mut EpochItem,
         answer: Answer,
     ) -> bool {
-        let Answer::EpochEnd(found) = answer else {
-            unreachable!("an epoch was answered by {answer:?}")
-        };
+        let found = answer_of!(answer, Answer::EpochEnd);
         item.result = Some(found.map_err(ask_error_code));
         true
     }
 
-    fn respond(&self, items: &ByTopic<EpochItem>, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<EpochItem>) {
         let partitions: Vec<EpochEndOffset> = items.iter().map(epoch_end_offset).collect();
         let topics = items.group(&partitions, |topic, partitions| OffsetForLeaderTopicResult {
             topic,
             partitions,
         });
         let topics = Array::new(&topics);
-        let response = OffsetForLeaderEpochResponse { topics, ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&OffsetForLeaderEpochResponse { topics, ..Default::default() });
     }
 }
 

@@ -131,9 +131,7 @@ impl Refusal {
 }
 
 pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P> {
-    let Ok(request) = ProduceRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a Produce request that cannot be decoded");
-    };
+    let request = decode!(frame, ProduceRequest, "a Produce");
     let (parts, bytes) = size_of_request(&request);
     if parts > PARTITIONS_MAX {
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
@@ -176,7 +174,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
             Handled::Refuse(ClientFault::Unacknowledged, error.name())
         });
     }
-    produce.respond(ctx, frame.correlation_id, frame.version);
+    produce.respond(ctx);
     Handled::Responded
 }
 
@@ -311,19 +309,16 @@ impl Produce {
         transaction: Option<&TransactionalWrite>,
         item: usize,
     ) -> Option<Result<Appended, Box<Refusal>>> {
-        let exists =
-            usize::try_from(data.index).is_ok_and(|index| index < entry.topic.partitions.len());
-        if !exists {
+        let Some(id) = entry.partition(data.index) else {
             let code = ErrorCode::UnknownTopicOrPartition;
             return Some(Err(Refusal::new(code, "the partition does not exist")));
-        }
+        };
         if entry.is_internal() && frame.client_id != Some(ADMIN_CLIENT_ID) {
             let code = ErrorCode::InvalidTopicException;
             return Some(Err(Refusal::new(code, "clients may not write to internal topics")));
         }
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
-        let id =
-            TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
+
         let acks = match self.acks {
             -1 if entry.lacks_replicas(data.index) => {
                 return self.refuse_unreplicated(ctx, id, bytes, item);
@@ -509,11 +504,6 @@ impl Produce {
         self.acks == 0
     }
 
-    /// Whether any batch was refused.
-    fn has_failed(&self) -> bool {
-        self.first_error().is_some()
-    }
-
     /// The error code of the first rejected batch.
     pub(crate) fn first_error(&self) -> Option<ErrorCode> {
         self.items.iter().find_map(|item| Some(item.outcome.as_ref()?.as_ref().err()?.code))
@@ -536,10 +526,7 @@ impl Produce {
                 response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
         }
-        hints
-            .into_nodes()
-            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-            .collect()
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
     }
 
     /// Lists the topics whose latency objectives this request counts towards. A batch that was
@@ -573,12 +560,15 @@ impl Produce {
         }
     }
 
-    pub(crate) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+    pub(crate) fn respond(&self, ctx: &mut Context<'_>) {
         if ctx.view.topics.has_objectives() {
             self.note_acknowledged(ctx);
         }
-        let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
-            if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
+        let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> = if self.first_error().is_some() {
+            self.items.iter().map(faults_of).collect()
+        } else {
+            Vec::new()
+        };
         let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
             .items
             .iter()
@@ -607,20 +597,17 @@ impl Produce {
                 partition_responses: Array::new(&partitions[target.items_start..end]),
             })
             .collect();
-        let response = ProduceResponse {
+        ctx.write(&ProduceResponse {
             responses: Array::new(&topics),
             node_endpoints,
             ..Default::default()
-        };
-        ctx.state.responder.respond(correlation_id, version, &response, []);
+        });
     }
 }
 
 #[cold]
 fn refused_verification(answer: Answer, version: i16) -> Box<Refusal> {
-    let Answer::Transaction(response) = answer else {
-        unreachable!("an append was answered by {answer:?}")
-    };
+    let response = answer_of!(answer, Answer::Transaction);
     let error = response.granted().expect_err("a verified batch is answered by its append");
     let code = transaction_error_code(error, ApiKey::Produce, version);
     Refusal::new(code, transaction_error_text(error))

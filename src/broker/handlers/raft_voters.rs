@@ -35,17 +35,13 @@ pub(crate) fn audit(ctx: &mut Context<'_>, frame: &Frame<'_>) {
 }
 
 pub(crate) fn add(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    if AddRaftVoterRequest::decode(frame.body, frame.version).is_err() {
-        return Handled::Close("an AddRaftVoter request that cannot be decoded");
-    }
+    decode!(frame, AddRaftVoterRequest, "an AddRaftVoter");
     let (error_code, error_message) = refusal(ctx);
-    ctx.respond(frame, &AddRaftVoterResponse { error_code, error_message, ..Default::default() })
+    ctx.respond(&AddRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 
 pub(crate) fn remove(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    if RemoveRaftVoterRequest::decode(frame.body, frame.version).is_err() {
-        return Handled::Close("a RemoveRaftVoter request that cannot be decoded");
-    }
+    decode!(frame, RemoveRaftVoterRequest, "a RemoveRaftVoter");
     let (error_code, error_message) = refusal(ctx);
-    ctx.respond(frame, &RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
+    ctx.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
 }

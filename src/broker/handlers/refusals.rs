@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::acl::AclOperation;
+use crate::handlers::messages::nest;
 use crate::protocol::messages::{
     add_raft_voter, allocate_producer_ids, alter_client_quotas, alter_configs, alter_partition,
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials,
@@ -44,6 +45,14 @@ macro_rules! coded {
     };
 }
 
+/// Responds with the given rows in one array, and with no error outside of them.
+macro_rules! itemized {
+    ($ctx:ident, $response:ident, $field:ident, $rows:expr) => {{
+        let rows = Vec::from_iter($rows);
+        $ctx.respond(&$response { throttle_time_ms: 0, $field: Array::new(&rows) })
+    }};
+}
+
 /// Refuses a request whose sender lacks `operation` on the cluster.
 #[cold]
 pub(crate) fn deny(ctx: &mut Context<'_>, frame: &Frame<'_>, operation: AclOperation) -> Handled {
@@ -55,7 +64,7 @@ pub(crate) fn deny(ctx: &mut Context<'_>, frame: &Frame<'_>, operation: AclOpera
 /// Refuses a request of an API that is forwarded, or that the table guards.
 pub(crate) fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Handled {
     macro_rules! respond {
-        ($form:ident, $($response:tt)+) => { ctx.respond(frame, &$form!(why, $($response)+)) };
+        ($form:ident, $($response:tt)+) => { ctx.respond( &$form!(why, $($response)+)) };
     }
     use ApiKey as Api;
     match frame.api {
@@ -137,14 +146,13 @@ fn refuse_items(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> It
 }
 
 fn refuse_topics(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
-    let (body, version, throttle_time_ms) = (frame.body, frame.version, 0);
+    let (body, version) = (frame.body, frame.version);
     Ok(match frame.api {
         ApiKey::CreateTopics => {
             use create_topics::{CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse};
             let topics = CreateTopicsRequest::decode(body, version)?.topics.iter();
-            let all =
-                Vec::from_iter(topics.map(|it| refused!(why, CreatableTopicResult, name: it.name)));
-            ctx.respond(frame, &CreateTopicsResponse { throttle_time_ms, topics: Array::new(&all) })
+            let rows = topics.map(|it| refused!(why, CreatableTopicResult, name: it.name));
+            itemized!(ctx, CreateTopicsResponse, topics, rows)
         }
         ApiKey::DeleteTopics => {
             use delete_topics::{
@@ -153,32 +161,28 @@ fn refuse_topics(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> I
             let request = DeleteTopicsRequest::decode(body, version)?;
             let named = request.topic_names.iter().map(|name| (Some(name), Uuid::ZERO));
             let topics = named.chain(request.topics.iter().map(|it| (it.name, it.topic_id)));
-            let all =
-                Vec::from_iter(topics.map(|it| refused!(why, Row, name: it.0, topic_id: it.1)));
-            let responses = Array::new(&all);
-            ctx.respond(frame, &DeleteTopicsResponse { throttle_time_ms, responses })
+            let rows = topics.map(|it| refused!(why, Row, name: it.0, topic_id: it.1));
+            itemized!(ctx, DeleteTopicsResponse, responses, rows)
         }
         _ => {
             use create_partitions::{CreatePartitionsResponse, CreatePartitionsTopicResult as Row};
             let topics = create_partitions::CreatePartitionsRequest::decode(body, version)?.topics;
-            let all = Vec::from_iter(topics.iter().map(|it| refused!(why, Row, name: it.name)));
-            let results = Array::new(&all);
-            ctx.respond(frame, &CreatePartitionsResponse { throttle_time_ms, results })
+            let rows = topics.iter().map(|it| refused!(why, Row, name: it.name));
+            itemized!(ctx, CreatePartitionsResponse, results, rows)
         }
     })
 }
 
 fn refuse_settings(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
-    let (body, version, throttle_time_ms) = (frame.body, frame.version, 0);
+    let (body, version) = (frame.body, frame.version);
     Ok(match frame.api {
         ApiKey::AlterConfigs => {
             use alter_configs::{AlterConfigsResourceResponse as Row, AlterConfigsResponse};
             let request = alter_configs::AlterConfigsRequest::decode(body, version)?;
-            let all = Vec::from_iter(request.resources.iter().map(|it| {
+            let rows = request.resources.iter().map(|it| {
                 refused!(why, Row, resource_type: it.resource_type, resource_name: it.resource_name)
-            }));
-            let responses = Array::new(&all);
-            ctx.respond(frame, &AlterConfigsResponse { throttle_time_ms, responses })
+            });
+            itemized!(ctx, AlterConfigsResponse, responses, rows)
         }
         ApiKey::IncrementalAlterConfigs => {
             use incremental_alter_configs::{
@@ -186,40 +190,36 @@ fn refuse_settings(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) ->
                 IncrementalAlterConfigsResponse,
             };
             let request = IncrementalAlterConfigsRequest::decode(body, version)?;
-            let all = Vec::from_iter(request.resources.iter().map(|it| {
+            let rows = request.resources.iter().map(|it| {
                 refused!(why, Row, resource_type: it.resource_type, resource_name: it.resource_name)
-            }));
-            let responses = Array::new(&all);
-            ctx.respond(frame, &IncrementalAlterConfigsResponse { throttle_time_ms, responses })
+            });
+            itemized!(ctx, IncrementalAlterConfigsResponse, responses, rows)
         }
         _ => {
             use alter_client_quotas::{
                 AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry,
             };
             let entries = AlterClientQuotasRequest::decode(body, version)?.entries.iter();
-            let all =
-                Vec::from_iter(entries.map(|it| refused!(why, AlteredEntry, entity: it.entity)));
-            let entries = Array::new(&all);
-            ctx.respond(frame, &AlterClientQuotasResponse { throttle_time_ms, entries })
+            let rows = entries.map(|it| refused!(why, AlteredEntry, entity: it.entity));
+            itemized!(ctx, AlterClientQuotasResponse, entries, rows)
         }
     })
 }
 
 fn refuse_access_changes(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
-    let (body, version, throttle_time_ms) = (frame.body, frame.version, 0);
+    let (body, version) = (frame.body, frame.version);
     Ok(match frame.api {
         ApiKey::CreateAcls => {
             use create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
             let count = CreateAclsRequest::decode(body, version)?.creations.len();
-            let all = vec![refused!(why, AclCreationResult); count];
-            ctx.respond(frame, &CreateAclsResponse { throttle_time_ms, results: Array::new(&all) })
+            let rows = vec![refused!(why, AclCreationResult); count];
+            itemized!(ctx, CreateAclsResponse, results, rows)
         }
         ApiKey::DeleteAcls => {
             use delete_acls::{DeleteAclsFilterResult, DeleteAclsRequest, DeleteAclsResponse};
             let count = DeleteAclsRequest::decode(body, version)?.filters.len();
-            let all = vec![refused!(why, DeleteAclsFilterResult); count];
-            let filter_results = Array::new(&all);
-            ctx.respond(frame, &DeleteAclsResponse { throttle_time_ms, filter_results })
+            let rows = vec![refused!(why, DeleteAclsFilterResult); count];
+            itemized!(ctx, DeleteAclsResponse, filter_results, rows)
         }
         _ => {
             use alter_user_scram_credentials::{
@@ -230,9 +230,8 @@ fn refuse_access_changes(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'
             let deleted = request.deletions.iter().map(|it| it.name);
             let users: BTreeSet<_> =
                 deleted.chain(request.upsertions.iter().map(|it| it.name)).collect_tree();
-            let all = Vec::from_iter(users.into_iter().map(|it| refused!(why, Row, user: it)));
-            let results = Array::new(&all);
-            ctx.respond(frame, &AlterUserScramCredentialsResponse { throttle_time_ms, results })
+            let rows = users.into_iter().map(|it| refused!(why, Row, user: it));
+            itemized!(ctx, AlterUserScramCredentialsResponse, results, rows)
         }
     })
 }
@@ -248,12 +247,12 @@ fn refuse_elections(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -
     let row = |index| coded!(why, PartitionResult, partition_id: index);
     let rows: Vec<Vec<_>> =
         asked.iter().map(|it| it.partitions.iter().map(row).collect()).collect();
-    let topics = Vec::from_iter(asked.iter().zip(&rows).map(|(it, rows)| ReplicaElectionResult {
+    let topics = nest(&asked, &rows, |it, partition_result| ReplicaElectionResult {
         topic: it.topic,
-        partition_result: Array::new(rows),
-    }));
+        partition_result,
+    });
     let topics = Array::new(&topics);
-    Ok(ctx.respond(frame, &coded!(why, ElectLeadersResponse, replica_election_results: topics)))
+    Ok(ctx.respond(&coded!(why, ElectLeadersResponse, replica_election_results: topics)))
 }
 
 fn refuse_reassignments(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
@@ -266,10 +265,11 @@ fn refuse_reassignments(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_
         topic.partitions.iter().map(|it| coded!(why, Row, partition_index: it.partition_index))
     });
     let rows: Vec<Vec<_>> = rows.map(Iterator::collect).collect();
-    let topics = Vec::from_iter(asked.iter().zip(&rows).map(|(it, rows)| {
-        ReassignableTopicResponse { name: it.name, partitions: Array::new(rows) }
-    }));
-    Ok(ctx.respond(frame, &refused!(why, Response, responses: Array::new(&topics))))
+    let topics = nest(&asked, &rows, |it, partitions| ReassignableTopicResponse {
+        name: it.name,
+        partitions,
+    });
+    Ok(ctx.respond(&refused!(why, Response, responses: Array::new(&topics))))
 }
 
 fn refuse_reassignment_list(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
@@ -283,10 +283,11 @@ fn refuse_reassignment_list(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reaso
         |partition_index| OngoingPartitionReassignment { partition_index, ..Default::default() };
     let rows: Vec<Vec<_>> =
         asked.iter().map(|it| it.partition_indexes.iter().map(row).collect()).collect();
-    let topics = Vec::from_iter(asked.iter().zip(&rows).map(|(it, rows)| {
-        OngoingTopicReassignment { name: it.name, partitions: Array::new(rows) }
-    }));
-    Ok(ctx.respond(frame, &refused!(why, Response, topics: Array::new(&topics))))
+    let topics = nest(&asked, &rows, |it, partitions| OngoingTopicReassignment {
+        name: it.name,
+        partitions,
+    });
+    Ok(ctx.respond(&refused!(why, Response, topics: Array::new(&topics))))
 }
 
 fn refuse_moves(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Itemized {
@@ -299,9 +300,9 @@ fn refuse_moves(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> It
     let row = |index| coded!(why, Row, partition_index: index);
     let rows: Vec<Vec<_>> =
         asked.iter().map(|it| it.partitions.iter().map(row).collect()).collect();
-    let topics = Vec::from_iter(asked.iter().zip(&rows).map(|(it, rows)| {
-        AlterReplicaLogDirTopicResult { topic_name: it.name, partitions: Array::new(rows) }
-    }));
-    let results = Array::new(&topics);
-    Ok(ctx.respond(frame, &AlterReplicaLogDirsResponse { throttle_time_ms: 0, results }))
+    let topics = nest(&asked, &rows, |it, partitions| AlterReplicaLogDirTopicResult {
+        topic_name: it.name,
+        partitions,
+    });
+    Ok(itemized!(ctx, AlterReplicaLogDirsResponse, results, topics))
 }

@@ -78,15 +78,15 @@ const REPEATED: Reason<'static> = (ErrorCode::InvalidRequest, "the request names
 /// answer instead.
 pub(super) fn submit(
     ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
-    (command, unasked): (Command, Option<Answer>),
+    command: Command,
+    unasked: Option<Answer>,
     mut request: impl Pending + 'static,
 ) -> Handled {
     let Some(answer) = unasked else {
         ctx.command(command);
         return Handled::wait_for(request);
     };
-    match request.commanded(ctx, answer, frame.correlation_id) {
+    match request.commanded(ctx, answer) {
         Step::Responded => Handled::Responded,
         _ => unreachable!("{request:?} needs more than the controller"),
     }

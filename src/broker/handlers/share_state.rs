@@ -9,6 +9,7 @@ use crate::coordinator::share::{
     DeliveryState, ShareCall, ShareFailure, ShareKey, ShareRequest, ShareResponse, ShareState,
     StateBatch,
 };
+use crate::handlers::messages::nest;
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -35,7 +36,6 @@ struct StateRequest<'a> {
 #[derive(Debug)]
 struct PendingStateRequest {
     api: ApiKey,
-    version: i16,
     request_bytes: usize,
     rows: Vec<(TopicPartition, ShareResponse)>,
     waiting: usize,
@@ -67,7 +67,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if pending.waiting > 0 {
         return Handled::wait_for(pending);
     }
-    pending.respond(ctx, frame.correlation_id);
+    pending.respond(ctx);
     Handled::Responded
 }
 
@@ -79,8 +79,7 @@ pub(super) fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, (code, _): Reason
     };
     let failure = ShareFailure::constant(code, code.meaning());
     let rows = rows.into_iter().map(|(partition, _)| (partition, Err(failure.clone()))).collect();
-    PendingStateRequest { rows, ..PendingStateRequest::of(frame) }
-        .respond(ctx, frame.correlation_id);
+    PendingStateRequest { rows, ..PendingStateRequest::of(frame) }.respond(ctx);
     Handled::Responded
 }
 
@@ -174,11 +173,10 @@ impl<'a> ResultRow<'a> {
 
 impl PendingStateRequest {
     fn of(frame: &Frame<'_>) -> Self {
-        let Frame { api, version, body, .. } = *frame;
-        Self { api, version, request_bytes: body.len(), rows: Vec::new(), waiting: 0 }
+        Self { api: frame.api, request_bytes: frame.body.len(), rows: Vec::new(), waiting: 0 }
     }
 
-    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn respond(&self, ctx: &mut Context<'_>) {
         // As in Kafka, a partition that the request names twice gets its last result only.
         let mut topics = BTreeMap::<Uuid, BTreeMap<i32, ResultRow<'_>>>::new();
         for (id, response) in &self.rows {
@@ -194,11 +192,11 @@ impl PendingStateRequest {
                         $($field: $value,)*
                     }))
                 }));
-                let results = Vec::from_iter(topics.keys().zip(&rows).map(|(topic_id, rows)| {
-                    $api::$topic { topic_id: *topic_id, partitions: Array::new(rows) }
-                }));
+                let results = nest(topics.keys(), &rows, |topic_id, partitions| {
+                    $api::$topic { topic_id: *topic_id, partitions }
+                });
                 let response = $api::$response { results: Array::new(&results) };
-                ctx.state.responder.respond(correlation_id, self.version, &response, []);
+                ctx.write(&response);
             }};
         }
         match self.api {
@@ -229,22 +227,14 @@ impl PendingStateRequest {
 }
 
 impl Pending for PendingStateRequest {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let Answer::ShareState(response) = answer else {
-            unreachable!("a share coordinator answered {answer:?}")
-        };
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
+        let response = answer_of!(answer, Answer::ShareState);
         self.rows[item as usize].1 = *response;
         self.waiting -= 1;
         if self.waiting > 0 {
             return Step::Waiting;
         }
-        self.respond(ctx, correlation_id);
+        self.respond(ctx);
         Step::Responded
     }
 

@@ -1,76 +1,77 @@
 //! StreamsGroupDescribe: describes streams groups with their topology, their members, and the
 //! members' current and target tasks.
 
-use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{
-    DescribedStreamsGroup, DescribedStreamsMember, GroupError, InternalTopic, MemberTasks, Refused,
-    Request, Response, SubtopologyTasks, Topology,
+    DescribedStreamsGroup, DescribedStreamsMember, InternalTopic, MemberTasks, Request, Response,
+    SubtopologyTasks, Topology,
 };
+use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::streams_group_describe::{
     self as wire, Assignment, DescribedGroup, Endpoint, KeyValue, Member,
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
 };
 use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, in_order};
-use crate::request::error::group_error_code;
-use crate::types::Requester;
 
 const ASSIGNOR: &str = "sticky";
 /// The statuses of a topology description (KIP-1331).
 const NOT_REQUESTED: i8 = 0;
 const NOT_STORED: i8 = 1;
 
-type Described = (String, Result<DescribedStreamsGroup, Refused>);
-
 #[derive(Debug)]
 struct StreamsGroupDescribe {
-    places: Vec<usize>,
-    requester: Requester,
-    has_operations: bool,
     description_status: i8,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = StreamsGroupDescribeRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a StreamsGroupDescribe request that cannot be decoded");
-    };
-    let (requester, has_operations) =
-        (frame.requester.clone(), request.include_authorized_operations);
+    let request = decode!(frame, StreamsGroupDescribeRequest, "a StreamsGroupDescribe");
     let description_status =
         if request.include_topology_description { NOT_STORED } else { NOT_REQUESTED };
-    let api =
-        |places| StreamsGroupDescribe { places, requester, has_operations, description_status };
-    let groups = request.group_ids.iter().map(str::to_owned);
-    if !ctx.serves_streams_groups() {
-        let refused = || Err(GroupError::UnsupportedVersion.into());
-        let groups: Vec<Described> = groups.map(|group| (group, refused())).collect();
-        respond(ctx, &groups, &api(Vec::new()), Caller::of(frame));
-        return Handled::Responded;
-    }
-    let question = |groups| Request::DescribeStreams { groups };
-    ctx.ask_about_groups(frame, AclOperation::Describe, (groups, String::as_str), question, api)
+    let asked = (request.group_ids, request.include_authorized_operations);
+    describe(
+        ctx,
+        frame,
+        asked,
+        ctx.serves_streams_groups(),
+        StreamsGroupDescribe { description_status },
+    )
 }
 
-impl Respond for StreamsGroupDescribe {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let described = answers.into_iter().flat_map(|answer| match answer {
-            Response::DescribeStreams(groups) => groups,
-            other => unreachable!("a description was answered by {other:?}"),
+impl DescribeApi for StreamsGroupDescribe {
+    type Group = DescribedStreamsGroup;
+    const QUESTION: fn(Vec<String>) -> Request = |groups| Request::DescribeStreams { groups };
+
+    fn results(answer: Response) -> GroupResults<Self::Group> {
+        answer_of!(answer, Response::DescribeStreams)
+    }
+
+    fn topics(group: &Self::Group) -> impl Iterator<Item = &String> {
+        group.topology.iter().flat_map(Topology::topic_names)
+    }
+
+    fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
+        let topologies = || groups.iter().map(|(_, it)| it.as_ref().ok()?.0.topology.as_ref());
+        let settings: Vec<Settings<'_>> = topologies().map(all_settings).collect();
+        let lists = topologies().zip(&settings).map(|(it, settings)| all_lists(it, settings));
+        let lists: Vec<Vec<SubtopologyLists<'_>>> = lists.collect();
+        let subtopologies = lists.iter().map(|lists| lists.iter().map(Subtopology::from).collect());
+        let subtopologies: Vec<Vec<Subtopology<'_>>> = subtopologies.collect();
+        let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
+        let lists = Vec::from_iter(members.map(|it| Vec::from_iter(it.map(MemberLists::of))));
+        let members = Vec::from_iter(lists.iter().map(|it| it.iter().map(Member::from).collect()));
+        let groups = nest(groups.iter().zip(&subtopologies), &members, |(it, parts), members| {
+            described_group!(it, group => {
+                topology: group.topology.as_ref().map(|topology| wire::Topology {
+                    epoch: topology.epoch,
+                    subtopologies: Some(parts.into()),
+                }),
+                members: members,
+                topology_description_status: self.description_status,
+                assignor_name: Some(ASSIGNOR),
+            })
         });
-        let mut groups = in_order(&self.places, described);
-        for (_, group) in &mut groups {
-            let checked = group.as_ref().map_or(Ok(()), |described| {
-                let topics =
-                    described.topology.iter().flat_map(Topology::topic_names).map(String::as_str);
-                ctx.check_group_topics(&self.requester, topics)
-            });
-            if let Err(error) = checked {
-                let message = "the client may not describe all topics of the group".to_owned();
-                *group = Err(Refused { error, message });
-            }
-        }
-        respond(ctx, &groups, self, to);
+        ctx.write(&StreamsGroupDescribeResponse { groups: (&groups).into(), ..Default::default() });
     }
 }
 
@@ -194,57 +195,4 @@ impl<'a> From<&'a MemberLists<'_>> for Member<'a> {
             ..Default::default()
         }
     }
-}
-
-fn respond(ctx: &mut Context<'_>, groups: &[Described], api: &StreamsGroupDescribe, to: Caller) {
-    let groups = groups.iter().map(|(id, group)| (id, group, group.as_ref().ok()));
-    let groups: Vec<_> = groups.collect();
-    let topologies = || groups.iter().map(|(.., group)| group.and_then(|it| it.topology.as_ref()));
-    let settings: Vec<Settings<'_>> = topologies().map(all_settings).collect();
-    let lists = topologies().zip(&settings).map(|(it, settings)| all_lists(it, settings));
-    let lists: Vec<Vec<SubtopologyLists<'_>>> = lists.collect();
-    let subtopologies = lists.iter().map(|lists| lists.iter().map(Subtopology::from).collect());
-    let subtopologies: Vec<Vec<Subtopology<'_>>> = subtopologies.collect();
-    let lists = groups.iter().map(|(.., group)| {
-        let members = group.iter().flat_map(|group| &group.members);
-        members.map(MemberLists::of).collect()
-    });
-    let lists: Vec<Vec<MemberLists<'_>>> = lists.collect();
-    let members = lists.iter().map(|lists| lists.iter().map(Member::from).collect());
-    let members: Vec<Vec<Member<'_>>> = members.collect();
-    let groups: Vec<DescribedGroup<'_>> = groups
-        .iter()
-        .zip(subtopologies.iter().zip(&members))
-        .map(|((id, group, _), (subtopologies, members))| match group {
-            Ok(group) => DescribedGroup {
-                group_id: id,
-                group_state: group.state.name(),
-                group_epoch: group.epoch,
-                assignment_epoch: group.target_epoch,
-                topology: group.topology.as_ref().map(|topology| wire::Topology {
-                    epoch: topology.epoch,
-                    subtopologies: Some(subtopologies.into()),
-                }),
-                members: members.into(),
-                topology_description_status: api.description_status,
-                assignor_name: Some(ASSIGNOR),
-                authorized_operations: ctx.authorized_operations(
-                    &api.requester,
-                    api.has_operations,
-                    AclResource::Group,
-                    id,
-                ),
-                ..Default::default()
-            },
-            Err(Refused { error, message }) => DescribedGroup {
-                group_id: id,
-                error_code: group_error_code(*error).code(),
-                error_message: Some(message.as_str()).filter(|message| !message.is_empty()),
-                ..Default::default()
-            },
-        })
-        .collect();
-    let response =
-        StreamsGroupDescribeResponse { groups: Array::new(&groups), ..Default::default() };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

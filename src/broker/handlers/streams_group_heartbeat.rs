@@ -22,8 +22,8 @@ use crate::protocol::messages::streams_group_heartbeat::{
 };
 use crate::protocol::{ApiKey, Array, Message as _};
 use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
-use crate::request::coordinator_call::{Caller, Respond, only};
-use crate::request::error::group_error_code;
+use crate::request::coordinator_call::{Respond, only};
+use crate::request::error::group_refusal;
 use crate::trace::Event;
 use crate::types::{CollectTree as _, Requester};
 
@@ -39,20 +39,16 @@ struct Call(Requester);
 /// A heartbeat whose group needs topics that the controller is creating.
 #[derive(Debug)]
 struct StreamsGroupHeartbeat {
-    caller: Caller,
     requester: Requester,
     beat: Box<StreamsHeartbeat>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = StreamsGroupHeartbeatRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a StreamsGroupHeartbeat request that cannot be decoded");
-    };
+    let request = decode!(frame, StreamsGroupHeartbeatRequest, "a StreamsGroupHeartbeat");
     let topology = match admit(ctx, frame, &request) {
         Ok(topology) => topology.map(Arc::new),
         Err(refused) => {
-            let to = Caller::of(frame);
-            refuse(ctx, &refused, to);
+            write_answer(ctx, Response::StreamsHeartbeat(Err(refused)));
             return Handled::Responded;
         }
     };
@@ -80,9 +76,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         client_tags: tags,
         shutdown: request.shutdown_application,
     };
-    let id = ctx.partition_of_group(request.group_id);
+
     let call = Call(frame.requester.clone());
-    ctx.ask_groups(frame, vec![(id, Request::StreamsHeartbeat(Box::new(beat)))], call)
+    ctx.ask_group(request.group_id, Request::StreamsHeartbeat(Box::new(beat)), call).into()
 }
 
 /// Authorizes the request, and returns its topology.
@@ -168,23 +164,18 @@ fn topic_of(topic: &TopicInfo<'_>) -> InternalTopic {
 }
 
 impl Respond for Call {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        match beat_of(answers) {
-            Ok(beat) => respond(ctx, &beat, to),
-            Err(refused) => refuse(ctx, &refused, to),
-        }
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        write_answer(ctx, only(answers));
     }
 
-    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) -> NextWait {
-        let [Response::StreamsHeartbeat(Ok(beat))] = &answers[..] else {
-            self.respond(ctx, answers, to);
-            return None;
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>) -> NextWait {
+        let mut beat = match only(answers) {
+            Response::StreamsHeartbeat(Ok(beat)) if !beat.missing_topics.is_empty() => beat,
+            other => {
+                write_answer(ctx, other);
+                return None;
+            }
         };
-        if beat.missing_topics.is_empty() {
-            self.respond(ctx, answers, to);
-            return None;
-        }
-        let mut beat = beat_of(answers).expect("it was just looked at");
         let names = beat.missing_topics.iter().map(|topic| topic.name.as_str());
         let denied: Vec<&str> =
             names.filter(|it| !ctx.may_create_implicitly(&self.0, it)).collect();
@@ -192,21 +183,14 @@ impl Respond for Call {
             // Kafka Streams shows this text, which operators know from Kafka.
             let problem = format!("Unauthorized to CREATE on topics {}", first_few(&denied));
             explain_missing_topics(&mut beat, &problem);
-            respond(ctx, &beat, to);
+            respond(ctx, &beat);
             return None;
         }
         let topics = beat.missing_topics.iter().map(new_topic).collect();
         let allowance = Allowance::UNLIMITED;
         ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
-        let waits = StreamsGroupHeartbeat { caller: to, requester: self.0.clone(), beat };
+        let waits = StreamsGroupHeartbeat { requester: self.0.clone(), beat };
         Some(Box::new(waits))
-    }
-}
-
-fn beat_of(answers: Vec<Response>) -> Result<Box<StreamsHeartbeat>, Refused> {
-    match only(answers) {
-        Response::StreamsHeartbeat(result) => result,
-        other => unreachable!("a heartbeat was answered by {other:?}"),
     }
 }
 
@@ -227,10 +211,8 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
 impl Pending for StreamsGroupHeartbeat {
     /// Responds after the attempt to create the missing topics. Failures are reported in this
     /// response; the member learns of the created topics at its next heartbeat.
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
-        let Answer::Created(results) = answer else {
-            unreachable!("a creation was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Created);
         let failed = results.iter().zip(&self.beat.missing_topics).filter_map(|(result, topic)| {
             if result.is_ok() {
                 ctx.audit_implicit_creation(
@@ -255,7 +237,7 @@ impl Pending for StreamsGroupHeartbeat {
                 &format!("Creation failed: {}", first_few(&failed)),
             );
         }
-        respond(ctx, &self.beat, self.caller);
+        respond(ctx, &self.beat);
         Step::Responded
     }
 }
@@ -267,13 +249,13 @@ fn explain_missing_topics(beat: &mut StreamsHeartbeat, problem: &str) {
     }
 }
 
-fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
-    let response = StreamsGroupHeartbeatResponse {
-        error_code: group_error_code(refused.error).code(),
-        error_message: Some(refused.message.as_str()).filter(|message| !message.is_empty()),
-        ..Default::default()
+fn write_answer(ctx: &mut Context<'_>, answer: Response) {
+    let refused = match answer_of!(answer, Response::StreamsHeartbeat) {
+        Ok(beat) => return respond(ctx, &beat),
+        Err(refused) => refused,
     };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    let (error_code, error_message) = group_refusal(&refused);
+    ctx.write(&StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() });
 }
 
 /// Returns Kafka's code for a streams status.
@@ -301,7 +283,7 @@ fn topic_partitions(topics: &[(String, Vec<i32>)]) -> Vec<TopicPartition<'_>> {
     topics.collect()
 }
 
-fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
+fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat) {
     let statuses = beat.statuses.iter();
     let statuses: Vec<Status<'_>> = statuses
         .map(|(status, detail)| Status { status_code: status_code(*status), status_detail: detail })
@@ -330,7 +312,7 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
             }
         })
         .collect();
-    let response = StreamsGroupHeartbeatResponse {
+    ctx.write(&StreamsGroupHeartbeatResponse {
         member_id: &beat.member_id,
         member_epoch: beat.epoch,
         heartbeat_interval_ms: i32::try_from(beat.heartbeat_interval.as_millis())
@@ -343,8 +325,7 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat, to: Caller) {
         endpoint_information_epoch: beat.endpoint_epoch,
         partitions_by_user_endpoint: endpoints.map(|_| (&described).into()),
         ..Default::default()
-    };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    });
 }
 
 /// Lists a few names. All of a topology's names may exceed the length of a protocol string.

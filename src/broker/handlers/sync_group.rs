@@ -4,16 +4,14 @@ use crate::coordinator::group::{Request, Response, SyncRequest};
 use crate::protocol::Message as _;
 use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct SyncGroup;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = SyncGroupRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a SyncGroup request that cannot be decoded");
-    };
+    let request = decode!(frame, SyncGroupRequest, "a SyncGroup");
     let assignments = request
         .assignments
         .iter()
@@ -31,8 +29,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Respond for SyncGroup {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::Sync(result) = only(answers) else { unreachable!("a sync was asked for") };
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::Sync);
         let response = match &result {
             Ok(synced) => SyncGroupResponse {
                 protocol_type: synced.protocol_type.as_deref(),
@@ -45,6 +43,6 @@ impl Respond for SyncGroup {
                 ..Default::default()
             },
         };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&response);
     }
 }

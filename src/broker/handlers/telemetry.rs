@@ -32,9 +32,7 @@ struct Subscribed {
 }
 
 pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = GetTelemetrySubscriptionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a GetTelemetrySubscriptions request that cannot be decoded");
-    };
+    let request = decode!(frame, GetTelemetrySubscriptionsRequest, "a GetTelemetrySubscriptions");
     let prng = &mut *ctx.prng;
     let client_instance_id = match request.client_instance_id {
         Uuid::ZERO => Uuid::from_random(|| prng.next_u64()),
@@ -43,7 +41,7 @@ pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
     let subscribed = subscribed(ctx, frame, client_instance_id);
     let metrics: Vec<&str> = subscribed.metrics.iter().map(String::as_str).collect();
     let accepted = CODECS.map(|codec| codec.id() as i8);
-    let response = GetTelemetrySubscriptionsResponse {
+    ctx.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id,
         subscription_id: subscribed.id,
         accepted_compression_types: Array::new(&accepted),
@@ -54,14 +52,11 @@ pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
         delta_temporality: false,
         requested_metrics: Array::new(&metrics),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = PushTelemetryRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a PushTelemetry request that cannot be decoded");
-    };
+    let request = decode!(frame, PushTelemetryRequest, "a PushTelemetry");
     let codec = u8::try_from(request.compression_type).ok().and_then(Codec::from_id);
     let bytes_max = ctx.view.settings.network.telemetry_bytes_max;
     let subscribed = subscribed(ctx, frame, request.client_instance_id);
@@ -89,7 +84,7 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             bytes: request.metrics.to_vec(),
         });
     }
-    ctx.respond(frame, &PushTelemetryResponse { error_code: error.code(), ..Default::default() })
+    ctx.respond(&PushTelemetryResponse { error_code: error.code(), ..Default::default() })
 }
 
 fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subscribed {

@@ -16,11 +16,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     };
     let denial =
         ctx.denial(frame.requester, AclOperation::Read, AclResource::Group, request.group_id);
-    let response = UpdateResponse {
+    ctx.respond(&UpdateResponse {
         error_code: denial.unwrap_or(ErrorCode::UnsupportedVersion).code(),
         error_message: denial.is_none().then_some("The broker stores no topology descriptions."),
         ..Default::default()
-    };
-    ctx.state.responder.respond(frame.correlation_id, frame.version, &response, []);
-    Handled::Responded
+    })
 }

@@ -7,6 +7,7 @@ use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
+use crate::handlers::messages::nest;
 use crate::partitions::{
     CoordinatorRequest, TransactionalWrite, VerificationRequest, offsets_batch_options,
 };
@@ -17,7 +18,7 @@ use crate::protocol::messages::txn_offset_commit::{
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::record::BatchBuilder;
 use crate::request::context::{Context, Frame, Handled, NextWait};
-use crate::request::coordinator_call::{Caller, CallingApi, Respond, only};
+use crate::request::coordinator_call::{CallingApi, Respond, only};
 use crate::request::error::{group_error_code, transaction_error_code};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 
@@ -40,9 +41,7 @@ struct UnverifiedCommit {
 struct VerifiedCommit(CommitOutline);
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = TxnOffsetCommitRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a TxnOffsetCommit request that cannot be decoded");
-    };
+    let request = decode!(frame, TxnOffsetCommitRequest, "a TxnOffsetCommit");
     let who = frame.requester;
     let denial = ctx
         .denial(who, AclOperation::Write, AclResource::TransactionalId, request.transactional_id)
@@ -68,7 +67,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         topics: topics.collect(),
     };
     if commit.topics.is_empty() {
-        write(ctx, &outline, core::iter::empty(), Caller::of(frame));
+        write(ctx, &outline, core::iter::empty());
         return Handled::Responded;
     }
     let producer = TransactionalProducer::new(request.producer_id, request.producer_epoch);
@@ -79,7 +78,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         } else {
             TransactionError::Fenced
         };
-        return api.go_on(ctx, vec![TransactionResponse::Refused(error)], Caller::of(frame)).into();
+        return api.go_on(ctx, vec![TransactionResponse::Refused(error)]).into();
     }
     let header = BatchBuilder::new(offsets_batch_options(producer)).finish(&mut Vec::new());
     let verification = VerificationRequest {
@@ -92,66 +91,50 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let id = ctx.partition_of_group(request.group_id);
     let question = (id, CoordinatorRequest::Verify(Box::new(verification)));
     let api = CallingApi::Transactions(Box::new(api));
-    ctx.call_coordinators(Caller::of(frame), [question], api).into()
+    ctx.call_coordinators([question], api).into()
 }
 
 impl Respond<TransactionResponse> for UnverifiedCommit {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let error = only(answers).granted().expect_err("a verified commit goes to its group");
-        let code = transaction_error_code(error, ApiKey::TxnOffsetCommit, to.version);
-        write(ctx, &self.outline, core::iter::repeat(code), to);
+        let code = transaction_error_code(error, ApiKey::TxnOffsetCommit, ctx.version);
+        write(ctx, &self.outline, core::iter::repeat(code));
     }
 
-    fn go_on(
-        &self,
-        ctx: &mut Context<'_>,
-        answers: Vec<TransactionResponse>,
-        to: Caller,
-    ) -> NextWait {
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) -> NextWait {
         if let [TransactionResponse::Refused(_)] = answers[..] {
-            self.respond(ctx, answers, to);
+            self.respond(ctx, answers);
             return None;
         }
-        let id = ctx.partition_of_group(&self.commit.group);
-        let commit = Box::new(Request::CommitInTransaction(self.commit.clone(), self.producer));
-        let api = CallingApi::Groups(Box::new(VerifiedCommit(self.outline.clone())));
-        ctx.call_coordinators(to, [(id, CoordinatorRequest::Groups(commit))], api)
+        let commit = Request::CommitInTransaction(self.commit.clone(), self.producer);
+        ctx.ask_group(&self.commit.group, commit, VerifiedCommit(self.outline.clone()))
     }
 }
 
 impl Respond for VerifiedCommit {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let version = ctx.version;
         let codes = commit_codes(only(answers), |error| match error {
-            GroupError::CoordinatorLoadInProgress => transaction_error_code(
-                TransactionError::Loading,
-                ApiKey::TxnOffsetCommit,
-                to.version,
-            ),
+            GroupError::CoordinatorLoadInProgress => {
+                transaction_error_code(TransactionError::Loading, ApiKey::TxnOffsetCommit, version)
+            }
             GroupError::GroupIdNotFound | GroupError::StaleMemberEpoch
-                if to.version < TOPIC_IDS_FROM =>
+                if version < TOPIC_IDS_FROM =>
             {
                 ErrorCode::IllegalGeneration
             }
             error => group_error_code(error),
         });
-        write(ctx, &self.0, codes, to);
+        write(ctx, &self.0, codes);
     }
 }
 
-fn write(
-    ctx: &mut Context<'_>,
-    outline: &CommitOutline,
-    codes: impl Iterator<Item = ErrorCode>,
-    to: Caller,
-) {
+fn write(ctx: &mut Context<'_>, outline: &CommitOutline, codes: impl Iterator<Item = ErrorCode>) {
     let partitions = outline.results(codes, |partition_index, error_code| {
         TxnOffsetCommitResponsePartition { partition_index, error_code }
     });
-    let topics = outline.topics.iter().zip(&partitions).map(|(topic, partitions)| {
-        let partitions = Array::new(partitions);
+    let topics = nest(&outline.topics, &partitions, |topic, partitions| {
         TxnOffsetCommitResponseTopic { name: &topic.name, topic_id: topic.id, partitions }
     });
-    let topics: Vec<_> = topics.collect();
-    let response = TxnOffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.write(&TxnOffsetCommitResponse { topics: Array::new(&topics), ..Default::default() });
 }

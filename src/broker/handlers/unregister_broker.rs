@@ -22,16 +22,11 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     unregister: impl FnOnce(NodeId) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = UnregisterBrokerRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an UnregisterBroker request that cannot be decoded");
-    };
+    let request = decode!(frame, UnregisterBrokerRequest, "an UnregisterBroker");
     let (error_code, message) = code_and_message(&unregister(NodeId::new(request.broker_id)));
     if error_code == 0 {
         ctx.audit_change(frame, || format!("unregistered broker {}", request.broker_id));
     }
     let error_message = message.as_deref();
-    ctx.respond(
-        frame,
-        &UnregisterBrokerResponse { error_code, error_message, ..Default::default() },
-    )
+    ctx.respond(&UnregisterBrokerResponse { error_code, error_message, ..Default::default() })
 }

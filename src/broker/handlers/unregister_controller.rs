@@ -19,16 +19,11 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     unregister: impl FnOnce(NodeId) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = UnregisterControllerRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an UnregisterController request that cannot be decoded");
-    };
+    let request = decode!(frame, UnregisterControllerRequest, "an UnregisterController");
     let (error_code, message) = code_and_message(&unregister(NodeId::new(request.controller_id)));
     if error_code == 0 {
         ctx.audit_change(frame, || format!("unregistered controller {}", request.controller_id));
     }
     let error_message = message.as_deref();
-    ctx.respond(
-        frame,
-        &UnregisterControllerResponse { error_code, error_message, ..Default::default() },
-    )
+    ctx.respond(&UnregisterControllerResponse { error_code, error_message, ..Default::default() })
 }

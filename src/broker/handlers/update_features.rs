@@ -5,7 +5,7 @@ use crate::controller::{Answer, Command, FeatureUpdate};
 use crate::protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::feature_update_error_code;
 
@@ -16,15 +16,12 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct UpdateFeatures {
-    version: i16,
     names: Vec<String>,
     audit: AuditTrail,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = UpdateFeaturesRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an UpdateFeatures request that cannot be decoded");
-    };
+    let request = decode!(frame, UpdateFeaturesRequest, "an UpdateFeatures");
     let updates = request.feature_updates.iter().map(|update| FeatureUpdate {
         name: update.feature.to_owned(),
         level: update.max_version_level,
@@ -43,44 +40,31 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         updates.iter().map(|it| format!("set the feature {} to level {}", it.name, it.level));
     let audit = AuditTrail::new(ctx, frame, request.validate_only, changes);
     ctx.command(Command::UpdateFeatures { updates, validate_only: request.validate_only });
-    let operation = UpdateFeatures { version: frame.version, names, audit };
-    Handled::wait_for(operation)
+    Handled::wait_for(UpdateFeatures { names, audit })
 }
 
 impl Pending for UpdateFeatures {
     /// Writes the response. The first error applies to the whole request; per-feature results
     /// appear only on success and before version 2.
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::FeaturesUpdated(results) = answer else {
-            unreachable!("an update of features was answered by {answer:?}")
-        };
-        if results.iter().all(Result::is_ok) {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::FeaturesUpdated);
+        let failure = results.iter().find_map(|result| result.as_ref().err());
+        if failure.is_none() {
             self.audit.record(ctx, &results);
         }
-        let rows: Vec<(i16, Option<String>)> = results
-            .iter()
-            .map(|result| match result {
-                Ok(()) => (ErrorCode::None.code(), None),
-                Err(error) => (feature_update_error_code(error).code(), Some(error.to_string())),
-            })
-            .collect();
-        let first = rows.iter().find(|(code, _)| *code != 0);
-        let results: Vec<UpdatableFeatureResult<'_>> = rows
-            .iter()
-            .zip(&self.names)
-            .map(|((error_code, message), feature)| UpdatableFeatureResult {
-                feature,
-                error_code: *error_code,
-                error_message: message.as_deref(),
-            })
-            .collect();
-        let response = UpdateFeaturesResponse {
-            error_code: first.map_or(0, |(code, _)| *code),
-            error_message: first.and_then(|(_, message)| message.as_deref()),
-            results: if first.is_none() { Array::new(&results) } else { Array::EMPTY },
+        let updated = self.names.iter().take(results.len()).filter(|_| failure.is_none());
+        let results = Vec::from_iter(updated.map(|feature| UpdatableFeatureResult {
+            feature,
+            error_code: 0,
+            error_message: None,
+        }));
+        let message = failure.map(ToString::to_string);
+        ctx.write(&UpdateFeaturesResponse {
+            error_code: failure.map_or(0, |error| feature_update_error_code(error).code()),
+            error_message: message.as_deref(),
+            results: Array::new(&results),
             ..Default::default()
-        };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        });
         Step::Responded
     }
 }

@@ -4,6 +4,7 @@
 
 use super::audit_trail::ChangeAuthor;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::handlers::messages::nest;
 use crate::partitions::CoordinatorRequest;
 use crate::peers;
 use crate::protocol::messages::write_txn_markers::{
@@ -12,7 +13,7 @@ use crate::protocol::messages::write_txn_markers::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
+use crate::request::coordinator_call::{CallingApi, QUESTIONS_MAX, Respond};
 use crate::request::error::append_error_code;
 use crate::store::{AppendAnswer, Marker};
 use crate::types::{ClientFault, ProducerEpoch, ProducerId};
@@ -30,9 +31,7 @@ struct WriteTxnMarkers {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = WriteTxnMarkersRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a WriteTxnMarkers request that cannot be decoded");
-    };
+    let request = decode!(frame, WriteTxnMarkersRequest, "a WriteTxnMarkers");
     let topics = request.markers.iter().flat_map(|marker| marker.topics);
     let parts = topics.map(|topic| 1 + topic.partition_indexes.len());
     if request.markers.len() + parts.sum::<usize>() > QUESTIONS_MAX {
@@ -72,7 +71,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         false => ChangeAuthor::default(),
     };
     let api = CallingApi::Markers(Box::new(WriteTxnMarkers { markers, author }));
-    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+    ctx.call_coordinators(questions, api).into()
 }
 
 /// Whether another broker has sent the request. Those markers end every transaction, and are not
@@ -110,7 +109,7 @@ impl WriteTxnMarkers {
 }
 
 impl Respond<AppendAnswer> for WriteTxnMarkers {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<AppendAnswer>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<AppendAnswer>) {
         let mut errors = answers.into_iter().map(|it| it.err().map(|it| append_error_code(it).0));
         let mut result = |&(partition_index, refused): &(i32, Option<ErrorCode>)| {
             let error = refused.or_else(|| errors.next().expect("each marker is answered"));
@@ -121,13 +120,9 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
         let partitions: Vec<Vec<_>> =
             topics().map(|(_, partitions)| partitions.iter().map(&mut result).collect()).collect();
         self.audit(ctx, &partitions);
-        let topics: Vec<_> = topics()
-            .zip(&partitions)
-            .map(|((name, _), it)| WritableTxnMarkerTopicResult {
-                name,
-                partitions: Array::new(it),
-            })
-            .collect();
+        let topics = nest(topics(), &partitions, |(name, _), partitions| {
+            WritableTxnMarkerTopicResult { name, partitions }
+        });
         let mut rest = &topics[..];
         let markers: Vec<_> = self
             .markers
@@ -140,7 +135,6 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
                 }
             })
             .collect();
-        let response = WriteTxnMarkersResponse { markers: Array::new(&markers) };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&WriteTxnMarkersResponse { markers: Array::new(&markers) });
     }
 }

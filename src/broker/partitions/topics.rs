@@ -36,6 +36,13 @@ impl TopicEntry {
         is_internal(&self.topic.name)
     }
 
+    /// Returns `None` if the topic has no partition with this index.
+    #[inline]
+    pub fn partition(&self, index: i32) -> Option<TopicPartition> {
+        (usize::try_from(index).ok()? < self.topic.partitions.len())
+            .then(|| TopicPartition { topic: self.topic.id, partition: PartitionIndex::new(index) })
+    }
+
     /// Returns the validation rules for a client's batch.
     pub fn rules(&self, broker: &BrokerSettings, now: Timestamp, zstd_allowed: bool) -> Rules {
         Rules {
@@ -166,10 +173,7 @@ impl Topics {
 
     /// Resolves a topic name and partition index. Returns `None` if the partition does not exist.
     pub fn partition(&self, name: &str, partition: i32) -> Option<TopicPartition> {
-        let topic = &self.by_name(name)?.topic;
-        let index = usize::try_from(partition).ok()?;
-        (index < topic.partitions.len())
-            .then(|| TopicPartition { topic: topic.id, partition: PartitionIndex::new(partition) })
+        self.by_name(name)?.partition(partition)
     }
 
     /// Updates the `changed` topics from `image`.

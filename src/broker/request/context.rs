@@ -11,6 +11,7 @@ use crate::balance::ShardVotes;
 use crate::calls;
 use crate::calls::ProducerIds;
 use crate::controller::{self, Allowance, Command};
+use crate::log::Part;
 use crate::metadata::Image;
 use crate::partitions::{
     Answer, Ask, CoordinatorRequest, OperationId, PartitionService, Partitions, ShardView,
@@ -217,8 +218,8 @@ impl<'a> Context<'a> {
     /// Returns how many partitions the client's quota lets this request create or delete. `version`
     /// is the first API version that can report a quota error. Older versions are not limited;
     /// their clients are throttled afterwards.
-    pub fn allowance_from(&self, version: i16, frame: &Frame<'_>) -> Allowance {
-        if frame.version >= version { self.allowance } else { Allowance::UNLIMITED }
+    pub fn allowance_from(&self, version: i16) -> Allowance {
+        if self.version >= version { self.allowance } else { Allowance::UNLIMITED }
     }
 
     /// Sends part number `item` of the request to the coordinator of the partition `id`.
@@ -238,38 +239,39 @@ impl<'a> Context<'a> {
         self.service.outbound().commands.push((reply, command));
     }
 
-    /// Writes the response to the current request.
-    pub fn respond<'r, M: Response<'r>, P>(
+    /// Writes the response. `parts` fill the gaps that it leaves for records.
+    #[inline]
+    pub(crate) fn write_with<'r>(
         &mut self,
-        frame: &Frame<'_>,
-        response: &M,
-    ) -> Handled<P> {
-        self.state.responder.respond(frame.correlation_id, frame.version, response, []);
+        response: &impl Response<'r>,
+        parts: impl IntoIterator<Item = Part>,
+    ) {
+        self.state.responder.respond(self.correlation_id, self.version, response, parts);
+    }
+
+    /// Writes a response that has no records.
+    #[inline]
+    pub(crate) fn write<'r>(&mut self, response: &impl Response<'r>) {
+        self.write_with(response, []);
+    }
+
+    /// Writes the response to a request that has not waited.
+    pub fn respond<'r, P>(&mut self, response: &impl Response<'r>) -> Handled<P> {
+        self.write(response);
         Handled::Responded
     }
 }
 
 /// A request that waits for partitions, coordinators or the controller. An API implements only the
-/// methods for the answers that it expects. `correlation_id` goes into the response.
+/// methods for the answers that it expects.
 pub trait Pending: Debug + Send {
     /// Handles a partition's or coordinator's answer for part number `item` of the request.
-    fn answered(
-        &mut self,
-        _ctx: &mut Context<'_>,
-        _item: u32,
-        _answer: Answer,
-        _correlation_id: i32,
-    ) -> Step {
+    fn answered(&mut self, _ctx: &mut Context<'_>, _item: u32, _answer: Answer) -> Step {
         unreachable!("{self:?} asks no partition")
     }
 
     /// Handles the controller's answer to [`Context::command`].
-    fn commanded(
-        &mut self,
-        _ctx: &mut Context<'_>,
-        _answer: controller::Answer,
-        _correlation_id: i32,
-    ) -> Step {
+    fn commanded(&mut self, _ctx: &mut Context<'_>, _answer: controller::Answer) -> Step {
         unreachable!("{self:?} asks no controller")
     }
 
@@ -280,7 +282,7 @@ pub trait Pending: Debug + Send {
     }
 
     /// Runs when the deadline has passed or the shard wakes the request.
-    fn look_again(&mut self, _ctx: &mut Context<'_>, _correlation_id: i32) -> Step {
+    fn look_again(&mut self, _ctx: &mut Context<'_>) -> Step {
         Step::Waiting
     }
 

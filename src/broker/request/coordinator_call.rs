@@ -17,12 +17,12 @@ use crate::types::TopicPartition;
 /// Builds an API's response from coordinator answers of type `A`.
 pub(crate) trait Respond<A = Response>: Debug + Send {
     /// Writes the response. `answers` are in the order in which the coordinator requests were sent.
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>);
 
     /// Handles the coordinators' answers. Writes the response and returns `None`, or returns the
     /// next thing that the request waits for.
-    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> NextWait {
-        self.respond(ctx, answers, to);
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>) -> NextWait {
+        self.respond(ctx, answers);
         None
     }
 }
@@ -35,25 +35,10 @@ pub(crate) enum CallingApi {
     Markers(Box<dyn Respond<AppendAnswer>>),
 }
 
-/// Identifies the client request that a response belongs to.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Caller {
-    pub(crate) correlation_id: i32,
-    pub(crate) version: i16,
-    request_bytes: usize,
-}
-
-impl Caller {
-    pub(crate) fn of(frame: &Frame<'_>) -> Self {
-        let Frame { correlation_id, version, body, .. } = *frame;
-        Self { correlation_id, version, request_bytes: body.len() }
-    }
-}
-
 /// A client request that waits for answers from coordinators.
 #[derive(Debug)]
 struct CoordinatorCall {
-    caller: Caller,
+    request_bytes: usize,
     answers: Vec<Option<Answer>>,
     /// Number of coordinator answers still outstanding.
     waiting: usize,
@@ -68,21 +53,20 @@ impl Context<'_> {
     /// call, or `None` if the response is already written.
     pub(crate) fn call_coordinators(
         &mut self,
-        caller: Caller,
         questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
         api: CallingApi,
     ) -> NextWait {
-        self.continue_call(
-            CoordinatorCall { caller, answers: Vec::new(), waiting: 0, api },
-            questions,
-        )
+        self.continue_call(Vec::new(), questions, api)
     }
 
+    /// Like [`Context::call_coordinators`], with `answers` before those to the `questions`.
     fn continue_call(
         &mut self,
-        mut call: CoordinatorCall,
+        answers: Vec<Option<Answer>>,
         questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
+        api: CallingApi,
     ) -> NextWait {
+        let mut call = CoordinatorCall { request_bytes: self.body_bytes, answers, waiting: 0, api };
         for (id, request) in questions {
             let Some(id) = id else {
                 call.answers.push(Some(request.without_partition()));
@@ -96,17 +80,16 @@ impl Context<'_> {
         if call.waiting > 0 { Some(Box::new(call)) } else { call.respond(self) }
     }
 
-    /// Sends each request in `questions` to the group coordinator of the given partition.
-    pub(crate) fn ask_groups(
+    /// Sends `request` to the coordinator of `group`.
+    pub(crate) fn ask_group(
         &mut self,
-        frame: &Frame<'_>,
-        questions: Vec<(Option<TopicPartition>, Request)>,
+        group: &str,
+        request: Request,
         api: impl Respond + 'static,
-    ) -> Handled {
-        let questions =
-            questions.into_iter().map(|(id, it)| (id, CoordinatorRequest::Groups(Box::new(it))));
-        self.call_coordinators(Caller::of(frame), questions, CallingApi::Groups(Box::new(api)))
-            .into()
+    ) -> NextWait {
+        let question =
+            (self.partition_of_group(group), CoordinatorRequest::Groups(Box::new(request)));
+        self.call_coordinators([question], CallingApi::Groups(Box::new(api)))
     }
 
     /// Sends a member's request to the coordinator of `group`, if the client may read the group.
@@ -119,15 +102,14 @@ impl Context<'_> {
     ) -> Handled {
         if !self.may(frame.requester, AclOperation::Read, AclResource::Group, group) {
             let denied = request.refused(GroupError::GroupAuthorizationFailed);
-            return api.go_on(self, vec![denied], Caller::of(frame)).into();
+            return api.go_on(self, vec![denied]).into();
         }
-        self.ask_groups(frame, vec![(self.partition_of_group(group), request)], api)
+        self.ask_group(group, request, api).into()
     }
 
     /// Asks the coordinator of each request's transactional id.
     pub(crate) fn ask_transactions(
         &mut self,
-        caller: Caller,
         requests: impl IntoIterator<Item = TransactionRequest>,
         api: impl Respond<TransactionResponse> + 'static,
     ) -> NextWait {
@@ -137,7 +119,7 @@ impl Context<'_> {
             let id = CoordinatorKind::Transactions.partition_of(topics, key);
             (id, CoordinatorRequest::Transactions(Box::new(request)))
         });
-        self.call_coordinators(caller, questions, CallingApi::Transactions(Box::new(api)))
+        self.call_coordinators(questions, CallingApi::Transactions(Box::new(api)))
     }
 
     /// Serves a request with one part per group. Parts without the permission `operation` are
@@ -169,13 +151,8 @@ impl Context<'_> {
         });
         let questions: Vec<_> = questions.collect();
         let denied = request(denied).refused(GroupError::GroupAuthorizationFailed);
-        let call = CoordinatorCall {
-            caller: Caller::of(frame),
-            answers: vec![Some(Answer::Group(Box::new(denied)))],
-            waiting: 0,
-            api: CallingApi::Groups(Box::new(api(places))),
-        };
-        self.continue_call(call, questions).into()
+        let answers = vec![Some(Answer::Group(Box::new(denied)))];
+        self.continue_call(answers, questions, CallingApi::Groups(Box::new(api(places)))).into()
     }
 }
 
@@ -207,15 +184,15 @@ impl CoordinatorCall {
             }
         }
         match &self.api {
-            CallingApi::Groups(api) => api.go_on(ctx, groups, self.caller),
-            CallingApi::Transactions(api) => api.go_on(ctx, transactions, self.caller),
-            CallingApi::Markers(api) => api.go_on(ctx, markers, self.caller),
+            CallingApi::Groups(api) => api.go_on(ctx, groups),
+            CallingApi::Transactions(api) => api.go_on(ctx, transactions),
+            CallingApi::Markers(api) => api.go_on(ctx, markers),
         }
     }
 }
 
 impl Pending for CoordinatorCall {
-    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer, _: i32) -> Step {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
         let place = &mut self.answers[item as usize];
         assert!(place.is_none(), "each question is answered once");
         *place = Some(answer);
@@ -228,6 +205,6 @@ impl Pending for CoordinatorCall {
 
     /// Approximate memory use.
     fn memory_bytes(&self) -> Option<usize> {
-        Some(self.caller.request_bytes + size_of_val(&*self.answers))
+        Some(self.request_bytes + size_of_val(&*self.answers))
     }
 }

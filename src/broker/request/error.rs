@@ -6,7 +6,7 @@ use crate::controller::{
     AlterSettingsError, CreatePartitionsError, CreateTopicError, DeleteTopicError,
     FeatureUpdateError, InvalidAssignment, MovePartitionError,
 };
-use crate::coordinator::group::GroupError;
+use crate::coordinator::group::{GroupError, Refused};
 use crate::coordinator::transaction::TransactionError;
 use crate::partitions::AskError;
 use crate::partitions::fetch_session::SessionError;
@@ -212,6 +212,11 @@ pub(crate) fn group_error_code(error: GroupError) -> ErrorCode {
         GroupError::TopicAuthorizationFailed => ErrorCode::TopicAuthorizationFailed,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
     }
+}
+
+/// The fields `error_code` and `error_message` for a group coordinator's refusal.
+pub(crate) fn group_refusal(Refused { error, message }: &Refused) -> (i16, Option<&str>) {
+    (group_error_code(*error).code(), Some(message.as_str()).filter(|it| !it.is_empty()))
 }
 
 /// Returns the error code for a transaction coordinator's error. Old versions get codes that their

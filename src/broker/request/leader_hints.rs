@@ -38,7 +38,8 @@ impl<'a> LeaderHints<'a> {
         Some((leader, state.leader_epoch.get()))
     }
 
-    pub(crate) fn into_nodes(self) -> impl Iterator<Item = HintedNode<'a>> {
-        self.nodes.into_values()
+    /// The hinted leaders, as `endpoint` builds them for the response.
+    pub(crate) fn into_nodes<T>(self, endpoint: impl Fn(HintedNode<'a>) -> T) -> Vec<T> {
+        self.nodes.into_values().map(endpoint).collect()
     }
 }

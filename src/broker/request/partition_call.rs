@@ -2,9 +2,9 @@
 //! answer at different times, and the response is written once all have answered.
 
 use core::fmt::Debug;
+use core::ops::Range;
 
 use super::context::{Context, Handled, Pending, Step};
-use super::responder::Responder;
 use crate::partitions::Answer;
 use crate::protocol::Array;
 use crate::types::Instant;
@@ -25,7 +25,7 @@ pub(crate) trait PartitionApi: Debug + Send + 'static {
     ) -> bool;
 
     /// Writes the response. Items are unanswered only if the deadline has passed.
-    fn respond(&self, items: &ByTopic<Self::Item>, responder: &mut Responder, correlation_id: i32);
+    fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<Self::Item>);
 
     fn deadline(&self) -> Option<Instant> {
         None
@@ -54,11 +54,16 @@ impl<T> ByTopic<T> {
         partitions: &'a [P],
         topic: impl Fn(&'a str, Array<'a, P>) -> R,
     ) -> Vec<R> {
+        self.ranges().map(|(name, range)| topic(name, Array::new(&partitions[range]))).collect()
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (&str, &[T])> {
+        self.ranges().map(|(name, range)| (name, &self.all[range]))
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = (&str, Range<usize>)> {
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start).chain([self.all.len()]);
-        let topics = self.topics.iter().zip(ends);
-        topics
-            .map(|((name, start), end)| topic(name, Array::new(&partitions[*start..end])))
-            .collect()
+        self.topics.iter().zip(ends).map(|((name, start), end)| (name.as_str(), *start..end))
     }
 }
 
@@ -104,30 +109,24 @@ impl<A: PartitionApi> PartitionCall<A> {
     }
 
     /// Responds now if every item has its result, and otherwise waits.
-    pub(crate) fn finish(self, ctx: &mut Context<'_>, correlation_id: i32) -> Handled {
+    pub(crate) fn finish(self, ctx: &mut Context<'_>) -> Handled {
         if self.waiting > 0 {
             return Handled::wait_for(self);
         }
-        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
+        self.api.respond(ctx, &self.items);
         Handled::Responded
     }
 }
 
 impl<A: PartitionApi> Pending for PartitionCall<A> {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
         let index = item as usize;
         let is_done = self.api.answered(ctx, index, &mut self.items.all[index], answer);
         self.waiting -= usize::from(is_done);
         if self.waiting > 0 {
             return Step::Waiting;
         }
-        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
+        self.api.respond(ctx, &self.items);
         Step::Responded
     }
 
@@ -135,12 +134,12 @@ impl<A: PartitionApi> Pending for PartitionCall<A> {
         self.api.deadline()
     }
 
-    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+    fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
         if self.api.deadline().is_none() {
             return Step::Waiting;
         }
         self.api.timed_out(ctx, &self.items);
-        self.api.respond(&self.items, &mut ctx.state.responder, correlation_id);
+        self.api.respond(ctx, &self.items);
         Step::Responded
     }
 

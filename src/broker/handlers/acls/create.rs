@@ -22,7 +22,6 @@ const NOT_CONCRETE: SecurityRefusal = SecurityRefusal::new(
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreateAcls {
-    version: i16,
     requester: Requester,
     creations: Vec<Result<Acl, SecurityRefusal>>,
 }
@@ -50,10 +49,7 @@ fn acl_of(image: &Image, creation: &AclCreation<'_>) -> Result<Acl, SecurityRefu
 }
 
 pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(CreateAclsRequest { creations }) = CreateAclsRequest::decode(frame.body, frame.version)
-    else {
-        return Handled::Close("a CreateAcls request that cannot be decoded");
-    };
+    let CreateAclsRequest { creations } = decode!(frame, CreateAclsRequest, "a CreateAcls");
     let codes = || creations.iter().map(|creation| codes_of(&creation));
     if ctx.has_authorizer() && codes().any(|it| it.has(UNKNOWN)) {
         return Handled::Close("a CreateAcls request with the code UNKNOWN");
@@ -63,13 +59,13 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if let Some(refusal) = refusal.or(has_filter.then_some(NOT_CONCRETE)) {
         let results = vec![result_of(Some(refusal)); creations.len()];
         let results = Array::new(&results);
-        return ctx.respond(frame, &CreateAclsResponse { results, ..Default::default() });
+        return ctx.respond(&CreateAclsResponse { results, ..Default::default() });
     }
     let creations = Vec::from_iter(creations.iter().map(|creation| acl_of(ctx.image, &creation)));
     let valid = creations.iter().flatten().cloned().collect();
     ctx.command(Command::Security(SecurityCommand::CreateAcls(valid)));
     let requester = frame.requester.clone();
-    Handled::wait_for(CreateAcls { version: frame.version, requester, creations })
+    Handled::wait_for(CreateAcls { requester, creations })
 }
 
 fn result_of(refusal: Option<SecurityRefusal>) -> AclCreationResult<'static> {
@@ -80,7 +76,7 @@ fn result_of(refusal: Option<SecurityRefusal>) -> AclCreationResult<'static> {
 }
 
 impl Pending for CreateAcls {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let (are_new, refusal) = match answer {
             Answer::Security(Ok(SecurityAnswer::AclsCreated(are_new))) => (are_new, None),
             Answer::Security(Err(refusal)) => (Vec::new(), Some(refusal)),
@@ -92,8 +88,7 @@ impl Pending for CreateAcls {
         }
         let results = self.creations.iter().map(|it| it.as_ref().err().copied().or(refusal));
         let results = Vec::from_iter(results.map(result_of));
-        let response = CreateAclsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&CreateAclsResponse { results: Array::new(&results), ..Default::default() });
         Step::Responded
     }
 }

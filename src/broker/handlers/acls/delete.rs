@@ -16,7 +16,6 @@ use crate::types::{CollectTree as _, Requester};
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct DeleteAcls {
-    version: i16,
     requester: Requester,
     /// For each filter, whether it went to the controller.
     are_valid: Vec<bool>,
@@ -32,17 +31,14 @@ fn codes_of(filter: &DeleteAclsFilter<'_>) -> AclCodes {
 }
 
 pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(DeleteAclsRequest { filters }) = DeleteAclsRequest::decode(frame.body, frame.version)
-    else {
-        return Handled::Close("a DeleteAcls request that cannot be decoded");
-    };
+    let DeleteAclsRequest { filters } = decode!(frame, DeleteAclsRequest, "a DeleteAcls");
     if ctx.has_authorizer() && filters.iter().any(|filter| codes_of(&filter).has(UNKNOWN)) {
         return Handled::Close("a DeleteAcls request with the code UNKNOWN");
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Alter) {
         let results = vec![refused(refusal); filters.len()];
         let filter_results = Array::new(&results);
-        return ctx.respond(frame, &DeleteAclsResponse { filter_results, ..Default::default() });
+        return ctx.respond(&DeleteAclsResponse { filter_results, ..Default::default() });
     }
     let filters = Vec::from_iter(filters.iter().map(|it| {
         codes_of(&it).filter([it.resource_name_filter, it.principal_filter, it.host_filter])
@@ -51,7 +47,7 @@ pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let valid = filters.into_iter().flatten().collect();
     ctx.command(Command::Security(SecurityCommand::DeleteAcls(valid)));
     let requester = frame.requester.clone();
-    Handled::wait_for(DeleteAcls { version: frame.version, requester, are_valid })
+    Handled::wait_for(DeleteAcls { requester, are_valid })
 }
 
 fn refused<'a>(refusal: SecurityRefusal) -> DeleteAclsFilterResult<'a> {
@@ -77,7 +73,7 @@ fn matching(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
 }
 
 impl Pending for DeleteAcls {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let (deleted, refusal) = match answer {
             Answer::Security(Ok(SecurityAnswer::AclsDeleted(deleted))) => (deleted, None),
             Answer::Security(Err(refusal)) => (Vec::new(), Some(refusal)),
@@ -102,8 +98,7 @@ impl Pending for DeleteAcls {
             }
         }));
         let filter_results = Array::new(&results);
-        let response = DeleteAclsResponse { filter_results, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&DeleteAclsResponse { filter_results, ..Default::default() });
         Step::Responded
     }
 }

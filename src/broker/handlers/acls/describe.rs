@@ -9,9 +9,7 @@ use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 
 pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeAclsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeAcls request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeAclsRequest, "a DescribeAcls");
     let codes = AclCodes {
         resource: request.resource_type_filter,
         pattern: request.pattern_type_filter,
@@ -23,8 +21,11 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Describe) {
         let (error_code, error_message) = (refusal.code.code(), Some(refusal.message));
-        let response = DescribeAclsResponse { error_code, error_message, ..Default::default() };
-        return ctx.respond(frame, &response);
+        return ctx.respond(&DescribeAclsResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
     }
     // A filter with an unknown code matches nothing.
     let filter =
@@ -48,7 +49,5 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         acls: Array::new(rest.split_off(..acls.len()).expect("one entry for each ACL")),
     }));
     let resources = Array::new(&resources);
-    let response =
-        DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() };
-    ctx.respond(frame, &response)
+    ctx.respond(&DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() })
 }

@@ -101,7 +101,7 @@ pub(crate) fn command(
         ctx.service.outbound().commands.pop().expect("the handler waits for its command");
     let Ok(controller) = controller else { return standby(ctx, frame) };
     let answer = controller.command(&ctx.view.settings, &command);
-    match pending.commanded(ctx, answer, frame.correlation_id) {
+    match pending.commanded(ctx, answer) {
         Step::Responded => Handled::Responded,
         _ => unreachable!("{pending:?} needs more than the controller"),
     }

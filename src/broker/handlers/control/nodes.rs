@@ -30,9 +30,7 @@ pub(crate) fn register_broker(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = BrokerRegistrationRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a BrokerRegistration request that cannot be decoded");
-    };
+    let request = decode!(frame, BrokerRegistrationRequest, "a BrokerRegistration");
     let features = request.features.iter();
     let features = features
         .map(|it| (it.name.to_owned(), (it.min_supported_version, it.max_supported_version)));
@@ -53,12 +51,11 @@ pub(crate) fn register_broker(
         }
         controller.register_broker(ctx.now, frame.connection, request.cluster_id, broker)
     });
-    let response = BrokerRegistrationResponse {
+    ctx.respond(&BrokerRegistrationResponse {
         error_code: error_code(&result),
         broker_epoch: result.map_or(-1, BrokerEpoch::get),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 pub(crate) fn heartbeat(
@@ -66,9 +63,7 @@ pub(crate) fn heartbeat(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = BrokerHeartbeatRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a BrokerHeartbeat request that cannot be decoded");
-    };
+    let request = decode!(frame, BrokerHeartbeatRequest, "a BrokerHeartbeat");
     let beat = BrokerBeat {
         broker: NodeId::new(request.broker_id),
         epoch: BrokerEpoch::new(request.broker_epoch),
@@ -89,7 +84,7 @@ pub(crate) fn heartbeat(
         },
         Err(_) => BrokerHeartbeatResponse { error_code: error_code(&result), ..Default::default() },
     };
-    ctx.respond(frame, &response)
+    ctx.respond(&response)
 }
 
 pub(crate) fn register_controller(
@@ -97,9 +92,7 @@ pub(crate) fn register_controller(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = ControllerRegistrationRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ControllerRegistration request that cannot be decoded");
-    };
+    let request = decode!(frame, ControllerRegistrationRequest, "a ControllerRegistration");
     let features = request.features.iter();
     let features = features
         .map(|it| (it.name.to_owned(), (it.min_supported_version, it.max_supported_version)));
@@ -113,10 +106,7 @@ pub(crate) fn register_controller(
     let (error_code, message) =
         code_and_message(&controller.and_then(|it| it.register_controller(&node)));
     let error_message = message.as_deref();
-    ctx.respond(
-        frame,
-        &ControllerRegistrationResponse { error_code, error_message, ..Default::default() },
-    )
+    ctx.respond(&ControllerRegistrationResponse { error_code, error_message, ..Default::default() })
 }
 
 pub(crate) fn allocate_producer_ids(
@@ -124,16 +114,13 @@ pub(crate) fn allocate_producer_ids(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = AllocateProducerIdsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AllocateProducerIds request that cannot be decoded");
-    };
+    let request = decode!(frame, AllocateProducerIdsRequest, "an AllocateProducerIds");
     let (broker, epoch) = (NodeId::new(request.broker_id), BrokerEpoch::new(request.broker_epoch));
     let result = controller.and_then(|it| it.allocate_producer_ids(broker, epoch));
-    let response = AllocateProducerIdsResponse {
+    ctx.respond(&AllocateProducerIdsResponse {
         error_code: error_code(&result),
         producer_id_len: if result.is_ok() { PRODUCER_IDS_PER_BLOCK as i32 } else { 0 },
         producer_id_start: result.map_or(0, ProducerId::get),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }

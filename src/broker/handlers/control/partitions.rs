@@ -29,14 +29,12 @@ fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
 }
 
 pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
-    let Ok(request) = AlterPartitionRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterPartition request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterPartitionRequest, "an AlterPartition");
     let leader = NodeId::new(request.broker_id);
     let controller = for_sender(controller, leader, request.broker_epoch);
     let response =
         AlterPartitionResponse { error_code: error_code(&controller), ..Default::default() };
-    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let Ok(controller) = controller else { return ctx.respond(&response) };
     for usage in request.millstream_usage {
         controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
     }
@@ -58,7 +56,7 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
         partitions: next_results(&mut rest, topic.partitions.len()),
     });
     let topics: Vec<_> = topics.collect();
-    ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
+    ctx.respond(&AlterPartitionResponse { topics: Array::new(&topics), ..response })
 }
 
 fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {
@@ -116,14 +114,12 @@ pub(crate) fn assign_directories(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = AssignReplicasToDirsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AssignReplicasToDirs request that cannot be decoded");
-    };
+    let request = decode!(frame, AssignReplicasToDirsRequest, "an AssignReplicasToDirs");
     let broker = NodeId::new(request.broker_id);
     let controller = for_sender(controller, broker, request.broker_epoch);
     let response =
         AssignReplicasToDirsResponse { error_code: error_code(&controller), ..Default::default() };
-    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let Ok(controller) = controller else { return ctx.respond(&response) };
     let mut results = Vec::new();
     for directory in request.directories {
         for topic in directory.topics {
@@ -149,5 +145,5 @@ pub(crate) fn assign_directories(
     });
     let directories: Vec<_> = directories.collect();
     let directories = Array::new(&directories);
-    ctx.respond(frame, &AssignReplicasToDirsResponse { directories, ..response })
+    ctx.respond(&AssignReplicasToDirsResponse { directories, ..response })
 }

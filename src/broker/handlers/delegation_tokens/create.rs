@@ -13,27 +13,20 @@ use crate::types::{Requester, Uuid};
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreateToken {
-    version: i16,
     requester: Requester,
     /// The type and the name of the owner.
     owner: (String, String),
 }
 
 pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = CreateDelegationTokenRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a CreateDelegationToken request that cannot be decoded");
-    };
+    let request = decode!(frame, CreateDelegationTokenRequest, "a CreateDelegationToken");
     let (who, requester) = (frame.requester, frame.requester.principal.as_str());
     let (kind, name) = match request.owner_principal_name.filter(|name| !name.is_empty()) {
         Some(name) => (request.owner_principal_type.unwrap_or_default(), name),
         None => parts(requester),
     };
     let owner = format!("{kind}:{name}");
-    let pending = CreateToken {
-        version: frame.version,
-        requester: who.clone(),
-        owner: (kind.to_owned(), name.to_owned()),
-    };
+    let pending = CreateToken { requester: who.clone(), owner: (kind.to_owned(), name.to_owned()) };
     let refusal = if !may_use_tokens(&who.principal) {
         ErrorCode::DelegationTokenRequestNotAllowed
     } else if owner != requester
@@ -54,7 +47,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         ask_controller(ctx, TokenChange::Create(token));
         return Handled::wait_for(pending);
     };
-    ctx.respond(frame, &pending.response(refusal, NO_TIMESTAMP))
+    ctx.respond(&pending.response(refusal, NO_TIMESTAMP))
 }
 
 fn unpredictable_id(ctx: &mut Context<'_>) -> Uuid {
@@ -81,30 +74,24 @@ impl CreateToken {
 }
 
 impl Pending for CreateToken {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let token = match changed_token(answer) {
             Ok(token) => token,
             Err(code) => {
-                ctx.state.responder.respond(
-                    correlation_id,
-                    self.version,
-                    &self.response(code, 0),
-                    [],
-                );
+                ctx.write(&self.response(code, 0));
                 return Step::Responded;
             }
         };
         audit(ctx, &self.requester, ApiKey::CreateDelegationToken, &token);
         let secret = ctx.view.settings.security.tokens.secret.as_ref();
         let hmac = token_hmac(secret.expect("this node has decided with it"), &token.id);
-        let response = CreateDelegationTokenResponse {
+        ctx.write(&CreateDelegationTokenResponse {
             expiry_timestamp_ms: token.expires.get(),
             max_timestamp_ms: token.expires_max.get(),
             token_id: &token.id,
             hmac: &hmac.0,
             ..self.response(ErrorCode::None, token.issued.get())
-        };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        });
         Step::Responded
     }
 }

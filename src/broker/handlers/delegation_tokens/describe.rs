@@ -14,14 +14,12 @@ use crate::request::context::{Context, Frame, Handled};
 use crate::types::{CollectTree as _, Requester};
 
 pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeDelegationTokenRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeDelegationToken request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeDelegationTokenRequest, "a DescribeDelegationToken");
     if !may_use_tokens(&frame.requester.principal) {
-        return refuse(ctx, frame, ErrorCode::DelegationTokenRequestNotAllowed);
+        return refuse(ctx, ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let Some(secret) = &ctx.view.settings.security.tokens.secret else {
-        return refuse(ctx, frame, ErrorCode::DelegationTokenAuthDisabled);
+        return refuse(ctx, ErrorCode::DelegationTokenAuthDisabled);
     };
     let wanted: Option<BTreeSet<String>> = request.owners.map(|all| {
         all.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect_tree()
@@ -49,12 +47,12 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }));
     let tokens = Array::new(&tokens);
-    ctx.respond(frame, &DescribeDelegationTokenResponse { tokens, ..Default::default() })
+    ctx.respond(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 
-fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, code: ErrorCode) -> Handled {
+fn refuse(ctx: &mut Context<'_>, code: ErrorCode) -> Handled {
     let error_code = code.code();
-    ctx.respond(frame, &DescribeDelegationTokenResponse { error_code, ..Default::default() })
+    ctx.respond(&DescribeDelegationTokenResponse { error_code, ..Default::default() })
 }
 
 fn is_visible(ctx: &mut Context<'_>, who: &Requester, token: &DelegationToken) -> bool {

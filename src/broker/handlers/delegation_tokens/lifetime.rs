@@ -16,23 +16,18 @@ use crate::types::Requester;
 #[derive(Debug)]
 struct ChangeLifetime {
     api: ApiKey,
-    version: i16,
     requester: Requester,
 }
 
 pub(crate) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = RenewDelegationTokenRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a RenewDelegationToken request that cannot be decoded");
-    };
+    let request = decode!(frame, RenewDelegationTokenRequest, "a RenewDelegationToken");
     let principal = frame.requester.principal.to_string();
     let (hmac, period_ms) = (SecretBytes(request.hmac.to_vec()), request.renew_period_ms);
     begin(ctx, frame, TokenChange::Renew { principal, hmac, period_ms })
 }
 
 pub(crate) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ExpireDelegationTokenRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an ExpireDelegationToken request that cannot be decoded");
-    };
+    let request = decode!(frame, ExpireDelegationTokenRequest, "an ExpireDelegationToken");
     let principal = frame.requester.principal.to_string();
     let (hmac, period_ms) = (SecretBytes(request.hmac.to_vec()), request.expiry_time_period_ms);
     begin(ctx, frame, TokenChange::Expire { principal, hmac, period_ms })
@@ -40,10 +35,10 @@ pub(crate) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 fn begin(ctx: &mut Context<'_>, frame: &Frame<'_>, change: TokenChange) -> Handled {
     let requester = frame.requester.clone();
-    let pending = ChangeLifetime { api: frame.api, version: frame.version, requester };
+    let pending = ChangeLifetime { api: frame.api, requester };
     if !may_use_tokens(&frame.requester.principal) {
         let result = (ErrorCode::DelegationTokenRequestNotAllowed, NO_TIMESTAMP);
-        pending.respond(ctx, frame.correlation_id, result);
+        pending.respond(ctx, result);
         return Handled::Responded;
     }
     ask_controller(ctx, change);
@@ -51,22 +46,26 @@ fn begin(ctx: &mut Context<'_>, frame: &Frame<'_>, change: TokenChange) -> Handl
 }
 
 impl ChangeLifetime {
-    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, result: (ErrorCode, i64)) {
+    fn respond(&self, ctx: &mut Context<'_>, result: (ErrorCode, i64)) {
         let (error_code, expiry_timestamp_ms, throttle_time_ms) = (result.0.code(), result.1, 0);
         if self.api == ApiKey::RenewDelegationToken {
-            let response =
-                RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
-            ctx.state.responder.respond(correlation_id, self.version, &response, []);
+            ctx.write(&RenewDelegationTokenResponse {
+                error_code,
+                expiry_timestamp_ms,
+                throttle_time_ms,
+            });
         } else {
-            let response =
-                ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
-            ctx.state.responder.respond(correlation_id, self.version, &response, []);
+            ctx.write(&ExpireDelegationTokenResponse {
+                error_code,
+                expiry_timestamp_ms,
+                throttle_time_ms,
+            });
         }
     }
 }
 
 impl Pending for ChangeLifetime {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let result = match changed_token(answer) {
             Ok(token) => {
                 audit(ctx, &self.requester, self.api, &token);
@@ -74,7 +73,7 @@ impl Pending for ChangeLifetime {
             }
             Err(code) => (code, 0),
         };
-        self.respond(ctx, correlation_id, result);
+        self.respond(ctx, result);
         Step::Responded
     }
 }

@@ -19,9 +19,7 @@ use crate::request::context::{Context, Frame, Handled, Pending, Step};
 const VALUE_BYTES_MAX: usize = 32_000;
 
 #[derive(Debug)]
-struct DescribeFigures {
-    version: i16,
-}
+struct DescribeFigures;
 
 /// Returns the query if the request names one such setting of this broker, and nothing else.
 pub(super) fn query<'a>(
@@ -36,13 +34,13 @@ pub(super) fn query<'a>(
 }
 
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>, query: &str) -> Handled {
-    let pending = DescribeFigures { version: frame.version };
+    let pending = DescribeFigures;
     if !ctx.may_on_cluster(frame.requester, AclOperation::Describe) {
         let denial = (
             ErrorCode::ClusterAuthorizationFailed,
             "a broker's figures need DESCRIBE on the cluster",
         );
-        pending.respond(ctx, frame.correlation_id, Err(denial));
+        pending.respond(ctx, Err(denial));
         return Handled::Responded;
     }
     let order = FigureOrder { reply: ctx.reply(0), query: query.to_owned() };
@@ -51,12 +49,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>, query: &str) -> H
 }
 
 impl DescribeFigures {
-    fn respond(
-        &self,
-        ctx: &mut Context<'_>,
-        correlation_id: i32,
-        document: Result<&str, Reason<'_>>,
-    ) {
+    fn respond(&self, ctx: &mut Context<'_>, document: Result<&str, Reason<'_>>) {
         let (mut rest, mut configs) = (document.unwrap_or_default(), Vec::new());
         while !rest.is_empty() {
             let value;
@@ -80,26 +73,18 @@ impl DescribeFigures {
         }];
         let response =
             DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&response);
     }
 }
 
 impl Pending for DescribeFigures {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        _: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let Answer::Figures(document) = answer else {
-            unreachable!("figures were answered by {answer:?}")
-        };
+    fn answered(&mut self, ctx: &mut Context<'_>, _: u32, answer: Answer) -> Step {
+        let document = answer_of!(answer, Answer::Figures);
         let failure = (
             ErrorCode::InvalidRequest,
             "the query is unknown, or the broker is too busy to answer it",
         );
-        self.respond(ctx, correlation_id, document.as_deref().ok_or(failure));
+        self.respond(ctx, document.as_deref().ok_or(failure));
         Step::Responded
     }
 

@@ -40,5 +40,5 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         ..Default::default()
     }];
     let response = DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-    ctx.respond(frame, &response)
+    ctx.respond(&response)
 }

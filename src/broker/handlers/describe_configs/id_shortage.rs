@@ -11,8 +11,8 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
     DescribeConfigsResult,
 };
-use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::context::{Context, Handled};
+use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 
 #[derive(Debug)]
@@ -27,16 +27,16 @@ pub(super) fn is_asked(ctx: &Context<'_>, request: &DescribeConfigsRequest<'_>) 
         })
 }
 
-pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>) -> Handled {
     let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
         (Some(id), CoordinatorRequest::Transactions(Box::new(TransactionRequest::Shortage)))
     });
     let api = CallingApi::Transactions(Box::new(DescribeShortage));
-    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+    ctx.call_coordinators(questions, api).into()
 }
 
 impl Respond<TransactionResponse> for DescribeShortage {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let (mut expired_early, mut refused) = (0, 0);
         // Skip error answers: they come from coordinators that are still loading or have moved.
         for answer in answers {
@@ -62,6 +62,6 @@ impl Respond<TransactionResponse> for DescribeShortage {
         }];
         let response =
             DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&response);
     }
 }

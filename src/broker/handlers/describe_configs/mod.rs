@@ -57,7 +57,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             if id_shortage::is_asked(ctx, &request)
                 && ctx.holds_on_cluster(frame.requester, AclOperation::DescribeConfigs) =>
         {
-            id_shortage::handle(ctx, frame)
+            id_shortage::handle(ctx)
         }
         Ok(request) if let Some(query) = figures::query(ctx, &request) => {
             figures::handle(ctx, frame, query)
@@ -77,9 +77,7 @@ pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> 
 }
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
-    let Ok(request) = DescribeConfigsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeConfigs request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeConfigsRequest, "a DescribeConfigs");
     let known = Known {
         settings,
         topics: &ctx.view.topics,
@@ -93,7 +91,7 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
         denials.extend(denial.map(|denial| (key, denial)));
     }
     known.answer(&request, &denials, |response| {
-        ctx.state.responder.respond(frame.correlation_id, frame.version, response, []);
+        ctx.write(response);
     });
     Handled::Responded
 }

@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use super::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::acl::AclOperation;
+use crate::handlers::messages::nest;
 use crate::log::{Part, Parts};
 use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{
@@ -62,10 +63,10 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     replica_id: i32,
 ) -> Handled<P> {
     if ctx.is_misplaced_replica(replica_id, frame) {
-        return refuse(ctx, frame, request, ErrorCode::ClusterAuthorizationFailed);
+        return refuse(ctx, request, ErrorCode::ClusterAuthorizationFailed);
     }
     if frame.version < TOPIC_IDS_FROM {
-        return refuse(ctx, frame, request, ErrorCode::UnsupportedVersion);
+        return refuse(ctx, request, ErrorCode::UnsupportedVersion);
     }
     let (connection, sessions) = (frame.connection, &mut ctx.service.leading_mut().sessions);
     if sessions.is_fetching(connection) {
@@ -75,7 +76,7 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     let follower = FollowerId { node: NodeId::new(replica_id), broker_epoch };
     if let Err(error) = sessions.request(connection, follower, request, ctx.operation) {
         let error_code = session_error_code(error).code();
-        return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+        return ctx.respond(&FetchResponse { error_code, ..Default::default() });
     }
     for topic in request.topics {
         for wanted in topic.partitions {
@@ -103,7 +104,6 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
 
 pub(super) fn refuse<P>(
     ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
     request: &FetchRequest<'_>,
     code: ErrorCode,
 ) -> Handled<P> {
@@ -111,14 +111,12 @@ pub(super) fn refuse<P>(
     let partitions = request.topics.iter().map(|it| it.partitions.iter());
     let partitions: Vec<Vec<_>> =
         partitions.map(|all| all.map(|it| refused(it.partition)).collect()).collect();
-    let topics =
-        request.topics.iter().zip(&partitions).map(|(it, partitions)| FetchableTopicResponse {
-            topic: it.topic,
-            topic_id: it.topic_id,
-            partitions: partitions.into(),
-        });
-    let topics: Vec<_> = topics.collect();
-    ctx.respond(frame, &FetchResponse { responses: Array::new(&topics), ..Default::default() })
+    let topics = nest(request.topics, &partitions, |it, partitions| FetchableTopicResponse {
+        topic: it.topic,
+        topic_id: it.topic_id,
+        partitions,
+    });
+    ctx.respond(&FetchResponse { responses: Array::new(&topics), ..Default::default() })
 }
 
 impl FollowerFetch {
@@ -240,7 +238,7 @@ impl FollowerFetch {
             && (self.is_urgent || self.until <= ctx.now.instant || bytes() >= self.bytes_min)
     }
 
-    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>) {
         if let Some(grant) = self.grant.as_ref().filter(|grant| ctx.is_outdated(grant))
             && !ctx.may_on_cluster(&grant.requester, AclOperation::ClusterAction)
         {
@@ -275,10 +273,10 @@ impl FollowerFetch {
         session.pending = None;
         let session_id = session.id;
         ctx.service.leading_mut().bytes_out += sent_bytes;
-        self.write(ctx, correlation_id, version, session_id);
+        self.write(ctx, session_id);
     }
 
-    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16, session_id: i32) {
+    fn write(&mut self, ctx: &mut Context<'_>, session_id: i32) {
         let partitions = self.items.iter().map(|item| match &item.result {
             Ok(bounds) => bounded_partition(item.id.partition.get(), bounds, item.bytes()),
             Err(unread) => unread_partition(item.id.partition.get(), unread),
@@ -293,6 +291,6 @@ impl FollowerFetch {
         let responses = Array::new(&topics);
         let response = FetchResponse { session_id, responses, ..Default::default() };
         let parts = self.items.drain(..).flat_map(|item| item.parts);
-        ctx.state.responder.respond(correlation_id, version, &response, parts);
+        ctx.write_with(&response, parts);
     }
 }

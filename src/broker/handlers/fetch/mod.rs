@@ -34,7 +34,7 @@ use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{ask_error_code, session_error_code};
 use crate::request::leader_hints::LeaderHints;
-use crate::types::{Instant, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition, Uuid};
 
 pub(crate) use self::follower::FollowerFetch;
 
@@ -58,7 +58,6 @@ struct ConsumerPlace {
 /// A pending fetch.
 #[derive(Debug)]
 pub struct Fetch {
-    version: i16,
     mode: Mode,
     items: SmallVec<[FetchItem; 1]>,
     bytes_min: u64,
@@ -140,11 +139,9 @@ pub(crate) fn handle<P>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P>
 where
     P: From<Box<Fetch>> + From<Box<FollowerFetch>>,
 {
-    let Ok(mut request) = FetchRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a Fetch request that cannot be decoded");
-    };
+    let mut request = decode!(frame, FetchRequest, "a Fetch");
     if ctx.has_authorizer() && !access::admit(ctx, frame, &mut request) {
-        return follower::refuse(ctx, frame, &request, ErrorCode::TopicAuthorizationFailed);
+        return follower::refuse(ctx, &request, ErrorCode::TopicAuthorizationFailed);
     }
     let mut place = None;
     if ctx.view.cluster.is_member {
@@ -166,7 +163,7 @@ where
         Ok(mode) => mode,
         Err(error) => {
             let error_code = session_error_code(error).code();
-            return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+            return ctx.respond(&FetchResponse { error_code, ..Default::default() });
         }
     };
     let (Mode::Full(session_id) | Mode::Incremental(session_id)) = mode;
@@ -182,7 +179,6 @@ where
     let limit = ctx.view.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max);
     let bytes_max = u64::try_from(request.max_bytes).unwrap_or(0).min(limit);
     let mut fetch = Fetch {
-        version: frame.version,
         mode,
         items: wanted.into_iter().map(|wanted| item(ctx, wanted, frame.version)).collect(),
         // Cap at `bytes_max`: a larger minimum could never be reached.
@@ -205,7 +201,7 @@ where
     if fetch.read(ctx) == Progress::Waiting {
         return Handled::Pending(Box::new(fetch).into());
     }
-    fetch.respond(ctx, frame.correlation_id);
+    fetch.respond(ctx);
     Handled::Responded
 }
 
@@ -275,24 +271,18 @@ fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> FetchItem {
         TopicKey::Name(name) => (ctx.view.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
         TopicKey::Id(id) => (ctx.view.topics.by_id(*id), ErrorCode::UnknownTopicId),
     };
-    let Some(entry) = entry else {
-        return FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(unknown))) };
-    };
-    let exists =
-        usize::try_from(wanted.partition).is_ok_and(|index| index < entry.topic.partitions.len());
-    if !exists {
-        let error = Unread::Refused(ErrorCode::UnknownTopicOrPartition);
-        return FetchItem { wanted, id: None, result: Some(Err(error)) };
+    let found = entry.ok_or(unknown).and_then(|entry| {
+        let id = entry.partition(wanted.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // As in Kafka, this checks the topic's setting, not the batches' actual codec.
+        if version < ZSTD_FROM && entry.compression().map(Compression::codec) == Some(Codec::Zstd) {
+            return Err(ErrorCode::UnsupportedCompressionType);
+        }
+        Ok(id)
+    });
+    match found {
+        Ok(id) => FetchItem { wanted, id: Some(id), result: None },
+        Err(error) => FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(error))) },
     }
-    // As in Kafka, this checks the topic's setting, not the batches' actual codec.
-    let codec = entry.compression().map(Compression::codec);
-    if version < ZSTD_FROM && codec == Some(Codec::Zstd) {
-        let error = Unread::Refused(ErrorCode::UnsupportedCompressionType);
-        return FetchItem { wanted, id: None, result: Some(Err(error)) };
-    }
-    let partition = PartitionIndex::new(wanted.partition);
-    let id = Some(TopicPartition { topic: entry.topic.id, partition });
-    FetchItem { wanted, id, result: None }
 }
 
 impl Fetch {
@@ -415,7 +405,7 @@ impl Fetch {
         Progress::Waiting
     }
 
-    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>) {
         if self.grant.is_some() {
             self.authorize_again(ctx);
         }
@@ -442,7 +432,7 @@ impl Fetch {
                 session.move_to_end(&item.wanted.topic, item.wanted.partition);
             }
         }
-        self.write(ctx, correlation_id, session_id);
+        self.write(ctx, session_id);
     }
 
     /// Drops reads until the response fits in `bytes_max`. Other shards read independently of each
@@ -477,13 +467,10 @@ impl Fetch {
                 data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
         }
-        hints
-            .into_nodes()
-            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-            .collect()
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
     }
 
-    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, session_id: i32) {
+    fn write(&mut self, ctx: &mut Context<'_>, session_id: i32) {
         let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
         let mut aborted = Vec::new();
         if self.read_committed {
@@ -509,7 +496,7 @@ impl Fetch {
             .collect();
         let nodes;
         let mut node_endpoints = Array::EMPTY;
-        if let Some(place) = self.place.as_ref().filter(|_| self.version >= HINTS_FROM) {
+        if let Some(place) = self.place.as_ref().filter(|_| ctx.version >= HINTS_FROM) {
             nodes = self.hint_at_leaders(LeaderHints::new(ctx, &place.listener), &mut partitions);
             node_endpoints = Array::new(&nodes);
         }
@@ -534,7 +521,7 @@ impl Fetch {
         let responses = Array::new(&topics);
         let response =
             FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, self.version, &response, parts);
+        ctx.write_with(&response, parts);
     }
 }
 
@@ -549,10 +536,7 @@ impl From<AskError> for Unread {
 }
 
 fn read_result(answer: Answer) -> Result<ReadResult, Unread> {
-    match answer {
-        Answer::Read(read) => read.map_err(Unread::from),
-        other => unreachable!("a read was answered by {other:?}"),
-    }
+    answer_of!(answer, Answer::Read).map_err(Unread::from)
 }
 
 fn partition_data<'a>(

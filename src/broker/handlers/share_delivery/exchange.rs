@@ -36,7 +36,7 @@ enum ExchangeStage {
 
 #[derive(Debug)]
 pub(super) struct ShareExchange {
-    api: (ApiKey, i16),
+    api: ApiKey,
     listener: Arc<str>,
     requester: Requester,
     key: ShareSessionKey,
@@ -97,7 +97,7 @@ impl ShareExchange {
         let reply = ctx.reply(UNREPORTED);
         ctx.service.outbound().ask_delivery(DeliveryRequest::Session(key.clone(), call), reply);
         Self {
-            api: (frame.api, frame.version),
+            api: frame.api,
             listener: Arc::clone(frame.listener),
             requester: frame.requester.clone(),
             key,
@@ -173,14 +173,14 @@ impl ShareExchange {
         self.unanswered += 1;
     }
 
-    fn proceed(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+    fn proceed(&mut self, ctx: &mut Context<'_>) -> Step {
         match &self.stage {
             ExchangeStage::Session(_) => return Step::Waiting,
             ExchangeStage::Crowded(failure) => {
                 if self.deadline().is_some_and(|until| until > ctx.now.instant) {
                     return Step::Waiting;
                 }
-                response::refuse(ctx, self.api, correlation_id, failure);
+                response::refuse(ctx, self.api, failure);
                 return Step::Responded;
             }
             ExchangeStage::Partitions => {}
@@ -196,22 +196,14 @@ impl ShareExchange {
         for (id, result) in self.acknowledged.drain(..) {
             outcomes.entry(id).or_default().acknowledge_failure = result.err();
         }
-        response::write(ctx, self.api, correlation_id, (&self.listener, self.lock), &outcomes);
+        response::write(ctx, self.api, (&self.listener, self.lock), &outcomes);
         Step::Responded
     }
 }
 
 impl Pending for ShareExchange {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let Answer::Delivery(answer) = answer else {
-            unreachable!("a share request was answered by {answer:?}")
-        };
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
+        let answer = answer_of!(answer, Answer::Delivery);
         let index = item as usize;
         match (*answer, &mut self.fetching) {
             (DeliveryAnswer::Session(_), _) if matches!(self.stage, ExchangeStage::Partitions) => {
@@ -220,7 +212,7 @@ impl Pending for ShareExchange {
             (DeliveryAnswer::Session(Ok(session)), _) => self.session_found(ctx, &session),
             (DeliveryAnswer::Session(Err(failure)), _) => {
                 if failure.code != ErrorCode::ShareSessionLimitReached {
-                    response::refuse(ctx, self.api, correlation_id, &failure);
+                    response::refuse(ctx, self.api, &failure);
                     return Step::Responded;
                 }
                 self.stage = ExchangeStage::Crowded(failure);
@@ -235,15 +227,15 @@ impl Pending for ShareExchange {
             (DeliveryAnswer::Woken(offer), Some(fetching)) => fetching.woken(index, offer),
             (answer, None) => unreachable!("{answer:?} came without a fetch"),
         }
-        self.proceed(ctx, correlation_id)
+        self.proceed(ctx)
     }
 
     fn deadline(&self) -> Option<Instant> {
         self.terms.map(|terms| terms.until)
     }
 
-    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
-        self.proceed(ctx, correlation_id)
+    fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
+        self.proceed(ctx)
     }
 
     fn abandon(&mut self, ctx: &mut Context<'_>) {

@@ -34,17 +34,13 @@ const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
 pub(crate) fn fetch(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ShareFetchRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ShareFetch request that cannot be decoded");
-    };
+    let request = decode!(frame, ShareFetchRequest, "a ShareFetch");
     let begun = begin_fetch(ctx, frame, &request);
     wait_or_refuse(ctx, frame, begun)
 }
 
 pub(crate) fn acknowledge(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ShareAcknowledgeRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ShareAcknowledge request that cannot be decoded");
-    };
+    let request = decode!(frame, ShareAcknowledgeRequest, "a ShareAcknowledge");
     let begun = begin_acknowledge(ctx, frame, &request);
     wait_or_refuse(ctx, frame, begun)
 }
@@ -57,7 +53,7 @@ fn wait_or_refuse(
     match begun {
         Ok(exchange) => Handled::wait_for(exchange),
         Err(failure) => {
-            response::refuse(ctx, (frame.api, frame.version), frame.correlation_id, &failure);
+            response::refuse(ctx, frame.api, &failure);
             Handled::Responded
         }
     }

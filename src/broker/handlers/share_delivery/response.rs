@@ -28,34 +28,26 @@ impl PartitionOutcome {
 type Outcomes = BTreeMap<TopicPartition, PartitionOutcome>;
 
 /// Responds with an error for the whole request.
-pub(super) fn refuse(
-    ctx: &mut Context<'_>,
-    (api, version): (ApiKey, i16),
-    correlation_id: i32,
-    failure: &ShareFailure,
-) {
+pub(super) fn refuse(ctx: &mut Context<'_>, api: ApiKey, failure: &ShareFailure) {
     let (error_code, error_message) = code_and_message(Some(failure));
     if api == ApiKey::ShareFetch {
-        let response = ShareFetchResponse { error_code, error_message, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, version, &response, []);
+        ctx.write(&ShareFetchResponse { error_code, error_message, ..Default::default() });
     } else {
-        let response = ShareAcknowledgeResponse { error_code, error_message, ..Default::default() };
-        ctx.state.responder.respond(correlation_id, version, &response, []);
+        ctx.write(&ShareAcknowledgeResponse { error_code, error_message, ..Default::default() });
     }
 }
 
 pub(super) fn write(
     ctx: &mut Context<'_>,
-    (api, version): (ApiKey, i16),
-    correlation_id: i32,
+    api: ApiKey,
     (listener, lock): (&str, Duration),
     outcomes: &Outcomes,
 ) {
     let hints = LeaderHints::new(ctx, listener);
     let lock_ms = i32::try_from(lock.as_millis()).unwrap_or(i32::MAX);
     match api {
-        ApiKey::ShareFetch => write_fetch(ctx, (correlation_id, version), lock_ms, hints, outcomes),
-        _ => write_acknowledge(ctx, (correlation_id, version), lock_ms, hints, outcomes),
+        ApiKey::ShareFetch => write_fetch(ctx, lock_ms, hints, outcomes),
+        _ => write_acknowledge(ctx, lock_ms, hints, outcomes),
     }
 }
 
@@ -85,7 +77,7 @@ fn by_topic<'a, P>(outcomes: &Outcomes, mut partitions: &'a [P]) -> Vec<(Uuid, A
 
 fn write_fetch(
     ctx: &mut Context<'_>,
-    (correlation_id, version): (i32, i16),
+
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -124,10 +116,8 @@ fn write_fetch(
     let topics: Vec<_> = topics
         .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions })
         .collect();
-    let nodes = hints.into_nodes();
-    let nodes: Vec<_> = nodes
-        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-        .collect();
+    let nodes =
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
     let response = ShareFetchResponse {
         acquisition_lock_timeout_ms,
         responses: Array::new(&topics),
@@ -135,12 +125,12 @@ fn write_fetch(
         ..Default::default()
     };
     let parts = supplies().flat_map(|supply| supply.parts.iter().cloned());
-    ctx.state.responder.respond(correlation_id, version, &response, parts);
+    ctx.write_with(&response, parts);
 }
 
 fn write_acknowledge(
     ctx: &mut Context<'_>,
-    (correlation_id, version): (i32, i16),
+
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -164,15 +154,12 @@ fn write_acknowledge(
     let topics: Vec<_> = topics
         .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions })
         .collect();
-    let nodes = hints.into_nodes();
-    let nodes: Vec<_> = nodes
-        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-        .collect();
-    let response = ShareAcknowledgeResponse {
+    let nodes =
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
+    ctx.write(&ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms,
         responses: Array::new(&topics),
         node_endpoints: Array::new(&nodes),
         ..Default::default()
-    };
-    ctx.state.responder.respond(correlation_id, version, &response, []);
+    });
 }

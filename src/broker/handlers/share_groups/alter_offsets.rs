@@ -7,13 +7,14 @@ use super::{admit_change, code_fields, refusal_fields};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
 use crate::handlers::audit_trail::{ChangeAuthor, short_name};
+use crate::handlers::messages::nest;
 use crate::protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
 use crate::protocol::{ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond, only};
+use crate::request::coordinator_call::{QUESTIONS_MAX, Respond, only};
 use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
 
 #[derive(Debug)]
@@ -33,15 +34,13 @@ struct AlteredShareTopic {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AlterShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterShareGroupOffsets request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterShareGroupOffsetsRequest, "an AlterShareGroupOffsets");
     if request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum::<usize>() > QUESTIONS_MAX
     {
         return Handled::Close("an AlterShareGroupOffsets request with too many partitions");
     }
     if let Err(refused) = admit_change(ctx, frame, AclOperation::Read, request.group_id) {
-        refuse(ctx, &refused, Caller::of(frame));
+        refuse(ctx, &refused);
         return Handled::Responded;
     }
     let (mut topics, mut offsets) = (Vec::new(), BTreeMap::new());
@@ -71,19 +70,19 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         });
     }
     let (group, change) = (request.group_id.to_owned(), ShareStateChange::SetOffsets(offsets));
-    let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
+    let question = Request::ChangeShareState { group, change };
     let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
-    ctx.ask_groups(frame, vec![question], AlterShareOffsets { group, topics, author })
+    ctx.ask_group(request.group_id, question, AlterShareOffsets { group, topics, author }).into()
 }
 
 impl Respond for AlterShareOffsets {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let failures = match only(answers) {
             Response::ChangeShareState(Ok(outcome)) => outcome.failures,
             Response::ChangeShareState(Err(refused)) => {
                 let description = || format!("set offsets of share group {}", self.group);
                 self.author.record(ctx, refusal_fields(&refused).0, description);
-                return refuse(ctx, &refused, to);
+                return refuse(ctx, &refused);
             }
             other => unreachable!("a change of offsets was answered by {other:?}"),
         };
@@ -108,23 +107,21 @@ impl Respond for AlterShareOffsets {
             results.collect()
         });
         let partitions: Vec<Vec<_>> = partitions.collect();
-        let topics = self.topics.iter().zip(&partitions).map(|(topic, partitions)| {
+        let topics = nest(&self.topics, &partitions, |topic, partitions| {
             AlterShareGroupOffsetsResponseTopic {
                 topic_name: &topic.name,
                 topic_id: topic.id,
-                partitions: partitions.into(),
+                partitions,
             }
         });
-        let topics: Vec<_> = topics.collect();
-        let response =
-            AlterShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&AlterShareGroupOffsetsResponse {
+            responses: (&topics).into(),
+            ..Default::default()
+        });
     }
 }
 
-fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
+fn refuse(ctx: &mut Context<'_>, refused: &Refused) {
     let (error_code, error_message) = refusal_fields(refused);
-    let response =
-        AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.write(&AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() });
 }

@@ -12,7 +12,7 @@ use crate::protocol::messages::delete_share_group_offsets::{
 };
 use crate::protocol::{ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond, only};
+use crate::request::coordinator_call::{QUESTIONS_MAX, Respond, only};
 use crate::types::{CollectTree as _, Uuid};
 
 #[derive(Debug)]
@@ -24,14 +24,12 @@ struct DeleteShareOffsets {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DeleteShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DeleteShareGroupOffsets request that cannot be decoded");
-    };
+    let request = decode!(frame, DeleteShareGroupOffsetsRequest, "a DeleteShareGroupOffsets");
     if request.topics.len() > QUESTIONS_MAX {
         return Handled::Close("a DeleteShareGroupOffsets request with too many topics");
     }
     if let Err(refused) = admit_change(ctx, frame, AclOperation::Delete, request.group_id) {
-        refuse(ctx, &refused, Caller::of(frame));
+        refuse(ctx, &refused);
         return Handled::Responded;
     }
     let topics = request.topics.iter().map(|topic| {
@@ -43,19 +41,19 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let topics: Vec<_> = topics.collect();
     let ids = topics.iter().filter_map(|(_, id)| id.ok()).collect_tree();
     let (group, change) = (request.group_id.to_owned(), ShareStateChange::DeleteTopics(ids));
-    let question = (ctx.partition_of_group(&group), Request::ChangeShareState { group, change });
+    let question = Request::ChangeShareState { group, change };
     let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
-    ctx.ask_groups(frame, vec![question], DeleteShareOffsets { topics, group, author })
+    ctx.ask_group(request.group_id, question, DeleteShareOffsets { topics, group, author }).into()
 }
 
 impl Respond for DeleteShareOffsets {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let outcome = match only(answers) {
             Response::ChangeShareState(Ok(outcome)) => outcome,
             Response::ChangeShareState(Err(refused)) => {
                 let description = || format!("deleted offsets of share group {}", self.group);
                 self.author.record(ctx, refusal_fields(&refused).0, description);
-                return refuse(ctx, &refused, to);
+                return refuse(ctx, &refused);
             }
             other => unreachable!("a deletion of offsets was answered by {other:?}"),
         };
@@ -89,15 +87,14 @@ impl Respond for DeleteShareOffsets {
             })
         });
         let topics: Vec<_> = topics.collect();
-        let response =
-            DeleteShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
-        ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+        ctx.write(&DeleteShareGroupOffsetsResponse {
+            responses: (&topics).into(),
+            ..Default::default()
+        });
     }
 }
 
-fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
+fn refuse(ctx: &mut Context<'_>, refused: &Refused) {
     let (error_code, error_message) = refusal_fields(refused);
-    let response =
-        DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.write(&DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() });
 }

@@ -10,6 +10,7 @@ use super::{admit, code_fields};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{AssignedTopic, Request, Response};
 use crate::coordinator::share::{ShareCall, ShareKey, ShareRequest};
+use crate::handlers::messages::nest;
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestTopic,
@@ -18,7 +19,7 @@ use crate::protocol::messages::describe_share_group_offsets::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX};
+use crate::request::coordinator_call::QUESTIONS_MAX;
 use crate::request::error::group_error_code;
 use crate::types::{PartitionIndex, Requester, TopicPartition, Uuid};
 
@@ -28,7 +29,6 @@ const UNKNOWN: i64 = -1;
 
 #[derive(Debug)]
 struct DescribeShareOffsets {
-    caller: Caller,
     requester: Requester,
     groups: Vec<ShareOffsetsGroup>,
     /// The partitions of all groups. Their indexes are the items of their questions.
@@ -60,14 +60,11 @@ struct ShareOffsetsPartition {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeShareGroupOffsets request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeShareGroupOffsetsRequest, "a DescribeShareGroupOffsets");
     if request.groups.len() > QUESTIONS_MAX {
         return Handled::Close("a DescribeShareGroupOffsets request with too many groups");
     }
     let mut call = DescribeShareOffsets {
-        caller: Caller::of(frame),
         requester: frame.requester.clone(),
         groups: Vec::new(),
         partitions: Vec::new(),
@@ -173,27 +170,27 @@ impl DescribeShareOffsets {
             topics.collect()
         });
         let topics: Vec<Vec<_>> = topics.collect();
-        let groups = self.groups.iter().zip(&topics).map(|(group, topics)| {
+        let groups = nest(&self.groups, &topics, |group, topics| {
             let (error_code, mut error_message) = code_fields(group.code);
             if group.code == ErrorCode::InvalidRequest {
                 error_message = Some("The request is about too many partitions: split it.");
             }
             DescribeShareGroupOffsetsResponseGroup {
                 group_id: &group.id,
-                topics: topics.into(),
+                topics,
                 error_code,
                 error_message,
             }
         });
-        let groups: Vec<_> = groups.collect();
-        let response =
-            DescribeShareGroupOffsetsResponse { groups: (&groups).into(), ..Default::default() };
-        ctx.state.responder.respond(self.caller.correlation_id, self.caller.version, &response, []);
+        ctx.write(&DescribeShareGroupOffsetsResponse {
+            groups: (&groups).into(),
+            ..Default::default()
+        });
     }
 }
 
 impl Pending for DescribeShareOffsets {
-    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer, _: i32) -> Step {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
         let item = item as usize;
         match answer {
             Answer::Group(response) => match *response {
@@ -211,7 +208,7 @@ impl Pending for DescribeShareOffsets {
                     partition.result.leader_epoch = state.leader_epoch.get();
                     partition.completed = state.delivery_complete_count;
                     let has_lag = state.start_offset.get() != UNKNOWN && partition.completed >= 0;
-                    if has_lag && self.caller.version >= LAG_FROM {
+                    if has_lag && ctx.version >= LAG_FROM {
                         ctx.ask_host(partition.id, CoordinatorRequest::EndOffset, item);
                         self.waiting += 1;
                     }

@@ -2,17 +2,15 @@
 //! leave.
 
 use crate::acl::AclOperation;
-use crate::coordinator::group::{
-    ConsumerHeartbeat, GroupError, Refused, Request, Response, ShareHeartbeatRequest,
-};
+use crate::coordinator::group::{GroupError, Refused, Request, Response, ShareHeartbeatRequest};
+use crate::handlers::consumer_group_heartbeat::write_heartbeat;
+use crate::handlers::messages::nest;
 use crate::protocol::Message as _;
 use crate::protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, Respond, only};
-use crate::request::error::group_error_code;
-use crate::types::Uuid;
+use crate::request::coordinator_call::{Respond, only};
 
 /// The length of a UUID in its longest notation.
 const MEMBER_ID_CHARACTERS_MAX: usize = 36;
@@ -21,12 +19,9 @@ const MEMBER_ID_CHARACTERS_MAX: usize = 36;
 struct ShareGroupHeartbeat;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ShareGroupHeartbeatRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ShareGroupHeartbeat request that cannot be decoded");
-    };
+    let request = decode!(frame, ShareGroupHeartbeatRequest, "a ShareGroupHeartbeat");
     if let Err(refused) = admit(ctx, frame, &request) {
-        respond(ctx, &Err(refused), Caller::of(frame));
-        return Handled::Responded;
+        return ShareGroupHeartbeat.go_on(ctx, vec![Response::ShareHeartbeat(Err(refused))]).into();
     }
     let beat = ShareHeartbeatRequest {
         group: request.group_id.to_owned(),
@@ -37,8 +32,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         client_host: format!("/{}", frame.peer.ip()),
         topics: request.subscribed_topic_names.map(|it| it.iter().map(str::to_owned).collect()),
     };
-    let id = ctx.partition_of_group(request.group_id);
-    ctx.ask_groups(frame, vec![(id, Request::ShareHeartbeat(beat))], ShareGroupHeartbeat)
+    ctx.ask_group(request.group_id, Request::ShareHeartbeat(beat), ShareGroupHeartbeat).into()
 }
 
 fn admit(
@@ -56,42 +50,8 @@ fn admit(
 }
 
 impl Respond for ShareGroupHeartbeat {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::ShareHeartbeat(result) = only(answers) else {
-            unreachable!("a heartbeat was asked for")
-        };
-        respond(ctx, &result, to);
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
+        let result = answer_of!(only(answers), Response::ShareHeartbeat);
+        write_heartbeat!(ctx, &result, ShareGroupHeartbeatResponse);
     }
-}
-
-fn respond(ctx: &mut Context<'_>, result: &Result<ConsumerHeartbeat, Refused>, to: Caller) {
-    let beat = match result {
-        Ok(beat) => beat,
-        Err(Refused { error, message }) => {
-            let response = ShareGroupHeartbeatResponse {
-                error_code: group_error_code(*error).code(),
-                error_message: Some(message.as_str()).filter(|message| !message.is_empty()),
-                ..Default::default()
-            };
-            return ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
-        }
-    };
-    let topics = beat.assignment.as_deref().unwrap_or_default().chunk_by(|a, b| a.topic == b.topic);
-    let topics: Vec<(Uuid, Vec<i32>)> = topics
-        .map(|all| (all[0].topic, all.iter().map(|it| it.partition.get()).collect()))
-        .collect();
-    let topics: Vec<TopicPartitions<'_>> = topics
-        .iter()
-        .map(|(id, partitions)| TopicPartitions { topic_id: *id, partitions: partitions.into() })
-        .collect();
-    let interval = i32::try_from(beat.heartbeat_interval.as_millis());
-    let assignment = Assignment { topic_partitions: (&topics).into() };
-    let response = ShareGroupHeartbeatResponse {
-        member_id: Some(&beat.member_id),
-        member_epoch: beat.epoch,
-        heartbeat_interval_ms: interval.unwrap_or(i32::MAX),
-        assignment: beat.assignment.as_ref().map(|_| assignment),
-        ..Default::default()
-    };
-    ctx.state.responder.respond(to.correlation_id, to.version, &response, []);
 }

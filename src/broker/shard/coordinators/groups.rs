@@ -67,12 +67,12 @@ impl CoordinatorHost<'_> {
                         ..producer.map(offsets_batch_options).unwrap_or_default()
                     };
                     if let Some(result) =
-                        self.append_records(now, id, append, &records, options, false)
+                        self.append_batch(now, id, append, &records, options, false)
                         && let Some(groups) = self.coordinators.machine::<Groups>(id)
                     {
                         // Run the new effects after the queued ones, so that appends stay in order.
                         let mut more = Vec::new();
-                        groups.appended(now, append, result, &mut more);
+                        groups.appended(now, append, result.map(drop), &mut more);
                         effects.extend(more);
                     }
                 }

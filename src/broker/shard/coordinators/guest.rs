@@ -16,6 +16,9 @@ use crate::protocol::DecodeError;
 use crate::request::CoordinatorKind;
 use crate::types::{Instant, Now, Offset, Uuid};
 
+/// The offset at which a coordinator's append has committed, or its failure.
+type GuestAppend = Result<Offset, AppendFailure>;
+
 /// A coordinator: the state machine of one partition of an internal topic. The host loads it,
 /// appends its records, runs its timers and unloads it. Methods specific to one kind of
 /// coordinator are reached through [`downcast`].
@@ -35,12 +38,7 @@ pub(super) trait Guest: Any + Debug + Send {
     fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool);
 
     /// Reports that one of the coordinator's appends has committed at an offset, or has failed.
-    fn appended(
-        &mut self,
-        now: Now,
-        append: AppendId,
-        result: Result<Offset, AppendFailure>,
-    ) -> GuestEffects;
+    fn appended(&mut self, now: Now, append: AppendId, result: GuestAppend) -> GuestEffects;
 
     fn tick(&mut self, now: Now) -> GuestEffects;
 
@@ -110,12 +108,7 @@ impl Guest for Groups {
 
     common_guest_methods!();
 
-    fn appended(
-        &mut self,
-        now: Now,
-        append: AppendId,
-        result: Result<Offset, AppendFailure>,
-    ) -> GuestEffects {
+    fn appended(&mut self, now: Now, append: AppendId, result: GuestAppend) -> GuestEffects {
         effects_of(|out| Self::appended(self, now, append, result.map(drop), out))
     }
 
@@ -161,12 +154,7 @@ impl Guest for Transactions {
 
     common_guest_methods!();
 
-    fn appended(
-        &mut self,
-        now: Now,
-        append: AppendId,
-        result: Result<Offset, AppendFailure>,
-    ) -> GuestEffects {
+    fn appended(&mut self, now: Now, append: AppendId, result: GuestAppend) -> GuestEffects {
         effects_of(|out| Self::appended(self, now, append, result.map(drop), out))
     }
 
@@ -195,12 +183,7 @@ impl Guest for ShareStates {
 
     common_guest_methods!();
 
-    fn appended(
-        &mut self,
-        _: Now,
-        append: AppendId,
-        result: Result<Offset, AppendFailure>,
-    ) -> GuestEffects {
+    fn appended(&mut self, _: Now, append: AppendId, result: GuestAppend) -> GuestEffects {
         effects_of(|out| Self::appended(self, append, result, out))
     }
 

@@ -225,20 +225,7 @@ impl CoordinatorHost<'_> {
         }
     }
 
-    /// Appends records as one batch. Returns the result if it is known immediately.
-    pub(super) fn append_records(
-        &mut self,
-        now: Now,
-        id: TopicPartition,
-        append: AppendId,
-        records: &[CoordinatorRecord],
-        options: BatchOptions,
-        is_decision: bool,
-    ) -> Option<Result<(), AppendFailure>> {
-        self.append_batch(now, id, append, records, options, is_decision).map(|it| it.map(drop))
-    }
-
-    /// Like [`Self::append_records`], with the batch's offset in the result.
+    /// Appends records as one batch. Returns its offset or the failure, if known immediately.
     pub(super) fn append_batch(
         &mut self,
         now: Now,

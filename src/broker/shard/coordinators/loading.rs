@@ -13,7 +13,7 @@ use crate::planted::{Bug, planted};
 use crate::request::CoordinatorKind;
 use crate::store::Owner;
 use crate::trace::{Event, ShareStateEvent, TransactionEvent};
-use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
+use crate::types::{Now, Offset, ProducerId, TopicPartition};
 
 /// Bytes of the partition that are read in one step of a load. A larger batch is read whole.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -75,14 +75,7 @@ impl CoordinatorHost<'_> {
         if loading.next >= loading.end {
             return self.loading_ended(now, id);
         }
-        let ask = Ask::Read {
-            offset: loading.next,
-            bytes_max: PIECE_BYTES,
-            first_whole: true,
-            current_leader_epoch: LeaderEpoch::UNKNOWN,
-            last_fetched_epoch: LeaderEpoch::UNKNOWN,
-            read_committed: false,
-        };
+        let ask = Ask::own_read(loading.next, PIECE_BYTES, true, false);
         self.ask_partition(now, id, ask, Wait::Load(id));
     }
 

@@ -20,7 +20,7 @@ use crate::request::error::{append_error_code, create_topic_error_code};
 use crate::shard::cluster::Caller;
 use crate::store::{AppendError, Destination, Owner, Reply};
 use crate::trace::Event;
-use crate::types::{Instant, LeaderEpoch, NodeId, Now, TopicPartition};
+use crate::types::{Instant, NodeId, Now, TopicPartition};
 
 /// Tags the disk requests that read the originals of dead letters.
 pub(in crate::shard) const LETTERS_DISK: u32 = 5;
@@ -164,15 +164,11 @@ impl DeliveryHost<'_> {
         while let Some(output) = self.delivery.letters.writer.next_output() {
             match output {
                 LetterOutput::Read { attempt, source, offset, bytes_max } => {
-                    let read = Ask::Read {
-                        offset,
-                        bytes_max,
-                        first_whole: true,
-                        current_leader_epoch: LeaderEpoch::UNKNOWN,
-                        last_fetched_epoch: LeaderEpoch::UNKNOWN,
-                        read_committed: false,
-                    };
-                    self.ask_for_letters(attempt, source, read);
+                    self.ask_for_letters(
+                        attempt,
+                        source,
+                        Ask::own_read(offset, bytes_max, true, false),
+                    );
                 }
                 LetterOutput::ReadFile(attempt, op) => {
                     let owner = Owner::Outside(LETTERS_DISK).encode();
