@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::calls::arrays::lists_of;
 use crate::config::BrokerSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionError;
@@ -53,18 +54,11 @@ pub(crate) type Subjects = BTreeMap<SubjectKey, (RemoteSubject, BTreeMap<Arc<str
 pub(crate) type SubjectCodes<'a> = BTreeMap<(SubjectKey, &'a str, i32), i16>;
 
 pub(crate) fn write_markers(subjects: &Subjects) -> Call {
-    let topics: Vec<Vec<_>> = subjects
-        .values()
-        .map(|(_, topics)| {
-            topics
-                .iter()
-                .map(|(name, it)| WritableTxnMarkerTopic {
-                    name,
-                    partition_indexes: Array::new(it),
-                })
-                .collect()
-        })
-        .collect();
+    let topics = lists_of(subjects.values(), |(_, topics)| {
+        topics
+            .iter()
+            .map(|(name, it)| WritableTxnMarkerTopic { name, partition_indexes: Array::new(it) })
+    });
     let markers = subjects.values().zip(&topics).filter_map(|((subject, _), topics)| {
         let RemoteSubject::Marker(marker) = subject else { return None };
         Some(WritableTxnMarker {
@@ -96,15 +90,9 @@ pub(crate) fn marker_codes(response: CallResponse<'_>) -> SubjectCodes<'_> {
 }
 
 pub(crate) fn add_partitions(subjects: &Subjects) -> Call {
-    let topics: Vec<Vec<_>> = subjects
-        .values()
-        .map(|(_, topics)| {
-            topics
-                .iter()
-                .map(|(name, it)| AddPartitionsToTxnTopic { name, partitions: Array::new(it) })
-                .collect()
-        })
-        .collect();
+    let topics = lists_of(subjects.values(), |(_, topics)| {
+        topics.iter().map(|(name, it)| AddPartitionsToTxnTopic { name, partitions: Array::new(it) })
+    });
     let all = subjects.values().zip(&topics).filter_map(|((subject, _), topics)| {
         let RemoteSubject::Verification { transactional_id, producer, verify_only } = subject
         else {

@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::config::BrokerSettings;
 use crate::connection::LENGTH_BYTES;
 use crate::controller::{Answer, CreateTopicError, CreatedTopic, NewTopic, PRODUCER_IDS_PER_BLOCK};
@@ -171,38 +172,28 @@ pub(crate) fn create_topics(
     settings: &BrokerSettings,
     client: Option<&CreatingClient>,
 ) -> Call {
-    let configs: Vec<Vec<_>> = topics
-        .iter()
-        .map(|topic| {
-            topic
-                .settings
-                .iter()
-                .map(|(name, value)| CreatableTopicConfig { name, value: value.as_deref() })
-                .collect()
-        })
-        .collect();
+    let configs = lists_of(topics.iter(), |topic| {
+        topic
+            .settings
+            .iter()
+            .map(|(name, value)| CreatableTopicConfig { name, value: value.as_deref() })
+    });
     let defaults = settings.topic_creation;
-    let topics: Vec<_> = topics
-        .iter()
-        .zip(&configs)
-        .map(|(topic, configs)| CreatableTopic {
-            name: &topic.name,
-            num_partitions: match topic.partitions {
-                -1 if settings.is_set("num.partitions") => defaults.partitions,
-                partitions => partitions,
-            },
-            replication_factor: match topic.replication_factor {
-                -1 if settings.is_set("default.replication.factor")
-                    && !is_internal(&topic.name) =>
-                {
-                    defaults.replication_factor
-                }
-                factor => factor,
-            },
-            configs: Array::new(configs),
-            ..Default::default()
-        })
-        .collect();
+    let topics = nest(topics, &configs, |topic, configs| CreatableTopic {
+        name: &topic.name,
+        num_partitions: match topic.partitions {
+            -1 if settings.is_set("num.partitions") => defaults.partitions,
+            partitions => partitions,
+        },
+        replication_factor: match topic.replication_factor {
+            -1 if settings.is_set("default.replication.factor") && !is_internal(&topic.name) => {
+                defaults.replication_factor
+            }
+            factor => factor,
+        },
+        configs,
+        ..Default::default()
+    });
     let request = CreateTopicsRequest { topics: Array::new(&topics), ..Default::default() };
     let Some(CreatingClient { requester, client_id }) = client else {
         return Call::new(CREATE_TOPICS_VERSION..=CREATE_TOPICS_VERSION, &request);

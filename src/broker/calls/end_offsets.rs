@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -21,10 +22,9 @@ pub(crate) fn call<'a>(partitions: impl Iterator<Item = (&'a str, i32)>) -> Call
         current_leader_epoch: -1,
         timestamp: LATEST,
     };
-    let lists: Vec<Vec<_>> = by_topic.values().map(|it| it.iter().map(latest).collect()).collect();
-    let topics = by_topic.keys().zip(&lists);
-    let topics = topics.map(|(name, list)| ListOffsetsTopic { name, partitions: Array::new(list) });
-    let topics: Vec<_> = topics.collect();
+    let lists = lists_of(by_topic.values(), |it| it.iter().map(latest));
+    let topics =
+        nest(by_topic.keys(), &lists, |name, partitions| ListOffsetsTopic { name, partitions });
     let topics = Array::new(&topics);
     Call::new(5..=9, &ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() })
 }

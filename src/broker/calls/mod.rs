@@ -1,6 +1,7 @@
 //! Builds the requests that a broker sends to other nodes on behalf of its clients, and decodes the
 //! responses. The shard decides when to send a request, and `peers` transports it.
 
+pub(crate) mod arrays;
 pub(crate) mod broker;
 pub(crate) mod controller;
 pub(crate) mod end_offsets;

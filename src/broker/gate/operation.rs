@@ -7,7 +7,7 @@ use slab::Slab;
 use super::table::{Auditing, auditing};
 use crate::connection::Turn;
 use crate::controller;
-use crate::handlers::fetch::{self, Fetch, FollowerFetch};
+use crate::handlers::fetch::{Fetch, FollowerFetch};
 use crate::handlers::produce::Produce;
 use crate::metrics::{Stamps, Times};
 use crate::partitions::{Answer, OperationId};
@@ -147,8 +147,8 @@ impl Operation {
                 false => return Settled::Waiting,
             },
             Kind::Fetch(fetch) => match fetch.answered(ctx, item, answer) {
-                fetch::Progress::Done => fetch.respond(ctx),
-                fetch::Progress::Waiting => return Settled::Waiting,
+                true => fetch.respond(ctx),
+                false => return Settled::Waiting,
             },
             Kind::FollowerFetch(fetch) => match fetch.answered(ctx, item, answer) {
                 true => fetch.respond(ctx),
@@ -176,8 +176,8 @@ impl Operation {
     pub fn look_again(&mut self, ctx: &mut Context<'_>) -> Settled {
         match &mut self.kind {
             Kind::Fetch(fetch) => match fetch.look_again(ctx) {
-                fetch::Progress::Done => fetch.respond(ctx),
-                fetch::Progress::Waiting => return Settled::Waiting,
+                true => fetch.respond(ctx),
+                false => return Settled::Waiting,
             },
             Kind::FollowerFetch(fetch) => match fetch.look_again(ctx) {
                 true => fetch.respond(ctx),

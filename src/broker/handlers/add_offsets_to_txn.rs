@@ -10,10 +10,10 @@ use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+use crate::protocol::ApiKey;
 use crate::protocol::messages::add_offsets_to_txn::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
 };
-use crate::protocol::{ApiKey, Message as _};
 use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::coordinator_topics::CoordinatorKind;

@@ -5,17 +5,17 @@
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{nest, next_array};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
-use crate::handlers::messages::nest;
 use crate::partitions::is_internal;
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
@@ -149,14 +149,11 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
             AddPartitionsToTxnTopicResult { name, results_by_partition }
         });
         let mut rest = &topics[..];
-        let transactions: Vec<_> = self
-            .transactions
-            .iter()
-            .map(|(transactional_id, own)| {
-                let own = rest.split_off(..own.len()).expect("each topic has its result");
-                AddPartitionsToTxnResult { transactional_id, topic_results: Array::new(own) }
-            })
-            .collect();
+        let transactions =
+            Vec::from_iter(self.transactions.iter().map(|(transactional_id, own)| {
+                let topic_results = next_array(&mut rest, own.len());
+                AddPartitionsToTxnResult { transactional_id, topic_results }
+            }));
         // Fill both fields: the encoder writes only the one that the response's version has.
         ctx.write(&AddPartitionsToTxnResponse {
             results_by_transaction: Array::new(&transactions),

@@ -1,13 +1,13 @@
 //! AlterClientQuotas: the quotas of users, clients and addresses (KIP-546).
 
 use super::audit_trail::AuditTrail;
+use crate::calls::arrays::{lists_of, nest};
 use crate::controller::{Answer, Command, QuotaAlteration};
-use crate::handlers::messages::nest;
 use crate::metadata::{QuotaEntity, QuotaValue};
 use crate::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry, EntityData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::CollectTree as _;
 
@@ -58,19 +58,13 @@ impl Pending for AlterClientQuotas {
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         let results = answer_of!(answer, Answer::QuotasAltered);
         self.audit.record(ctx, &results);
-        let entities: Vec<Vec<EntityData<'_>>> = self
-            .entities
-            .iter()
-            .map(|entity| {
-                let parts = entity.iter();
-                parts
-                    .map(|(entity_type, entity_name)| EntityData {
-                        entity_type,
-                        entity_name: entity_name.as_deref(),
-                    })
-                    .collect()
+        let entities = lists_of(self.entities.iter(), |entity| {
+            let parts = entity.iter();
+            parts.map(|(entity_type, entity_name)| EntityData {
+                entity_type,
+                entity_name: entity_name.as_deref(),
             })
-            .collect();
+        });
         let entries = nest(&results, &entities, |result, entity| AlteredEntry {
             error_code: match result {
                 Ok(()) => ErrorCode::None.code(),

@@ -18,7 +18,7 @@ use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterC
 use crate::protocol::messages::incremental_alter_configs::{
     self, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::alter_settings_error_code;
 

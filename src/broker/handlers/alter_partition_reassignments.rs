@@ -1,12 +1,12 @@
 //! AlterPartitionReassignments: starts and cancels moves of partitions between brokers (KIP-455).
 
+use crate::calls::arrays::nest;
 use crate::controller::{ControlError, InvalidAssignment, check_reassignment};
-use crate::handlers::messages::nest;
+use crate::protocol::Array;
 use crate::protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::code_and_message;
 use crate::types::{NodeId, TopicPartition};

@@ -12,7 +12,7 @@ use crate::protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult,
 };
-use crate::protocol::{ApiKey, Array, Message as _};
+use crate::protocol::{ApiKey, Array};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::{CollectTree as _, Requester};
 

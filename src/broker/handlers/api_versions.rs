@@ -18,7 +18,7 @@ use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Software};
 
 pub(crate) const VERSIONS: RangeInclusive<i16> = 0..=5;

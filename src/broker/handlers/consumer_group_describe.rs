@@ -1,12 +1,11 @@
 //! ConsumerGroupDescribe: describes consumer-protocol groups and their members' current and target
 //! assignments.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, Request, Response,
 };
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
-use crate::handlers::messages::nest;
-use crate::protocol::Message as _;
 use crate::protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member, TopicPartitions,
@@ -40,17 +39,14 @@ impl DescribeApi for ConsumerGroupDescribe {
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
         let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = Vec::from_iter(members.map(|it| Vec::from_iter(it.map(Lists::of))));
-        let members = Vec::from_iter(lists.iter().map(|it| it.iter().map(Member::from).collect()));
-        let groups = nest(
-            &groups,
-            &members,
-            |it, members| described_group!(it, group => { assignor_name: group.assignor.name(), members: members }),
-        );
-        ctx.write(&ConsumerGroupDescribeResponse {
-            groups: (&groups).into(),
-            ..Default::default()
+        let lists = lists_of(members, |it| it.map(Lists::of));
+        let members = lists_of(&lists, |it| it.iter().map(Member::from));
+        let groups = nest(&groups, &members, |it, members| {
+            described_group!(it, members, |group| assignor_name = group.assignor.name())
         });
+        let response =
+            ConsumerGroupDescribeResponse { groups: (&groups).into(), ..Default::default() };
+        ctx.write(&response);
     }
 }
 

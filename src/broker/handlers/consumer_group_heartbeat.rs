@@ -4,10 +4,9 @@
 use core::time::Duration;
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::controller::GROUP_VERSION;
 use crate::coordinator::group::{ConsumerHeartbeatRequest as Beat, GroupError, Request, Response};
-use crate::handlers::messages::nest;
-use crate::protocol::Message as _;
 use crate::protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -50,7 +49,6 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         owned,
         makes_member_id: frame.version >= OWN_MEMBER_ID_FROM,
     };
-
     let beat = match ctx.topic_screen(frame.requester) {
         Some(screen) => Request::ScreenedHeartbeat(beat, Box::new(screen)),
         None => Request::ConsumerHeartbeat(beat),

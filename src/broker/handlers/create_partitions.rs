@@ -10,7 +10,7 @@ use crate::controller::{Answer, Command, CreatePartitionsError, NewPartitions};
 use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::Mutations;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_partitions_error_code;

@@ -7,12 +7,13 @@ use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::lists_of;
 use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::Mutations;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_topic_error_code;
@@ -110,13 +111,7 @@ impl Pending for CreateTopics {
                 _ => Vec::new(),
             })
             .collect();
-        let configs: Vec<Vec<CreatableTopicConfigs<'_>>> = rows
-            .iter()
-            .map(|rows| {
-                let row = |row| super::describe_configs::creatable(row);
-                rows.iter().map(row).collect()
-            })
-            .collect();
+        let configs = lists_of(&rows, |rows| rows.iter().map(super::describe_configs::creatable));
         let topics: Vec<CreatableTopicResult<'_>> = results
             .iter()
             .zip(&self.names)

@@ -8,7 +8,7 @@ use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, NextWait};
 use crate::request::coordinator_call::{CallingApi, QUESTIONS_MAX, Respond, in_order};
 use crate::request::error::group_error_code;

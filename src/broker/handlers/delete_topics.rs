@@ -11,7 +11,7 @@ use crate::controller::{Answer, Command, DeleteTopicError, TopicReference};
 use crate::protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::Mutations;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::delete_topic_error_code;

@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 
 use crate::controller::QUOTA_ENTITY_TYPES;
+use crate::handlers::refusals::refuse;
 use crate::metadata::QuotaEntity;
 use crate::protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
     EntryData, ValueData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 /// How a filter component matches the entity's name of the same type.
@@ -27,14 +28,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeClientQuotasRequest, "a DescribeClientQuotas");
     let filter = match filter(&request.components) {
         Ok(filter) => filter,
-        Err((code, message)) => {
-            return ctx.respond(&DescribeClientQuotasResponse {
-                error_code: code.code(),
-                error_message: Some(&message),
-                entries: None,
-                ..Default::default()
-            });
-        }
+        Err((code, message)) => return refuse(ctx, frame, (code, &message)),
     };
     let quotas = std::sync::Arc::clone(&ctx.image.quotas);
     let found: Vec<_> =

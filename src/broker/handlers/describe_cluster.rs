@@ -2,6 +2,7 @@
 
 use super::metadata::named_brokers;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::handlers::refusals::refuse;
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -29,12 +30,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let image = ctx.image;
     let cluster_id = image.cluster_id.to_string();
     if request.endpoint_type != BROKERS {
-        return ctx.respond(&DescribeClusterResponse {
-            error_code: ErrorCode::MismatchedEndpointType.code(),
-            error_message: Some("this is a broker: ask it for brokers, not for controllers"),
-            cluster_id: "",
-            ..Default::default()
-        });
+        let message = "this is a broker: ask it for brokers, not for controllers";
+        return refuse(ctx, frame, (ErrorCode::MismatchedEndpointType, message));
     }
     let brokers: Vec<DescribeClusterBroker<'_>> =
         named_brokers(image, frame.listener, request.include_fenced_brokers)

@@ -1,13 +1,13 @@
 //! DescribeGroups: state, members and assignments.
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
-use crate::handlers::messages::nest;
+use crate::protocol::Array;
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
     DescribedGroupMember,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, in_order};
 use crate::request::error::group_error_code;

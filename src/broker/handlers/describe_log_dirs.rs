@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::handlers::messages::nest;
+use crate::calls::arrays::{lists_of, nest};
 use crate::metadata::DirectoryState;
 use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
 use crate::types::{CollectTree as _, Uuid};
@@ -93,32 +93,24 @@ impl PartitionApi for DescribeLogDirs {
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
         let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
         let partitions: Vec<_> = directories.iter().map(|it| partitions_in(items, it.id)).collect();
-        let topics: Vec<Vec<DescribeLogDirsTopic<'_>>> = partitions
-            .iter()
-            .map(|topics| {
-                let topics = topics.iter().map(|(name, partitions)| DescribeLogDirsTopic {
-                    name,
-                    partitions: Array::new(partitions),
-                });
-                topics.collect()
+        let topics = lists_of(partitions.iter(), |topics| {
+            topics.iter().map(|(name, partitions)| DescribeLogDirsTopic {
+                name,
+                partitions: Array::new(partitions),
             })
-            .collect();
+        });
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let store = ctx.service.store();
         let results = nest(&directories, &topics, |directory, topics| {
             if !directory.is_online {
                 let error_code = ErrorCode::KafkaStorageError.code();
                 let log_dir = directory.path.as_str();
                 return DescribeLogDirsResult { error_code, log_dir, ..Default::default() };
             }
-            let found =
-                ctx.service.store().directories().find(|it| it.directory.id == directory.id);
+            let found = store.directories().find(|it| it.directory.id == directory.id);
             let space = found.and_then(|found| found.space);
             let is_full = ctx.service.leading().space.is_full(directory.id)
-                || ctx
-                    .service
-                    .store()
-                    .refusing_directories(ctx.now.instant)
-                    .any(|id| id == directory.id);
+                || store.refusing_directories(ctx.now.instant).any(|id| id == directory.id);
             DescribeLogDirsResult {
                 log_dir: &directory.path,
                 topics,

@@ -2,14 +2,15 @@
 //! standalone broker is the only voter. A broker in a cluster runs this handler only if it cannot
 //! forward the request.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::calls::controller::NO_CONTROLLER;
 use crate::controller::METADATA_LOG;
-use crate::handlers::messages::nest;
+use crate::handlers::refusals::refuse;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionQuorum, ReplicaState,
     TopicQuorum,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::Uuid;
 
@@ -20,12 +21,7 @@ const LISTENER: &str = "CONTROLLER";
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeQuorumRequest, "a DescribeQuorum");
     if ctx.view.cluster.is_member {
-        let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER));
-        return ctx.respond(&DescribeQuorumResponse {
-            error_code,
-            error_message,
-            ..Default::default()
-        });
+        return refuse(ctx, frame, (ErrorCode::RequestTimedOut, NO_CONTROLLER));
     }
     let (node, at, now) = (ctx.view.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
     // Metadata entries are numbered from 1 but Kafka offsets from 0, so the number of the last
@@ -57,14 +53,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             ..Default::default()
         }
     };
-    let partitions: Vec<Vec<PartitionQuorum<'_>>> = request
-        .topics
-        .iter()
-        .map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions.map(|wanted| quorum(topic.topic_name, wanted.partition_index)).collect()
-        })
-        .collect();
+    let partitions = lists_of(request.topics.iter(), |topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |wanted| quorum(topic.topic_name, wanted.partition_index))
+    });
     let topics = nest(request.topics, &partitions, |topic, partitions| TopicQuorum {
         topic_name: topic.topic_name,
         partitions,

@@ -10,7 +10,7 @@ use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;

@@ -11,7 +11,7 @@ use crate::protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsResult,
 };
 use crate::protocol::messages::metadata_records::UserScramCredentialRecord;
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 const NOT_FOUND: SecurityRefusal =

@@ -3,12 +3,12 @@
 //!
 //! If the request covers all partitions, the response omits partitions that need no election.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::controller::{ControlError, ElectionKind};
-use crate::handlers::messages::nest;
 use crate::protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::{code_and_message, error_code};
 use crate::types::TopicPartition;
@@ -57,7 +57,7 @@ pub(super) fn serve(
             ctx.audit_change(frame, || format!("elected a leader of {topic}-{index}{manner}"));
         }
     }
-    let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();
+    let results = lists_of(decided.iter(), |it| it.1.iter().map(result));
     let topics = nest(&decided, &results, |(topic, _), partition_result| ReplicaElectionResult {
         topic,
         partition_result,

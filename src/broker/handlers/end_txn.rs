@@ -6,8 +6,8 @@ use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+use crate::protocol::ApiKey;
 use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
-use crate::protocol::{ApiKey, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::transaction_error_code;

@@ -11,7 +11,7 @@ use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::types::NodeId;

@@ -76,7 +76,7 @@ impl<A: DescribeApi> Respond for GroupDescription<A> {
 
 /// Builds the caller's `DescribedGroup` from a result, with the fields that only its API has.
 macro_rules! described_group {
-    ($result:expr, $group:ident => { $($field:ident: $value:expr),* $(,)? }) => {
+    ($result:expr, $members:expr, |$group:ident| $($field:ident = $value:expr),*) => {
         match $result {
             (group_id, Ok(($group, operations))) => DescribedGroup {
                 group_id,
@@ -84,6 +84,7 @@ macro_rules! described_group {
                 group_epoch: $group.epoch,
                 assignment_epoch: $group.target_epoch,
                 authorized_operations: *operations,
+                members: $members,
                 $($field: $value,)*
                 ..Default::default()
             },

@@ -1,7 +1,6 @@
 //! Heartbeat: keeps a member in its group, and notifies it of a rebalance.
 
 use crate::coordinator::group::{HeartbeatRequest as Beat, Request, Response};
-use crate::protocol::Message as _;
 use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};

@@ -12,7 +12,7 @@ use crate::controller::{Answer, Command};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, TransactionResponse};
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use crate::protocol::{ApiKey, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::transaction_error_code;

@@ -4,10 +4,10 @@
 use core::time::Duration;
 
 use crate::coordinator::group::{JoinRefused, JoinRequest, Joined, Request, Response};
+use crate::protocol::Array;
 use crate::protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;

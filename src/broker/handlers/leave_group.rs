@@ -3,10 +3,10 @@
 
 use super::audit_trail::{ChangeAuthor, short_name};
 use crate::coordinator::group::{GroupError, LeaveRequest, LeavingMember, Request, Response};
+use crate::protocol::Array;
 use crate::protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;

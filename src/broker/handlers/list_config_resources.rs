@@ -7,7 +7,7 @@ use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 const TYPES: [i8; 5] = [

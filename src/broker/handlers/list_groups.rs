@@ -4,10 +4,10 @@
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{ListRequest, Request, Response};
 use crate::partitions::CoordinatorRequest;
+use crate::protocol::Array;
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;

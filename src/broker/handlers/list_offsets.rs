@@ -14,7 +14,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};

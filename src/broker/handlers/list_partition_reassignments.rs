@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::calls::arrays::lists_of;
 use crate::metadata::PartitionState;
+use crate::protocol::Array;
 use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::TopicPartition;
 
@@ -33,7 +34,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             topic.states().for_each(|partition| add(&*topic.name, partition));
         }
     }
-    let rows: Vec<Vec<_>> = moving.values().map(|it| it.iter().map(ongoing).collect()).collect();
+    let rows = lists_of(moving.values(), |it| it.iter().map(ongoing));
     let topics = moving.keys().zip(&rows);
     let topics =
         topics.map(|(name, rows)| OngoingTopicReassignment { name, partitions: Array::new(rows) });

@@ -13,7 +13,7 @@ use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;

@@ -1,6 +1,4 @@
-//! Takes requests and answers apart, and puts the nested arrays of responses together.
-
-use crate::protocol::Array;
+//! Macros by which handlers take requests and answers apart.
 
 /// Decodes the body of a frame, or makes the handler disconnect the client. `$name` is the API's
 /// name with its article, for the log.
@@ -22,13 +20,4 @@ macro_rules! answer_of {
             other => unreachable!("{other:?} came in place of {}", stringify!($variant)),
         }
     };
-}
-
-/// Builds one element of a response for each of `parents`, with the list at the same index.
-pub(crate) fn nest<'a, P, C, T>(
-    parents: impl IntoIterator<Item = P>,
-    lists: &'a [Vec<C>],
-    mut element: impl FnMut(P, Array<'a, C>) -> T,
-) -> Vec<T> {
-    parents.into_iter().zip(lists).map(|(parent, list)| element(parent, list.into())).collect()
 }

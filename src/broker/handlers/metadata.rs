@@ -20,7 +20,7 @@ use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::authorizer::NO_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::replicas::Replicas;

@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 
 use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
-use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;

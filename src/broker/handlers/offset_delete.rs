@@ -2,13 +2,13 @@
 
 use super::audit_trail::{ChangeAuthor, short_name};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
-use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
     OffsetDeleteResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;

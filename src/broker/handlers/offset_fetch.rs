@@ -1,16 +1,16 @@
 //! OffsetFetch: reads the committed offsets of groups.
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{
     FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, Request, Response,
 };
-use crate::handlers::messages::nest;
 use crate::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, in_order};
 use crate::request::error::group_error_code;
@@ -196,31 +196,21 @@ impl OffsetFetch {
             .zip(&self.refused)
             .map(|(group, refused)| partitions!(OffsetFetchResponsePartitions, group, refused));
         let partitions = Vec::from_iter(partitions);
-        let topics: Vec<Vec<OffsetFetchResponseTopics<'_>>> = groups
-            .iter()
-            .zip(&self.refused)
-            .zip(&partitions)
-            .map(|((group, refused), partitions)| {
-                let known = group.topics.iter().flatten().map(|topic| (&topic.name, topic.id));
-                let names = known.chain(refused.iter().map(|(topic, _)| (&topic.name, topic.id)));
-                let topics = names.zip(partitions).map(|((name, topic_id), partitions)| {
-                    OffsetFetchResponseTopics { name, topic_id, partitions: Array::new(partitions) }
-                });
-                topics.collect()
+        let topics = groups.iter().zip(&self.refused).zip(&partitions);
+        let topics = lists_of(topics, |((group, refused), partitions)| {
+            let known = group.topics.iter().flatten().map(|topic| (&topic.name, topic.id));
+            let names = known.chain(refused.iter().map(|(topic, _)| (&topic.name, topic.id)));
+            nest(names, partitions, |(name, topic_id), partitions| OffsetFetchResponseTopics {
+                name,
+                topic_id,
+                partitions,
             })
-            .collect();
-        let groups: Vec<OffsetFetchResponseGroup<'_>> = groups
-            .iter()
-            .zip(&topics)
-            .map(|(group, topics)| {
-                let error = group.topics.as_ref().err();
-                OffsetFetchResponseGroup {
-                    group_id: &group.group,
-                    topics: if error.is_some() { Array::EMPTY } else { Array::new(topics) },
-                    error_code: error.map_or(0, |error| group_error_code(*error).code()),
-                }
-            })
-            .collect();
+        });
+        let groups = nest(groups, &topics, |group, topics| OffsetFetchResponseGroup {
+            group_id: &group.group,
+            topics: if group.topics.is_err() { Array::EMPTY } else { topics },
+            error_code: group.topics.as_ref().err().map_or(0, |it| group_error_code(*it).code()),
+        });
         ctx.write(&OffsetFetchResponse { groups: Array::new(&groups), ..Default::default() });
     }
 }

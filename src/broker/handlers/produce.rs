@@ -27,7 +27,7 @@ use crate::protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
+use crate::protocol::{ApiKey, Array, ErrorCode, Records};
 use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{
@@ -318,7 +318,6 @@ impl Produce {
             return Some(Err(Refusal::new(code, "clients may not write to internal topics")));
         }
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
-
         let acks = match self.acks {
             -1 if entry.lacks_replicas(data.index) => {
                 return self.refuse_unreplicated(ctx, id, bytes, item);
@@ -564,11 +563,9 @@ impl Produce {
         if ctx.view.topics.has_objectives() {
             self.note_acknowledged(ctx);
         }
-        let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> = if self.first_error().is_some() {
-            self.items.iter().map(faults_of).collect()
-        } else {
-            Vec::new()
-        };
+        let has_failed = self.first_error().is_some();
+        let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
+            if has_failed { self.items.iter().map(faults_of).collect() } else { Vec::new() };
         let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
             .items
             .iter()

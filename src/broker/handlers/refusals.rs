@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::acl::AclOperation;
-use crate::handlers::messages::nest;
+use crate::calls::arrays::{lists_of, nest};
 use crate::protocol::messages::{
     add_raft_voter, allocate_producer_ids, alter_client_quotas, alter_configs, alter_partition,
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials,
@@ -64,7 +64,7 @@ pub(crate) fn deny(ctx: &mut Context<'_>, frame: &Frame<'_>, operation: AclOpera
 /// Refuses a request of an API that is forwarded, or that the table guards.
 pub(crate) fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> Handled {
     macro_rules! respond {
-        ($form:ident, $($response:tt)+) => { ctx.respond( &$form!(why, $($response)+)) };
+        ($form:ident, $($response:tt)+) => { ctx.respond(&$form!(why, $($response)+)) };
     }
     use ApiKey as Api;
     match frame.api {
@@ -245,9 +245,8 @@ fn refuse_elections(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -
     let request = ElectLeadersRequest::decode(frame.body, frame.version)?;
     let asked = request.topic_partitions.unwrap_or(Array::EMPTY);
     let row = |index| coded!(why, PartitionResult, partition_id: index);
-    let rows: Vec<Vec<_>> =
-        asked.iter().map(|it| it.partitions.iter().map(row).collect()).collect();
-    let topics = nest(&asked, &rows, |it, partition_result| ReplicaElectionResult {
+    let rows = lists_of(asked.iter(), |it| it.partitions.iter().map(row));
+    let topics = nest(asked, &rows, |it, partition_result| ReplicaElectionResult {
         topic: it.topic,
         partition_result,
     });
@@ -265,7 +264,7 @@ fn refuse_reassignments(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_
         topic.partitions.iter().map(|it| coded!(why, Row, partition_index: it.partition_index))
     });
     let rows: Vec<Vec<_>> = rows.map(Iterator::collect).collect();
-    let topics = nest(&asked, &rows, |it, partitions| ReassignableTopicResponse {
+    let topics = nest(asked, &rows, |it, partitions| ReassignableTopicResponse {
         name: it.name,
         partitions,
     });
@@ -281,12 +280,9 @@ fn refuse_reassignment_list(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reaso
     let asked = request.topics.unwrap_or(Array::EMPTY);
     let row =
         |partition_index| OngoingPartitionReassignment { partition_index, ..Default::default() };
-    let rows: Vec<Vec<_>> =
-        asked.iter().map(|it| it.partition_indexes.iter().map(row).collect()).collect();
-    let topics = nest(&asked, &rows, |it, partitions| OngoingTopicReassignment {
-        name: it.name,
-        partitions,
-    });
+    let rows = lists_of(asked.iter(), |it| it.partition_indexes.iter().map(row));
+    let topics =
+        nest(asked, &rows, |it, partitions| OngoingTopicReassignment { name: it.name, partitions });
     Ok(ctx.respond(&refused!(why, Response, topics: Array::new(&topics))))
 }
 
@@ -298,8 +294,7 @@ fn refuse_moves(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_>) -> It
     let request = AlterReplicaLogDirsRequest::decode(frame.body, frame.version)?;
     let asked = Vec::from_iter(request.dirs.iter().flat_map(|it| it.topics));
     let row = |index| coded!(why, Row, partition_index: index);
-    let rows: Vec<Vec<_>> =
-        asked.iter().map(|it| it.partitions.iter().map(row).collect()).collect();
+    let rows = lists_of(asked.iter(), |it| it.partitions.iter().map(row));
     let topics = nest(&asked, &rows, |it, partitions| AlterReplicaLogDirTopicResult {
         topic_name: it.name,
         partitions,

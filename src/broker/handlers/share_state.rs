@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::refusals::Reason;
+use crate::calls::arrays::nest;
 use crate::coordinator::share::{
     DeliveryState, ShareCall, ShareFailure, ShareKey, ShareRequest, ShareResponse, ShareState,
     StateBatch,
 };
-use crate::handlers::messages::nest;
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,

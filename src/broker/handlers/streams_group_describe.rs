@@ -1,17 +1,17 @@
 //! StreamsGroupDescribe: describes streams groups with their topology, their members, and the
 //! members' current and target tasks.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{
     DescribedStreamsGroup, DescribedStreamsMember, InternalTopic, MemberTasks, Request, Response,
     SubtopologyTasks, Topology,
 };
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
-use crate::handlers::messages::nest;
+use crate::protocol::Array;
 use crate::protocol::messages::streams_group_describe::{
     self as wire, Assignment, DescribedGroup, Endpoint, KeyValue, Member,
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 
 const ASSIGNOR: &str = "sticky";
@@ -29,13 +29,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let description_status =
         if request.include_topology_description { NOT_STORED } else { NOT_REQUESTED };
     let asked = (request.group_ids, request.include_authorized_operations);
-    describe(
-        ctx,
-        frame,
-        asked,
-        ctx.serves_streams_groups(),
-        StreamsGroupDescribe { description_status },
-    )
+    let api = StreamsGroupDescribe { description_status };
+    describe(ctx, frame, asked, ctx.serves_streams_groups(), api)
 }
 
 impl DescribeApi for StreamsGroupDescribe {
@@ -55,21 +50,22 @@ impl DescribeApi for StreamsGroupDescribe {
         let settings: Vec<Settings<'_>> = topologies().map(all_settings).collect();
         let lists = topologies().zip(&settings).map(|(it, settings)| all_lists(it, settings));
         let lists: Vec<Vec<SubtopologyLists<'_>>> = lists.collect();
-        let subtopologies = lists.iter().map(|lists| lists.iter().map(Subtopology::from).collect());
-        let subtopologies: Vec<Vec<Subtopology<'_>>> = subtopologies.collect();
+        let subtopologies = lists_of(lists.iter(), |lists| lists.iter().map(Subtopology::from));
         let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = Vec::from_iter(members.map(|it| Vec::from_iter(it.map(MemberLists::of))));
-        let members = Vec::from_iter(lists.iter().map(|it| it.iter().map(Member::from).collect()));
+        let lists = lists_of(members, |it| it.map(MemberLists::of));
+        let members = lists_of(&lists, |it| it.iter().map(Member::from));
         let groups = nest(groups.iter().zip(&subtopologies), &members, |(it, parts), members| {
-            described_group!(it, group => {
-                topology: group.topology.as_ref().map(|topology| wire::Topology {
-                    epoch: topology.epoch,
-                    subtopologies: Some(parts.into()),
-                }),
-                members: members,
-                topology_description_status: self.description_status,
-                assignor_name: Some(ASSIGNOR),
-            })
+            let topology = |it: &Topology| wire::Topology {
+                epoch: it.epoch,
+                subtopologies: Some(parts.into()),
+            };
+            described_group!(
+                it,
+                members,
+                |group| topology = group.topology.as_ref().map(topology),
+                topology_description_status = self.description_status,
+                assignor_name = Some(ASSIGNOR)
+            )
         });
         ctx.write(&StreamsGroupDescribeResponse { groups: (&groups).into(), ..Default::default() });
     }

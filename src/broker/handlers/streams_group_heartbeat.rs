@@ -20,7 +20,7 @@ use crate::protocol::messages::streams_group_heartbeat::{
     self as wire, Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, TaskIds, TopicInfo, TopicPartition,
 };
-use crate::protocol::{ApiKey, Array, Message as _};
+use crate::protocol::{ApiKey, Array};
 use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_refusal;
@@ -76,7 +76,6 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         client_tags: tags,
         shutdown: request.shutdown_application,
     };
-
     let call = Call(frame.requester.clone());
     ctx.ask_group(request.group_id, Request::StreamsHeartbeat(Box::new(beat)), call).into()
 }

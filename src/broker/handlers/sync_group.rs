@@ -1,7 +1,6 @@
 //! SyncGroup: the leader submits the group's assignment, and each member receives its share.
 
 use crate::coordinator::group::{Request, Response, SyncRequest};
-use crate::protocol::Message as _;
 use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};

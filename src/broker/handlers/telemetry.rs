@@ -8,7 +8,7 @@ use crate::protocol::messages::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
 use crate::protocol::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::record::{Codec, crc32c};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::subscriptions::{PushedMetrics, Subscription};

@@ -4,10 +4,10 @@
 
 use super::offset_commit::{CommitOutline, commit_codes};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
-use crate::handlers::messages::nest;
 use crate::partitions::{
     CoordinatorRequest, TransactionalWrite, VerificationRequest, offsets_batch_options,
 };
@@ -15,7 +15,7 @@ use crate::protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::record::BatchBuilder;
 use crate::request::context::{Context, Frame, Handled, NextWait};
 use crate::request::coordinator_call::{CallingApi, Respond, only};

@@ -1,7 +1,6 @@
 //! UnregisterBroker: removes a stopped broker from the cluster.
 
 use crate::controller::ControlError;
-use crate::protocol::Message as _;
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };

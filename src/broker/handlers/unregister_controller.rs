@@ -1,7 +1,6 @@
 //! UnregisterController: removes a stopped controller from the cluster.
 
 use crate::controller::ControlError;
-use crate::protocol::Message as _;
 use crate::protocol::messages::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };

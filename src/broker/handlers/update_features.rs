@@ -2,10 +2,10 @@
 
 use super::audit_trail::AuditTrail;
 use crate::controller::{Answer, Command, FeatureUpdate};
+use crate::protocol::Array;
 use crate::protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::feature_update_error_code;
 

@@ -4,14 +4,14 @@
 
 use super::audit_trail::ChangeAuthor;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
-use crate::handlers::messages::nest;
+use crate::calls::arrays::{nest, next_array};
 use crate::partitions::CoordinatorRequest;
 use crate::peers;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{CallingApi, QUESTIONS_MAX, Respond};
 use crate::request::error::append_error_code;
@@ -124,17 +124,11 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
             WritableTxnMarkerTopicResult { name, partitions }
         });
         let mut rest = &topics[..];
-        let markers: Vec<_> = self
-            .markers
-            .iter()
-            .map(|(marker, own)| {
-                let own = rest.split_off(..own.len()).expect("each topic has its result");
-                WritableTxnMarkerResult {
-                    producer_id: marker.producer_id.get(),
-                    topics: Array::new(own),
-                }
-            })
-            .collect();
+        let markers = self.markers.iter().map(|(marker, own)| WritableTxnMarkerResult {
+            producer_id: marker.producer_id.get(),
+            topics: next_array(&mut rest, own.len()),
+        });
+        let markers = Vec::from_iter(markers);
         ctx.write(&WriteTxnMarkersResponse { markers: Array::new(&markers) });
     }
 }

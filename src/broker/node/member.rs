@@ -18,11 +18,11 @@ use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_TIERING, MetadataRecord,
     RESTORED_EPOCH,
 };
-use crate::partitions::Topics;
+use crate::partitions::ShardView;
 use crate::peers::ServedVersions;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallResult};
-use crate::request::{ClusterView, Identity};
+use crate::request::ClusterView;
 use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};
@@ -43,13 +43,8 @@ enum MemberStage {
 /// to `journal`, so the caller must afterwards execute the journal's outputs too.
 #[derive(Debug)]
 pub struct NodeParts<'a> {
-    pub identity: &'a Identity,
-    pub settings: &'a BrokerSettings,
-    /// The image that the first shard has applied.
-    pub image: &'a Image,
-    /// The view most recently sent to the shards.
-    pub view: &'a ClusterView,
-    pub topics: &'a Topics,
+    /// The first shard's view. Its `cluster` is the one most recently sent to the shards.
+    pub view: &'a ShardView,
     pub store: &'a mut Store,
     pub boot: &'a Boot,
     pub journal: &'a mut Journal,
@@ -118,20 +113,20 @@ impl Membership {
         node.journal.set_directories(id, &broker.log_directories);
         *incarnation = node.store_incarnation(&broker, epoch, *incarnation);
         let (incarnation, stored) = (*incarnation, node.journal.head().at.index);
-        let settings = node.settings.cluster.as_ref().expect("it is a member");
+        let settings = node.view.settings.cluster.as_ref().expect("it is a member");
         let features = supported_features().into_iter();
         let mut features: FeatureRanges =
             features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
-        let security = &node.settings.security;
+        let security = &node.view.settings.security;
         let security_protocols = security.protocol_codes(&broker.endpoints);
         let controller = settings.is_controller.then(|| ControllerNode {
             id,
             incarnation,
-            endpoints: node.identity.controller_endpoints.clone(),
-            security_protocols: security.protocol_codes(&node.identity.controller_endpoints),
+            endpoints: node.view.identity.controller_endpoints.clone(),
+            security_protocols: security.protocol_codes(&node.view.identity.controller_endpoints),
             features: features.clone(),
         });
-        if node.settings.tiering.is_some() {
+        if node.view.settings.tiering.is_some() {
             features.insert(MILLSTREAM_TIERING.to_owned(), (0, 1));
         }
         let broker = settings.is_broker.then_some(Broker {
@@ -204,9 +199,9 @@ impl Membership {
         if !is_current || self.must_halt(node) {
             return;
         }
-        let authorizer = node.settings.security.authorizer.as_ref();
+        let authorizer = node.view.settings.security.authorizer.as_ref();
         let gap = EnforcementGap::of(node.loader.image(), authorizer);
-        let is_joining = !self.may_register && node.is_broker() && !node.image.is_member;
+        let is_joining = !self.may_register && node.is_broker() && !node.view.image.is_member;
         if let Some(gap) = gap.filter(|_| is_joining)
             && let Some(reason) = gap.refusal_to_join(node.loader.image())
         {
@@ -236,8 +231,9 @@ impl Membership {
         if self.may_register || !node.quorum.is_caught_up() {
             return;
         }
-        let (id, is_expected) = (node.identity.node, node.is_quorum_recovered());
-        match forgotten_history(id, node.image, node.loader.image()).filter(|_| !is_expected) {
+        let (id, is_expected) = (node.view.identity.node, node.is_quorum_recovered());
+        match forgotten_history(id, &node.view.image, node.loader.image()).filter(|_| !is_expected)
+        {
             None => self.may_register = true,
             Some(gap) => self.outputs.push_back(MemberOutput::Halted(format!(
                 "broker {id} has data of this cluster, but the cluster's metadata {gap}: were \
@@ -251,7 +247,7 @@ impl Membership {
     /// update is in flight at a time; changes that arrive meanwhile go into the next update
     /// together.
     fn follow_cluster_image(&mut self, now: Now, node: &mut NodeParts<'_>) {
-        let (published, id) = (node.journal.applied_index(), node.identity.node);
+        let (published, id) = (node.journal.applied_index(), node.view.identity.node);
         let (cluster, end) = (node.loader.image(), node.loader.applied());
         if let Some((_, offset)) = self.publishing.take_if(|(index, _)| *index <= published) {
             self.applied = offset;
@@ -298,19 +294,19 @@ impl Membership {
     /// Publishes the cluster view if it has changed. Returns the active controller's address, if
     /// known.
     fn publish_view(&mut self, now: Now, node: &NodeParts<'_>) -> Option<Address> {
-        let identity = node.identity;
+        let identity = &node.view.identity;
         let controller = node.quorum.leader().map(|(id, address)| {
             let own = identity.own_controller.as_ref().filter(|_| id == identity.node);
             (id, own.cloned().unwrap_or(address))
         });
-        if controller != node.view.controller {
+        if controller != node.view.cluster.controller {
             self.has_controller = controller.is_some();
             self.lifecycle.controller_changed(now.instant);
         }
         let session_until = self.lifecycle.session_until(self.applied);
         let is_ready = || {
             !node.is_broker()
-                || (node.image.is_active(identity.node) && session_until > now.instant)
+                || (node.view.image.is_active(identity.node) && session_until > now.instant)
         };
         let begins =
             self.stage == MemberStage::Starting && self.applied > Offset::new(0) && is_ready();
@@ -321,21 +317,22 @@ impl Membership {
             session_until: Some(session_until),
             applied: self.applied,
         };
-        if view != *node.view {
+        if view != node.view.cluster {
             self.outputs.push_back(MemberOutput::View(view.clone()));
         }
         if begins {
             self.stage = MemberStage::Serving;
             self.outputs.push_back(MemberOutput::Serve);
-            self.warn_of_overridden_minimum(node.settings);
+            self.warn_of_overridden_minimum(&node.view.settings);
             self.warn_of_shared_address(node);
         }
         view.controller.map(|(_, address)| address)
     }
 
     fn warn_of_shared_address(&mut self, node: &NodeParts<'_>) {
-        let own = node.image.brokers.get(&node.identity.node);
-        if let Some(problem) = own.and_then(|own| node.image.shared_address(own, Broker::is_active))
+        let own = node.view.image.brokers.get(&node.view.identity.node);
+        if let Some(problem) =
+            own.and_then(|own| node.view.image.shared_address(own, Broker::is_active))
         {
             self.warn(problem);
         }
@@ -365,10 +362,10 @@ impl Membership {
         }
         let facts = NodeFacts {
             cluster: node.loader.image(),
-            local: (self.applied > Offset::new(0)).then_some(node.image),
+            local: (self.applied > Offset::new(0)).then_some(&*node.view.image),
             applied: self.applied,
             is_stalled: self.stalled_shards > 0,
-            is_cordoned: &|path| node.settings.is_cordoned(path),
+            is_cordoned: &|path| node.view.settings.is_cordoned(path),
         };
         if let Some(call) = self.lifecycle.next_call(now.instant, &facts) {
             let timeout = self.lifecycle.call_timeout();
@@ -392,7 +389,7 @@ impl Membership {
 
     /// Begins the controlled shutdown. A node with no leaderships to hand over leaves the quorum at once.
     pub fn leave(&mut self, now: Now, node: &mut NodeParts<'_>) {
-        let settings = node.settings.cluster.as_ref();
+        let settings = node.view.settings.cluster.as_ref();
         let hands_over = settings.is_some_and(|it| it.is_broker && it.controlled_shutdown);
         match self.stage {
             MemberStage::Serving if hands_over => {
@@ -416,14 +413,15 @@ impl Membership {
 
 impl NodeParts<'_> {
     fn is_broker(&self) -> bool {
-        self.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
+        self.view.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
     }
 
     /// Whether the operator has recovered the quorum after this broker last registered, and so has
     /// accepted a loss of metadata. The stored broker epoch is the offset of that registration in
     /// the metadata log.
     fn is_quorum_recovered(&self) -> bool {
-        let (own, applied) = (self.image.brokers.get(&self.identity.node), self.loader.applied());
+        let (own, applied) =
+            (self.view.image.brokers.get(&self.view.identity.node), self.loader.applied());
         own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
     }
 
@@ -440,7 +438,9 @@ impl NodeParts<'_> {
         epoch: BrokerEpoch,
         incarnation: Uuid,
     ) -> Uuid {
-        let Some(own) = self.image.brokers.get(&broker.id).filter(|_| self.image.is_member) else {
+        let Some(own) =
+            self.view.image.brokers.get(&broker.id).filter(|_| self.view.image.is_member)
+        else {
             return incarnation;
         };
         if own.endpoints.is_empty() && own.epoch == epoch && !self.boot.is_restored() {
@@ -462,13 +462,14 @@ impl NodeParts<'_> {
             return RESTORED_EPOCH;
         }
         let (is_clean, is_whole) = (self.boot.was_stopped_cleanly(), self.boot.has_found_all());
-        let mut entries = self.image.topics().filter_map(|topic| self.topics.by_id(topic.id));
+        let mut entries =
+            self.view.image.topics().filter_map(|topic| self.view.topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {
             entry.settings.durability == Durability::Memory
                 && !planted(Bug::TrustMemoryAfterCrash)
                 && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
         });
-        let own = self.image.brokers.get(&self.identity.node);
+        let own = self.view.image.brokers.get(&self.view.identity.node);
         own.filter(|own| own.epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
             .map_or(BrokerEpoch::new(-1), |own| own.epoch)
     }
@@ -482,7 +483,7 @@ impl NodeParts<'_> {
         previous: Option<&Image>,
         is_partial: &mut bool,
     ) -> bool {
-        let node = self.identity.node;
+        let node = self.view.identity.node;
         let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);
         if !self.journal.mark_strays(self.store, &forgotten, self.boot.is_drained()) {
             return false;
@@ -492,7 +493,7 @@ impl NodeParts<'_> {
             return false;
         }
         let (local, (_, first)) = (Arc::clone(self.journal.head()), self.boot.first_directory());
-        let policy = policy(node, self.settings, self.store);
+        let policy = policy(node, &self.view.settings, self.store);
         let mut chooser = None;
         let mut choose = || match policy.log_directories.is_empty() {
             // All log directories are cordoned, but the assigned replica needs one: use the first.

@@ -20,6 +20,7 @@ mod topics;
 mod verification;
 mod view;
 
+use crate::partition::Partition;
 use crate::store::{Reply, Store};
 use crate::types::{ConnectionId, Now, TopicPartition};
 
@@ -96,6 +97,16 @@ impl PartitionService {
     #[inline]
     pub(crate) fn append_order(&mut self) -> &mut AppendOrder {
         &mut self.append_order
+    }
+
+    #[inline]
+    pub(crate) fn partition(&self, slot: u32) -> &Partition {
+        self.store.partition(slot)
+    }
+
+    #[inline]
+    pub(crate) fn partition_mut(&mut self, slot: u32) -> &mut Partition {
+        self.store.partition_mut(slot)
     }
 
     /// Whether a batch of the connection waits to be appended.

@@ -90,62 +90,57 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
 
 /// Returns the error code and message for a failed append.
 pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
-    match error {
-        AppendError::NotHere => (
-            ErrorCode::NotLeaderOrFollower,
-            Cow::Borrowed("the partition is not here: look for its leader again"),
-        ),
+    let (code, text) = match error {
+        AppendError::NotHere => {
+            (ErrorCode::NotLeaderOrFollower, "the partition is not here: look for its leader again")
+        }
         AppendError::NotEnoughReplicas => (
             ErrorCode::NotEnoughReplicas,
-            Cow::Borrowed("fewer replicas are in sync than min.insync.replicas demands"),
+            "fewer replicas are in sync than min.insync.replicas demands",
         ),
         // NOT_ENOUGH_REPLICAS is used only because it makes the producer resend its batches in
         // order, without bumping its epoch.
         AppendError::AwaitsEarlierBatch => (
             ErrorCode::NotEnoughReplicas,
-            Cow::Borrowed("an earlier batch of this producer has to be sent again first: retry"),
+            "an earlier batch of this producer has to be sent again first: retry",
         ),
         AppendError::OutOfOrder => (
             ErrorCode::OutOfOrderSequenceNumber,
-            Cow::Borrowed("a sequence number is missing in front of the batch"),
+            "a sequence number is missing in front of the batch",
         ),
-        AppendError::OldProducerEpoch { current } => (
-            ErrorCode::InvalidProducerEpoch,
-            Cow::Owned(format!("a producer of epoch {current} has taken over")),
-        ),
+        AppendError::OldProducerEpoch { current } => {
+            let text = format!("a producer of epoch {current} has taken over");
+            return (ErrorCode::InvalidProducerEpoch, text.into());
+        }
         AppendError::OldCoordinatorEpoch => (
             ErrorCode::TransactionCoordinatorFenced,
-            Cow::Borrowed("a newer transaction coordinator has written a marker"),
+            "a newer transaction coordinator has written a marker",
         ),
         AppendError::NotInTransaction => (
             ErrorCode::InvalidTxnState,
-            Cow::Borrowed("the partition is not part of an open transaction of this producer"),
+            "the partition is not part of an open transaction of this producer",
         ),
         AppendError::TransactionOpen => (
             ErrorCode::InvalidTxnState,
-            Cow::Borrowed("the batch is not transactional, but its producer is in a transaction"),
+            "the batch is not transactional, but its producer is in a transaction",
         ),
-        AppendError::LargerThanSegment { segment_bytes } => (
-            ErrorCode::RecordListTooLarge,
-            Cow::Owned(format!(
-                "the batch is larger than the topic's segment.bytes, {segment_bytes}"
-            )),
-        ),
+        AppendError::LargerThanSegment { segment_bytes } => {
+            let text =
+                format!("the batch is larger than the topic's segment.bytes, {segment_bytes}");
+            return (ErrorCode::RecordListTooLarge, text.into());
+        }
         AppendError::Offline => (
             ErrorCode::KafkaStorageError,
-            Cow::Borrowed("the log directory of the partition is missing or has failed"),
+            "the log directory of the partition is missing or has failed",
         ),
         AppendError::StorageFull => (
             ErrorCode::KafkaStorageError,
-            Cow::Borrowed("the broker's disk is full: appends go on when there is space again"),
+            "the broker's disk is full: appends go on when there is space again",
         ),
-        AppendError::Stopping => {
-            (ErrorCode::NotLeaderOrFollower, Cow::Borrowed("the broker is stopping"))
-        }
-        AppendError::Barred(barrier) => {
-            (ErrorCode::KafkaStorageError, Cow::Borrowed(barrier_message(barrier)))
-        }
-    }
+        AppendError::Stopping => (ErrorCode::NotLeaderOrFollower, "the broker is stopping"),
+        AppendError::Barred(barrier) => (ErrorCode::KafkaStorageError, barrier_message(barrier)),
+    };
+    (code, Cow::Borrowed(text))
 }
 
 fn barrier_message(barrier: AppendBarrier) -> &'static str {

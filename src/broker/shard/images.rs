@@ -204,7 +204,7 @@ impl Shard {
             match self.service.store().slot(id) {
                 Some(slot) => {
                     self.service.store_mut().set_leader_epoch(slot, state.leader_epoch);
-                    self.service.store_mut().partition_mut(slot).configure(settings);
+                    self.service.partition_mut(slot).configure(settings);
                 }
                 None if generation > 0 && self.service.store().is_removing() => {
                     self.images.deferred_topics.insert(topic.id);

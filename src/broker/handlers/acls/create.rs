@@ -5,11 +5,12 @@ use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
 use crate::controller::{
     Answer, Command, SecurityAnswer, SecurityCommand, SecurityRefusal, check_new_acl,
 };
+use crate::handlers::refusals::refuse;
 use crate::metadata::Image;
 use crate::protocol::messages::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::Requester;
 
@@ -57,9 +58,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let has_filter = codes().any(|it| it.has(ANY) || it.pattern == MATCH);
     let refusal = admit(ctx, frame, AclOperation::Alter).err();
     if let Some(refusal) = refusal.or(has_filter.then_some(NOT_CONCRETE)) {
-        let results = vec![result_of(Some(refusal)); creations.len()];
-        let results = Array::new(&results);
-        return ctx.respond(&CreateAclsResponse { results, ..Default::default() });
+        return refuse(ctx, frame, (refusal.code, refusal.message));
     }
     let creations = Vec::from_iter(creations.iter().map(|creation| acl_of(ctx.image, &creation)));
     let valid = creations.iter().flatten().cloned().collect();

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use super::{AclCodes, UNKNOWN, UNKNOWN_CODE, admit, audit_text};
 use crate::acl::{Acl, AclOperation};
 use crate::controller::{Answer, Command, SecurityAnswer, SecurityCommand, SecurityRefusal};
+use crate::handlers::refusals::refuse;
 use crate::protocol::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest,
     DeleteAclsResponse,
 };
-use crate::protocol::{ApiKey, Array, Message as _};
+use crate::protocol::{ApiKey, Array};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::{CollectTree as _, Requester};
 
@@ -36,9 +37,7 @@ pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a DeleteAcls request with the code UNKNOWN");
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Alter) {
-        let results = vec![refused(refusal); filters.len()];
-        let filter_results = Array::new(&results);
-        return ctx.respond(&DeleteAclsResponse { filter_results, ..Default::default() });
+        return refuse(ctx, frame, (refusal.code, refusal.message));
     }
     let filters = Vec::from_iter(filters.iter().map(|it| {
         codes_of(&it).filter([it.resource_name_filter, it.principal_filter, it.host_filter])

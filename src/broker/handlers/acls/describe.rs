@@ -2,10 +2,11 @@
 
 use super::{AclCodes, UNKNOWN, admit};
 use crate::acl::{Acl, AclOperation};
+use crate::calls::arrays::next_array;
+use crate::protocol::Array;
 use crate::protocol::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 
 pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -21,11 +22,8 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
     if let Err(refusal) = admit(ctx, frame, AclOperation::Describe) {
         let (error_code, error_message) = (refusal.code.code(), Some(refusal.message));
-        return ctx.respond(&DescribeAclsResponse {
-            error_code,
-            error_message,
-            ..Default::default()
-        });
+        let response = DescribeAclsResponse { error_code, error_message, ..Default::default() };
+        return ctx.respond(&response);
     }
     // A filter with an unknown code matches nothing.
     let filter =
@@ -46,7 +44,7 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         resource_type: acls[0].resource.code(),
         resource_name: &acls[0].name,
         pattern_type: acls[0].pattern.code(),
-        acls: Array::new(rest.split_off(..acls.len()).expect("one entry for each ACL")),
+        acls: next_array(&mut rest, acls.len()),
     }));
     let resources = Array::new(&resources);
     ctx.respond(&DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() })

@@ -4,7 +4,6 @@ use super::InOffice;
 use crate::config::Endpoint;
 use crate::controller::{BrokerBeat, ControlError, PRODUCER_IDS_PER_BLOCK};
 use crate::metadata::{Broker, ControllerNode, DirectoryState};
-use crate::protocol::Message as _;
 use crate::protocol::messages::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };

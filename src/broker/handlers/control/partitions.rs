@@ -1,9 +1,11 @@
 //! AlterPartition and AssignReplicasToDirs: brokers report changes of their replicas.
 
 use super::InOffice;
+use crate::calls::arrays::next_array;
 use crate::controller::{
     ActiveController, BucketSwap, ControlError, InSyncProposal, PartitionUsage, UsageReport,
 };
+use crate::protocol::Array;
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, ShardUsage,
     TopicResult,
@@ -11,7 +13,6 @@ use crate::protocol::messages::alter_partition::{
 use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::error_code;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
@@ -21,11 +22,6 @@ fn for_sender(controller: InOffice<'_>, broker: NodeId, epoch: i64) -> InOffice<
     let controller = controller?;
     controller.check_epoch(broker, BrokerEpoch::new(epoch))?;
     Ok(controller)
-}
-
-/// Splits off the next `count` results.
-fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
-    Array::new(rest.split_off(..count).expect("each item of the request has a result"))
 }
 
 pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
@@ -53,7 +49,7 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     let mut rest = &results[..];
     let topics = request.topics.iter().map(|topic| TopicResult {
         topic_id: topic.topic_id,
-        partitions: next_results(&mut rest, topic.partitions.len()),
+        partitions: next_array(&mut rest, topic.partitions.len()),
     });
     let topics: Vec<_> = topics.collect();
     ctx.respond(&AlterPartitionResponse { topics: Array::new(&topics), ..response })
@@ -135,13 +131,13 @@ pub(crate) fn assign_directories(
     let topics = request.directories.iter().flat_map(|directory| directory.topics);
     let topics = topics.map(|topic| assign::TopicResult {
         topic_id: topic.topic_id,
-        partitions: next_results(&mut rest, topic.partitions.len()),
+        partitions: next_array(&mut rest, topic.partitions.len()),
     });
     let topics: Vec<_> = topics.collect();
     let mut rest = &topics[..];
     let directories = request.directories.iter().map(|directory| assign::DirectoryResult {
         id: directory.id,
-        topics: next_results(&mut rest, directory.topics.len()),
+        topics: next_array(&mut rest, directory.topics.len()),
     });
     let directories: Vec<_> = directories.collect();
     let directories = Array::new(&directories);

@@ -6,7 +6,7 @@ use crate::controller::{Answer, NewToken, TokenChange, token_hmac};
 use crate::protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
-use crate::protocol::{ApiKey, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::{Requester, Uuid};
 

@@ -8,7 +8,7 @@ use crate::protocol::messages::expire_delegation_token::{
 use crate::protocol::messages::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
-use crate::protocol::{ApiKey, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::Requester;
 
@@ -49,17 +49,13 @@ impl ChangeLifetime {
     fn respond(&self, ctx: &mut Context<'_>, result: (ErrorCode, i64)) {
         let (error_code, expiry_timestamp_ms, throttle_time_ms) = (result.0.code(), result.1, 0);
         if self.api == ApiKey::RenewDelegationToken {
-            ctx.write(&RenewDelegationTokenResponse {
-                error_code,
-                expiry_timestamp_ms,
-                throttle_time_ms,
-            });
+            let response =
+                RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
+            ctx.write(&response);
         } else {
-            ctx.write(&ExpireDelegationTokenResponse {
-                error_code,
-                expiry_timestamp_ms,
-                throttle_time_ms,
-            });
+            let response =
+                ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
+            ctx.write(&response);
         }
     }
 }

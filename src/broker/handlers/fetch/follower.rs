@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use super::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::acl::AclOperation;
-use crate::handlers::messages::nest;
+use crate::calls::arrays::nest;
 use crate::log::{Part, Parts};
 use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{

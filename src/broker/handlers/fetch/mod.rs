@@ -27,7 +27,7 @@ use crate::protocol::messages::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::record::{Codec, Compression};
 use crate::request::TopicUse;
 use crate::request::authorizer::Grant;
@@ -127,14 +127,6 @@ impl FetchItem {
     }
 }
 
-/// Whether the response can be written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Progress {
-    Done,
-    /// The fetch waits for answers or for more data.
-    Waiting,
-}
-
 pub(crate) fn handle<P>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P>
 where
     P: From<Box<Fetch>> + From<Box<FollowerFetch>>,
@@ -198,7 +190,7 @@ where
     for id in fetch.items.iter().filter_map(|item| item.id) {
         ctx.note_use(frame, (id.topic, TopicUse::Consume));
     }
-    if fetch.read(ctx) == Progress::Waiting {
+    if !fetch.read(ctx) {
         return Handled::Pending(Box::new(fetch).into());
     }
     fetch.respond(ctx);
@@ -304,8 +296,9 @@ impl Fetch {
         self.until
     }
 
-    /// Reads every partition that exists.
-    fn read(&mut self, ctx: &mut Context<'_>) -> Progress {
+    /// Reads every partition that exists. Returns whether the response can be written, as do
+    /// [`Fetch::answered`] and [`Fetch::look_again`].
+    fn read(&mut self, ctx: &mut Context<'_>) -> bool {
         let mut bytes = 0;
         let mut waiting = 0;
         for index in 0..self.items.len() {
@@ -336,16 +329,11 @@ impl Fetch {
     }
 
     /// Records the result of the read for the partition at index `item`.
-    pub(crate) fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-    ) -> Progress {
-        let Phase::Reading(waiting) = &mut self.phase else { return Progress::Waiting };
+    pub(crate) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+        let Phase::Reading(waiting) = &mut self.phase else { return false };
         let item = &mut self.items[item as usize];
         if item.result.is_some() {
-            return Progress::Waiting;
+            return false;
         }
         *waiting -= 1;
         item.result = Some(read_result(answer));
@@ -353,9 +341,9 @@ impl Fetch {
     }
 
     /// Reads again after a partition received data or the deadline passed.
-    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> Progress {
+    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase != Phase::Watching {
-            return Progress::Waiting;
+            return false;
         }
         self.unwatch(ctx);
         self.waited_nanos += ctx.now.instant.since(self.watches_since).as_nanos() as u64;
@@ -374,15 +362,15 @@ impl Fetch {
         }
     }
 
-    fn progress(&mut self, ctx: &mut Context<'_>) -> Progress {
+    fn progress(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading(0) {
-            return Progress::Waiting;
+            return false;
         }
         let bytes: u64 = self.items.iter().map(FetchItem::bytes).sum();
         let over = self.until.is_none_or(|until| until <= ctx.now.instant);
         let ready = self.items.iter().any(|item| item.has_failed() || item.is_behind());
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
-            return Progress::Done;
+            return true;
         }
         // Ask each of the n partitions to wake this fetch once it gains 1/n of the missing bytes.
         // By the time all missing bytes have arrived, at least one partition has gained that much.
@@ -402,7 +390,7 @@ impl Fetch {
             };
             ctx.ask(id, ask, index);
         }
-        Progress::Waiting
+        false
     }
 
     pub(crate) fn respond(&mut self, ctx: &mut Context<'_>) {
@@ -410,9 +398,7 @@ impl Fetch {
             self.authorize_again(ctx);
         }
         self.trim();
-        let session_id = match self.mode {
-            Mode::Full(id) | Mode::Incremental(id) => id,
-        };
+        let (Mode::Full(session_id) | Mode::Incremental(session_id)) = self.mode;
         if let Some(session) = ctx.state.sessions.get_mut(session_id) {
             let incremental = matches!(self.mode, Mode::Incremental(_));
             self.items.retain(|item| {

@@ -23,7 +23,7 @@ use crate::partitions::delivery::{
 };
 use crate::protocol::messages::share_acknowledge::ShareAcknowledgeRequest;
 use crate::protocol::messages::share_fetch::ShareFetchRequest;
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::TopicUse;
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::{PartitionIndex, TopicPartition, Uuid};

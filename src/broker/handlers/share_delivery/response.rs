@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use crate::calls::arrays::next_array;
 use crate::coordinator::share::ShareFailure;
 use crate::log::Part;
 use crate::partitions::delivery::Supply;
@@ -67,17 +68,18 @@ fn current_leader(hints: &mut LeaderHints<'_>, id: TopicPartition, error_code: i
 }
 
 /// Groups `partitions`, which has one element for each outcome, by topic.
-fn by_topic<'a, P>(outcomes: &Outcomes, mut partitions: &'a [P]) -> Vec<(Uuid, Array<'a, P>)> {
+fn by_topic<'a, P, T>(
+    outcomes: &Outcomes,
+    mut partitions: &'a [P],
+    topic: impl Fn(Uuid, Array<'a, P>) -> T,
+) -> Vec<T> {
     let ids: Vec<Uuid> = outcomes.keys().map(|id| id.topic).collect();
-    let topics = ids
-        .chunk_by(|a, b| a == b)
-        .map(|ids| (ids[0], Array::new(partitions.split_off(..ids.len()).unwrap_or_default())));
-    topics.collect()
+    let topics = ids.chunk_by(|a, b| a == b);
+    topics.map(|ids| topic(ids[0], next_array(&mut partitions, ids.len()))).collect()
 }
 
 fn write_fetch(
     ctx: &mut Context<'_>,
-
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -112,10 +114,9 @@ fn write_fetch(
         }
     });
     let partitions: Vec<_> = partitions.collect();
-    let topics = by_topic(outcomes, &partitions).into_iter();
-    let topics: Vec<_> = topics
-        .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions })
-        .collect();
+    let topics = by_topic(outcomes, &partitions, |topic_id, partitions| {
+        ShareFetchableTopicResponse { topic_id, partitions }
+    });
     let nodes =
         hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
     let response = ShareFetchResponse {
@@ -130,7 +131,6 @@ fn write_fetch(
 
 fn write_acknowledge(
     ctx: &mut Context<'_>,
-
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -150,10 +150,9 @@ fn write_acknowledge(
         }
     });
     let partitions: Vec<_> = partitions.collect();
-    let topics = by_topic(outcomes, &partitions).into_iter();
-    let topics: Vec<_> = topics
-        .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions })
-        .collect();
+    let topics = by_topic(outcomes, &partitions, |topic_id, partitions| {
+        ShareAcknowledgeTopicResponse { topic_id, partitions }
+    });
     let nodes =
         hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
     ctx.write(&ShareAcknowledgeResponse {

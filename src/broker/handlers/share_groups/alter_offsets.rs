@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use super::{admit_change, code_fields, refusal_fields};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
 use crate::handlers::audit_trail::{ChangeAuthor, short_name};
-use crate::handlers::messages::nest;
+use crate::protocol::ErrorCode;
 use crate::protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
-use crate::protocol::{ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{QUESTIONS_MAX, Respond, only};
 use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
@@ -114,10 +114,9 @@ impl Respond for AlterShareOffsets {
                 partitions,
             }
         });
-        ctx.write(&AlterShareGroupOffsetsResponse {
-            responses: (&topics).into(),
-            ..Default::default()
-        });
+        let response =
+            AlterShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
+        ctx.write(&response);
     }
 }
 

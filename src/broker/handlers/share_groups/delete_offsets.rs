@@ -6,11 +6,11 @@ use super::{admit_change, code_fields, refusal_fields};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{Refused, Request, Response, ShareStateChange};
 use crate::handlers::audit_trail::{ChangeAuthor, short_name};
+use crate::protocol::ErrorCode;
 use crate::protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     DeleteShareGroupOffsetsResponseTopic,
 };
-use crate::protocol::{ErrorCode, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{QUESTIONS_MAX, Respond, only};
 use crate::types::{CollectTree as _, Uuid};
@@ -87,10 +87,9 @@ impl Respond for DeleteShareOffsets {
             })
         });
         let topics: Vec<_> = topics.collect();
-        ctx.write(&DeleteShareGroupOffsetsResponse {
-            responses: (&topics).into(),
-            ..Default::default()
-        });
+        let response =
+            DeleteShareGroupOffsetsResponse { responses: (&topics).into(), ..Default::default() };
+        ctx.write(&response);
     }
 }
 

@@ -1,11 +1,10 @@
 //! ShareGroupDescribe: describes share groups and their members' assignments.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{
     DescribedShareGroup, DescribedShareMember, GroupError, Refused, Request, Response,
 };
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
-use crate::handlers::messages::nest;
-use crate::protocol::Message as _;
 use crate::protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     TopicPartitions,
@@ -44,15 +43,11 @@ impl DescribeApi for ShareGroupDescribe {
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
         let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = Vec::from_iter(members.map(|it| Vec::from_iter(it.map(ShareMemberLists::of))));
-        let members = Vec::from_iter(
-            lists.iter().map(|it| it.iter().map(ShareMemberLists::message).collect()),
-        );
-        let groups = nest(
-            &groups,
-            &members,
-            |it, members| described_group!(it, group => { assignor_name: ASSIGNOR, members: members }),
-        );
+        let lists = lists_of(members, |it| it.map(ShareMemberLists::of));
+        let members = lists_of(&lists, |it| it.iter().map(ShareMemberLists::message));
+        let groups = nest(&groups, &members, |it, members| {
+            described_group!(it, members, |group| assignor_name = ASSIGNOR)
+        });
         ctx.write(&ShareGroupDescribeResponse { groups: (&groups).into(), ..Default::default() });
     }
 }

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use super::{admit, code_fields};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{AssignedTopic, Request, Response};
 use crate::coordinator::share::{ShareCall, ShareKey, ShareRequest};
-use crate::handlers::messages::nest;
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestTopic,
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup,
     DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::QUESTIONS_MAX;
 use crate::request::error::group_error_code;
@@ -162,14 +162,12 @@ impl DescribeShareOffsets {
     fn respond(&self, ctx: &mut Context<'_>) {
         let partitions: Vec<_> =
             self.partitions.iter().map(|it| self.partitions[it.source].result).collect();
-        let topics = self.groups.iter().map(|group| {
-            let topics = group.topics.iter().map(|(topic_name, topic_id, range)| {
+        let topics = lists_of(self.groups.iter(), |group| {
+            group.topics.iter().map(|(topic_name, topic_id, range)| {
                 let (topic_id, partitions) = (*topic_id, Array::new(&partitions[range.clone()]));
                 DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions }
-            });
-            topics.collect()
+            })
         });
-        let topics: Vec<Vec<_>> = topics.collect();
         let groups = nest(&self.groups, &topics, |group, topics| {
             let (error_code, mut error_message) = code_fields(group.code);
             if group.code == ErrorCode::InvalidRequest {
@@ -182,10 +180,9 @@ impl DescribeShareOffsets {
                 error_message,
             }
         });
-        ctx.write(&DescribeShareGroupOffsetsResponse {
-            groups: (&groups).into(),
-            ..Default::default()
-        });
+        let response =
+            DescribeShareGroupOffsetsResponse { groups: (&groups).into(), ..Default::default() };
+        ctx.write(&response);
     }
 }
 

@@ -2,10 +2,9 @@
 //! leave.
 
 use crate::acl::AclOperation;
+use crate::calls::arrays::nest;
 use crate::coordinator::group::{GroupError, Refused, Request, Response, ShareHeartbeatRequest};
 use crate::handlers::consumer_group_heartbeat::write_heartbeat;
-use crate::handlers::messages::nest;
-use crate::protocol::Message as _;
 use crate::protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };

@@ -51,21 +51,8 @@ impl ClusterNode {
         view: &'a ShardView,
         store: &'a mut Store,
     ) -> (&'a mut Option<Membership>, NodeParts<'a>) {
-        let ShardView { identity, settings, image, cluster: view, topics, .. } = view;
         let Director { boot, journal, .. } = director;
         let Self { quorum, loader, membership, .. } = self;
-        let parts = NodeParts {
-            identity,
-            settings,
-            image,
-            view,
-            topics,
-            store,
-            boot,
-            journal,
-            quorum,
-            loader,
-        };
-        (membership, parts)
+        (membership, NodeParts { view, store, boot, journal, quorum, loader })
     }
 }

@@ -218,11 +218,8 @@ impl TransferHost<'_> {
         let mut partitions = Vec::new();
         for TransferredReplica { stored, leadership, history, shares } in all {
             let id = stored.id();
-            self.service
-                .leading_mut()
-                .leaderships
-                .by_partition
-                .extend(leadership.map(|it| (id, it)));
+            let leaderships = &mut self.service.leading_mut().leaderships;
+            leaderships.by_partition.extend(leadership.map(|it| (id, it)));
             self.history.insert(id, history);
             self.delivery.take_over(shares);
             partitions.push(stored);

@@ -47,16 +47,12 @@ impl CoordinatorHost<'_> {
             if let Some(slot) = self.service.store().slot(id)
                 && request.header.base_sequence >= 0
             {
-                self.service
-                    .store_mut()
-                    .partition_mut(slot)
-                    .producers
-                    .refused(&request.header, now);
+                self.service.partition_mut(slot).producers.refused(&request.header, now);
             }
             let refused = TransactionResponse::Refused(TransactionError::NotLeader);
             return self.deliver(reply, Answer::Transaction(Box::new(refused)));
         };
-        let producers = &mut self.service.store_mut().partition_mut(slot).producers;
+        let producers = &mut self.service.partition_mut(slot).producers;
         if !producers.needs_verification(&request.header) {
             return self.deliver(reply, Answer::Transaction(Box::new(granted)));
         }
@@ -99,7 +95,7 @@ impl CoordinatorHost<'_> {
     ) {
         let PendingVerification { id, request, guard, reply } = pending;
         if let Some(slot) = self.service.store().slot(id) {
-            let producers = &mut self.service.store_mut().partition_mut(slot).producers;
+            let producers = &mut self.service.partition_mut(slot).producers;
             let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
             if let TransactionResponse::Refused(error) = response {
                 producers.abandon_verification(guard);

@@ -137,7 +137,7 @@ impl DeliveryHost<'_> {
     }
 
     fn partition_of(&self, share: &HostedShare) -> Option<&Partition> {
-        self.led_slot(share.key.partition).map(|slot| self.service.store().partition(slot))
+        self.led_slot(share.key.partition).map(|slot| self.service.partition(slot))
     }
 
     /// The number of records that can be acquired and are not offered to a fetch. Must not be called

@@ -49,7 +49,7 @@ impl DeliveryHost<'_> {
         generation: u64,
     ) -> Result<ShareId, ShareFailure> {
         let slot = self.led_slot(key.partition).ok_or_else(|| self.absence(key))?;
-        let partition = self.service.store().partition(slot);
+        let partition = self.service.partition(slot);
         // This leader has lost contact with the cluster, so another one may be delivering.
         if partition.replica.is_stranded() {
             return Err(not_leader());

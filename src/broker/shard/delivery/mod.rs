@@ -385,7 +385,7 @@ impl DeliveryHost<'_> {
     /// Whether no other broker can have led the partition since the share partition was loaded.
     fn still_leads(&self, share: &mut HostedShare) -> bool {
         let slot = self.led_slot(share.key.partition).filter(|_| self.is_enabled());
-        let Some(epoch) = slot.map(|slot| self.service.store().partition(slot).leader_epoch) else {
+        let Some(epoch) = slot.map(|slot| self.service.partition(slot).leader_epoch) else {
             return false;
         };
         let before = std::mem::replace(&mut share.leader_epoch, epoch);

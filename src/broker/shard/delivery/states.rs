@@ -95,9 +95,8 @@ impl DeliveryHost<'_> {
 
     pub(super) fn ask_coordinator(&mut self, share: &HostedShare, call: ShareCall) {
         let reply = self.reply_to(share.id);
-        self.service
-            .outbound()
-            .ask_share_state(ShareRequest { key: share.key.clone(), call }, reply);
+        let request = ShareRequest { key: share.key.clone(), call };
+        self.service.outbound().ask_share_state(request, reply);
     }
 
     /// Sends the share partition's next write, if one is due.

@@ -242,7 +242,7 @@ impl FetcherHost<'_> {
     }
 
     fn log(&self, slot: u32) -> FollowerLog<'_> {
-        let (partition, own) = (self.service.store().partition(slot), self.view.identity.node);
+        let (partition, own) = (self.service.partition(slot), self.view.identity.node);
         let is_dispensable = !partition.replica.is_current
             && self.view.image.partition(partition.id).is_some_and(|state| {
                 !state.in_sync_replicas.contains(&own) && !state.eligible_leaders.contains(&own)
@@ -354,7 +354,7 @@ impl FetcherHost<'_> {
         let (start, end) = (Offset::new(data.log_start_offset), Offset::new(data.high_watermark));
         self.fetcher.set_committed(id, start..end);
         let records = data.records.as_ref().map_or(&[][..], Records::bytes);
-        let log = &self.service.store().partition(slot).log;
+        let log = &self.service.partition(slot).log;
         if log.start_offset() == log.end_offset() && !records.is_empty() && self.skips(id, slot) {
             return;
         }
@@ -391,8 +391,7 @@ impl FetcherHost<'_> {
             self.throttle.charge(self.now.instant, batches.len() as u64, is_in_sync);
         }
         if self.move_rate(id).is_some() {
-            let offsets =
-                self.service.store().partition(slot).end().offset.get().abs_diff(before.get());
+            let offsets = self.service.partition(slot).end().offset.get().abs_diff(before.get());
             let replica = (id, self.view.identity.node);
             self.moves.charge(self.now.instant, replica, offsets.max(1), batches.len() as u64);
         }
@@ -406,7 +405,7 @@ impl FetcherHost<'_> {
     /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
     /// records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
-        let partition = self.service.store_mut().partition_mut(slot);
+        let partition = self.service.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
             return false;
@@ -422,7 +421,7 @@ impl FetcherHost<'_> {
     }
 
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {
-        let log = &self.service.store().partition(slot).log;
+        let log = &self.service.partition(slot).log;
         let (directory, start, leader) = (log.directory(), log.start_offset(), self.leader);
         self.effects.log(Event::Cluster(format!(
             "{directory}: copying it again, since node {leader} has compacted records that it lacks"
@@ -447,7 +446,7 @@ impl FetcherHost<'_> {
             match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
                 Some(Some(LogRepair::BeginAnew(start)))
                     if lookup == OffsetLookup::LogStart
-                        && self.service.store().partition(slot).settings.tiering.is_on() =>
+                        && self.service.partition(slot).settings.tiering.is_on() =>
                 {
                     self.cross_gap(id, slot, start);
                 }
@@ -463,7 +462,7 @@ impl FetcherHost<'_> {
     /// Whether the replica is tiered and out of sync.
     fn may_restart_tiered(&self, id: TopicPartition, slot: u32) -> bool {
         let (own, state) = (self.view.identity.node, self.view.image.partition(id));
-        self.service.store().partition(slot).settings.tiering.is_on()
+        self.service.partition(slot).settings.tiering.is_on()
             && state.is_some_and(|it| !it.in_sync_replicas.contains(&own))
     }
 
@@ -471,9 +470,9 @@ impl FetcherHost<'_> {
     /// skip. Returns `false` if it has to copy the leader's local log.
     #[cold]
     fn skips(&mut self, id: TopicPartition, slot: u32) -> bool {
-        self.service.store_mut().partition_mut(slot).tier.gap_end = None;
+        self.service.partition_mut(slot).tier.gap_end = None;
         if !self.may_restart_tiered(id, slot)
-            || core::mem::take(&mut self.service.store_mut().partition_mut(slot).tier.has_looked)
+            || core::mem::take(&mut self.service.partition_mut(slot).tier.has_looked)
         {
             return false;
         }
@@ -483,7 +482,7 @@ impl FetcherHost<'_> {
 
     /// Restarts a tiered log that ends before `start`, where the leader's local log begins.
     fn cross_gap(&mut self, id: TopicPartition, slot: u32, start: Offset) {
-        if self.service.store_mut().partition_mut(slot).tier.must_ask_before(start) {
+        if self.service.partition_mut(slot).tier.must_ask_before(start) {
             self.ask_bucket(id);
         } else {
             self.repair(id, slot, LogRepair::BeginAnew(start));

@@ -42,12 +42,12 @@ impl Roles<'_> {
         if self.following.leader_of(id).is_none() && !self.service.store().leads(slot) {
             self.service.note_space(slot);
         }
-        let replica = &mut self.service.store_mut().partition_mut(slot).replica;
+        let replica = &mut self.service.partition_mut(slot).replica;
         replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
         replica.is_current |= state.in_sync_replicas.contains(&self.view.identity.node);
         if state.leader != self.view.identity.node {
             self.follow(now, slot, id, state);
-        } else if state.is_recovering && self.service.store().partition(slot).awaits_comparison() {
+        } else if state.is_recovering && self.service.partition(slot).awaits_comparison() {
             // After an unclean election, the bucket may have records that this log lacks. The host
             // of tiered storage calls this method again.
             self.give_up(id);
@@ -87,7 +87,7 @@ impl Roles<'_> {
             if is_internal || !self.service.store().leads(slot) {
                 self.service.store_mut().resign(slot, now);
             }
-            let log_end = self.service.store().partition(slot).end().offset;
+            let log_end = self.service.partition(slot).end().offset;
             let leadership = Leadership::new(now.instant, state, log_end);
             self.service.leading_mut().leaderships.by_partition.insert(id, leadership);
         } else if leaderships.update(now.instant, id, state) {
@@ -116,7 +116,7 @@ impl Roles<'_> {
         }
         self.give_up(id);
         self.service.store_mut().resign(slot, now);
-        let partition = self.service.store().partition(slot);
+        let partition = self.service.partition(slot);
         let high_watermark = partition.high_watermark().offset;
         if planted(Bug::TruncateToHighWatermark) && high_watermark < partition.end().offset {
             return self.service.store_mut().truncate(slot, high_watermark, now);

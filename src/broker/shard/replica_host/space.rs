@@ -35,7 +35,7 @@ impl Roles<'_> {
                 None => self.service.leading_mut().wake_followers(id),
             }
         }
-        let partition = self.service.store().partition(slot);
+        let partition = self.service.partition(slot);
         let directory = partition.log.log_directory().id;
         if !self.service.leading().space.hands_over(now.instant, directory)
             || planted(Bug::LeadOnFullDisk)

@@ -68,8 +68,7 @@ impl TieringHost<'_> {
     /// `None` unless this shard leads the partition, with a log that agrees with the bucket.
     fn end_of(&self, id: TopicPartition) -> Option<LeaderEnd> {
         let slot = self.hosted_slot(id).filter(|_| self.is_current())?;
-        let (hosted, partition) =
-            (&self.tiering.leaders[&id], self.service.store().partition(slot));
+        let (hosted, partition) = (&self.tiering.leaders[&id], self.service.partition(slot));
         let is_doubted = hosted.held_until.or(hosted.checking_until).is_some()
             || hosted.machine.conflict().is_some();
         let end = partition.end().offset;

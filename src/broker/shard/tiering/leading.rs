@@ -46,7 +46,7 @@ impl TieringHost<'_> {
     /// The slot of a partition whose hosted leader is up to date.
     pub(super) fn hosted_slot(&self, id: TopicPartition) -> Option<u32> {
         let (slot, hosted) = (self.elected_slot(id)?, self.tiering.leaders.get(&id)?);
-        let partition = self.service.store().partition(slot);
+        let partition = self.service.partition(slot);
         let own = (hosted.machine.leader_epoch, hosted.generation);
         (own == (partition.leader_epoch, partition.generation)).then_some(slot)
     }
@@ -57,7 +57,7 @@ impl TieringHost<'_> {
             self.drop_leader(id);
         }
         let Some(slot) = self.elected_slot(id) else { return };
-        let mode = self.service.store().partition(slot).settings.tiering;
+        let mode = self.service.partition(slot).settings.tiering;
         if mode != TierMode::Off && !self.tiering.leaders.contains_key(&id) {
             self.add_leader(id, slot);
         }
@@ -72,7 +72,7 @@ impl TieringHost<'_> {
     }
 
     fn add_leader(&mut self, id: TopicPartition, slot: u32) {
-        let partition = self.service.store().partition(slot);
+        let partition = self.service.partition(slot);
         let (epoch, generation) = (partition.leader_epoch, partition.generation);
         let may_lack_records = match self.view.cluster.is_member {
             // Later, the source's manifest has records that the copy must not see.
@@ -92,7 +92,7 @@ impl TieringHost<'_> {
         match is_held {
             true => self.service.store_mut().resign(slot, self.now),
             // Tiering may be turned on later in this epoch, and nothing would end a hold then.
-            false => self.service.store_mut().partition_mut(slot).tier.compared_in = Some(epoch),
+            false => self.service.partition_mut(slot).tier.compared_in = Some(epoch),
         }
         let mut machine =
             TierLeader::new(self.keys().partition(id), epoch, end, self.prng.fork(), due);
@@ -136,7 +136,7 @@ impl TieringHost<'_> {
         let Some(hosted) = self.tiering.leaders.remove(&id) else { return };
         self.note_findings(id);
         if let Some(slot) = self.service.store().slot(id) {
-            self.service.store_mut().partition_mut(slot).tier.extent = TierExtent::default();
+            self.service.partition_mut(slot).tier.extent = TierExtent::default();
         }
         hosted.parked.into_iter().for_each(|key| self.evaluate(key));
     }
@@ -225,8 +225,7 @@ impl TieringHost<'_> {
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
         let uploaded_end = if is_owner { extent.uploaded_end } else { Offset::ZERO };
-        self.service.store_mut().partition_mut(slot).tier.extent =
-            TierExtent { uploaded_end, ..extent };
+        self.service.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
         start
             .into_iter()
@@ -239,7 +238,7 @@ impl TieringHost<'_> {
 
     fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
-        let is_empty = self.service.store().partition(slot).end().offset == Offset::ZERO;
+        let is_empty = self.service.partition(slot).end().offset == Offset::ZERO;
         // A standalone broker has no earlier leader to fence, so its empty log needs no claim.
         let is_compared = hosted.machine.has_compared()
             || !hosted.mode.is_on()
@@ -252,7 +251,7 @@ impl TieringHost<'_> {
             return;
         }
         let markers = core::mem::take(&mut hosted.lost_markers);
-        let partition = self.service.store_mut().partition_mut(slot);
+        let partition = self.service.partition_mut(slot);
         partition.tier.compared_in = Some(partition.leader_epoch);
         if !is_compared {
             self.report(

@@ -137,7 +137,7 @@ impl TieringHost<'_> {
     pub(super) fn evaluate(&mut self, key: u64) {
         let Some(id) = self.tiering.questions.get(&key).map(|it| it.id) else { return };
         let Some(slot) = self.served_slot(id) else { return self.refuse(key, AskError::NotHere) };
-        let (partition, tiering) = (self.service.store().partition(slot), &mut *self.tiering);
+        let (partition, tiering) = (self.service.partition(slot), &mut *self.tiering);
         let machine = &mut tiering.leaders.get_mut(&id).expect("it is served").machine;
         let question = tiering.questions.get_mut(&key).expect("it is open");
         question.local_start = partition.log.start_offset();
@@ -200,9 +200,7 @@ impl TieringHost<'_> {
         let Some(id) = self.tiering.questions.get(&key).map(|it| it.id) else { return };
         let Some(slot) = self.served_slot(id) else { return self.refuse(key, AskError::NotHere) };
         let answer = match answer {
-            Answer::Deleted(Ok(_)) => {
-                Answer::Deleted(Ok(self.service.store().partition(slot).log_start()))
-            }
+            Answer::Deleted(Ok(_)) => Answer::Deleted(Ok(self.service.partition(slot).log_start())),
             Answer::Found(Ok(found)) => return self.locally_found(key, slot, found),
             other => other,
         };

@@ -90,11 +90,13 @@ impl TieringHost<'_> {
                 self.run_reader();
             }
             ReadSource::LocalLog => self.read_locally(key, slot),
-            ReadSource::Deleted => {
-                let answer = self.service.at(self.now, self.view).out_of_range(slot);
-                self.answer(key, Some(answer));
-            }
+            ReadSource::Deleted => self.answer_out_of_range(key, slot),
         }
+    }
+
+    fn answer_out_of_range(&mut self, key: u64, slot: u32) {
+        let answer = self.service.at(self.now, self.view).out_of_range(slot);
+        self.answer(key, Some(answer));
     }
 
     /// Continues in the local log: no uploaded segment has a record for the question.
@@ -120,7 +122,7 @@ impl TieringHost<'_> {
 
     pub(super) fn locally_found(&mut self, key: u64, slot: u32, found: Option<FoundRecord>) {
         let question = self.tiering.questions.get_mut(&key).expect("it is open");
-        let (partition, local_start) = (self.service.store().partition(slot), question.local_start);
+        let (partition, local_start) = (self.service.partition(slot), question.local_start);
         if partition.log.start_offset() != local_start {
             // The search may have missed records that left the local log meanwhile.
             return self.evaluate(key);

@@ -159,7 +159,7 @@ impl TieringHost<'_> {
         if self.defers(id, epoch, &found) {
             return;
         }
-        let partition = self.service.store_mut().partition_mut(slot);
+        let partition = self.service.partition_mut(slot);
         partition.tier.has_looked = true;
         let (start, own_end) = (partition.log.start_offset(), partition.end().offset);
         // Only a manifest that the leader has claimed is known to agree with its log.
@@ -178,15 +178,14 @@ impl TieringHost<'_> {
 
     fn restart_log(&mut self, id: TopicPartition, slot: u32, end: UploadedEnd) {
         self.roles().give_up(id);
-        let (directory, offset) =
-            (self.service.store().partition(slot).log.directory(), end.offset);
+        let (directory, offset) = (self.service.partition(slot).log.directory(), end.offset);
         self.effects.log(Event::Cluster(format!(
             "{directory}: the log begins at {offset}, after the records in tiered storage"
         )));
         let mut producers = end.producers.unwrap_or_default();
         // A disk from a backup hands out the uploaded producers' ids again. A new producer's first
         // batch would then pass for a retry, and be acknowledged without being stored.
-        if !self.view.cluster.is_member && self.service.store().partition(slot).generation > 0 {
+        if !self.view.cluster.is_member && self.service.partition(slot).generation > 0 {
             producers.expire(self.now, Duration::ZERO);
         }
         self.service.store_mut().begin_after_uploaded(slot, offset, producers, self.now);
