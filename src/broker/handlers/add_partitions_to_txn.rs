@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{nest, next_array};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
@@ -14,9 +15,9 @@ use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
 use crate::types::{ClientFault, TopicPartition};
 
@@ -33,15 +34,12 @@ struct AddPartitionsToTxn {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");
-    };
+    let request = decode!(frame, AddPartitionsToTxnRequest, "an AddPartitionsToTxn");
     if frame.version >= BATCHED_FROM
         && !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
     {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        return ctx
-            .respond(frame, &AddPartitionsToTxnResponse { error_code, ..Default::default() });
+        return ctx.respond(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
     let single = (frame.version < BATCHED_FROM).then_some(AddPartitionsToTxnTransaction {
         transactional_id: request.v3_and_below_transactional_id,
@@ -63,7 +61,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         denied.unwrap_or_else(|| look_up(ctx, &it, protocol, &mut questions))
     });
     let api = AddPartitionsToTxn { transactions: transactions.collect() };
-    ctx.ask_transactions(Caller::of(frame), questions, api).into()
+    ctx.ask_transactions(questions, api).into()
 }
 
 /// Authorizes a client's transaction. Returns the errors of its partitions if anything is denied.
@@ -87,7 +85,7 @@ fn deny(
         return None;
     }
     let topics = transaction.topics.iter().zip(denials).map(|(topic, denial)| {
-        let error = |index| match ctx.topics.partition(topic.name, index) {
+        let error = |index| match ctx.view.topics.partition(topic.name, index) {
             Some(_) => denial.unwrap_or(ErrorCode::OperationNotAttempted),
             None => denial.unwrap_or(ErrorCode::UnknownTopicOrPartition),
         };
@@ -111,14 +109,14 @@ fn look_up(
         questions.len() - 1
     };
     let all = transaction.topics.iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |index| ctx.topics.partition(topic.name, index))
+        topic.partitions.into_iter().map(move |index| ctx.view.topics.partition(topic.name, index))
     });
     let all: Option<Vec<TopicPartition>> = all.collect();
     let are_known = all.is_some();
     let to_add = all.filter(|_| !transaction.verify_only);
     let added =
         to_add.map(|partitions| ask(ProducerRequest::Add { producer, partitions, protocol }));
-    let mut decided_by = |name, index| match (ctx.topics.partition(name, index), added) {
+    let mut decided_by = |name, index| match (ctx.view.topics.partition(name, index), added) {
         (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
         _ if !are_known => Err(ErrorCode::OperationNotAttempted),
         (_, Some(question)) => Ok(question),
@@ -133,11 +131,11 @@ fn look_up(
 }
 
 impl Respond<TransactionResponse> for AddPartitionsToTxn {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let result = |&(partition_index, question): &(i32, Result<usize, ErrorCode>)| {
             let code = match question.map(|question| &answers[question]) {
                 Ok(TransactionResponse::Refused(error)) => {
-                    transaction_error_code(*error, ApiKey::AddPartitionsToTxn, to.version)
+                    transaction_error_code(*error, ApiKey::AddPartitionsToTxn, ctx.version)
                 }
                 Ok(_) => ErrorCode::None,
                 Err(code) => code,
@@ -147,28 +145,20 @@ impl Respond<TransactionResponse> for AddPartitionsToTxn {
         let topics = || self.transactions.iter().flat_map(|(_, topics)| topics);
         let partitions: Vec<Vec<_>> =
             topics().map(|(_, partitions)| partitions.iter().map(result).collect()).collect();
-        let topics: Vec<_> = topics()
-            .zip(&partitions)
-            .map(|((name, _), results)| AddPartitionsToTxnTopicResult {
-                name,
-                results_by_partition: Array::new(results),
-            })
-            .collect();
+        let topics = nest(topics(), &partitions, |(name, _), results_by_partition| {
+            AddPartitionsToTxnTopicResult { name, results_by_partition }
+        });
         let mut rest = &topics[..];
-        let transactions: Vec<_> = self
-            .transactions
-            .iter()
-            .map(|(transactional_id, own)| {
-                let own = rest.split_off(..own.len()).expect("each topic has its result");
-                AddPartitionsToTxnResult { transactional_id, topic_results: Array::new(own) }
-            })
-            .collect();
+        let transactions =
+            Vec::from_iter(self.transactions.iter().map(|(transactional_id, own)| {
+                let topic_results = next_array(&mut rest, own.len());
+                AddPartitionsToTxnResult { transactional_id, topic_results }
+            }));
         // Fill both fields: the encoder writes only the one that the response's version has.
-        let response = AddPartitionsToTxnResponse {
+        ctx.write(&AddPartitionsToTxnResponse {
             results_by_transaction: Array::new(&transactions),
             results_by_topic_v3_and_below: Array::new(&topics),
             ..Default::default()
-        };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        });
     }
 }

@@ -19,7 +19,7 @@ use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Software};
 
 pub(crate) const VERSIONS: RangeInclusive<i16> = 0..=5;
@@ -38,13 +38,11 @@ pub(crate) fn list(
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
 ) -> Handled {
     if !VERSIONS.contains(&frame.version) {
-        let frame = Frame { version: 0, ..*frame };
+        ctx.version = 0;
         let apis = apis.filter(|(api, _)| !api.is_own());
-        return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code(), None);
+        return respond(ctx, apis, ErrorCode::UnsupportedVersion.code(), None);
     }
-    let Ok(request) = ApiVersionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an ApiVersions request that cannot be decoded");
-    };
+    let request = decode!(frame, ApiVersionsRequest, "an ApiVersions");
     let valid = |name: &str| {
         let inside = |letter: char| letter.is_ascii_alphanumeric();
         name.starts_with(inside)
@@ -54,7 +52,7 @@ pub(crate) fn list(
     let named = frame.version >= 3;
     if named && !(valid(request.client_software_name) && valid(request.client_software_version)) {
         let error_code = ErrorCode::InvalidRequest.code();
-        return ctx.respond(frame, &ApiVersionsResponse { error_code, ..Default::default() });
+        return ctx.respond(&ApiVersionsResponse { error_code, ..Default::default() });
     }
     if named {
         let kept = |text: &str| text.chars().take(SOFTWARE_BYTES_MAX).collect();
@@ -64,7 +62,7 @@ pub(crate) fn list(
     }
     let cluster_id = ctx.image.cluster_id.to_string();
     let other_cluster = request.cluster_id.is_some_and(|expected| expected != cluster_id);
-    let other_node = request.node_id >= 0 && request.node_id != ctx.identity.node.get();
+    let other_node = request.node_id >= 0 && request.node_id != ctx.view.identity.node.get();
     let error_code = if frame.version >= 5 && (other_cluster || other_node) {
         ErrorCode::RebootstrapRequired.code()
     } else {
@@ -74,15 +72,16 @@ pub(crate) fn list(
     let hint = listener_hint(ctx, frame).filter(|_| is_from_node && error_code == 0);
     let is_from_command = !is_from_node && request.client_software_name == NODE_SOFTWARE;
     let apis = apis.filter(|(api, _)| is_from_command || !api.is_own());
-    respond(ctx, frame, apis, error_code, hint.as_deref())
+    respond(ctx, apis, error_code, hint.as_deref())
 }
 
 fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
     let cluster = ctx
+        .view
         .settings
         .cluster
         .as_ref()
-        .filter(|_| redirects_brokers(ctx.settings, frame.listener))?;
+        .filter(|_| redirects_brokers(&ctx.view.settings, frame.listener))?;
     let mut for_nodes =
         cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
     let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);
@@ -92,12 +91,15 @@ fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
 /// Clients keep the features with the highest epoch that any broker has given them. In a cluster
 /// the epoch is therefore the offset of the last applied metadata record, as on Kafka's nodes.
 fn features_epoch(ctx: &Context<'_>) -> i64 {
-    if ctx.cluster.is_member { ctx.cluster.applied.get() - 1 } else { ctx.image.at.index as i64 }
+    if ctx.view.cluster.is_member {
+        ctx.view.cluster.applied.get() - 1
+    } else {
+        ctx.image.at.index as i64
+    }
 }
 
 fn respond(
     ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
     error_code: i16,
     listener_hint: Option<&str>,
@@ -111,20 +113,21 @@ fn respond(
         .collect();
     keys.sort_by_key(|it| it.api_key);
     let image = std::sync::Arc::clone(ctx.image);
-    let supported: Vec<SupportedFeatureKey<'_>> = known_features(ctx.settings.cluster.is_some())
-        .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
-        .filter(|feature| feature.level_min > 0 || frame.version >= LEVEL_0_VERSION)
-        .map(|feature| SupportedFeatureKey {
-            name: feature.name,
-            min_version: feature.level_min,
-            max_version: feature.level_max,
-        })
-        .chain(listener_hint.map(|name| SupportedFeatureKey {
-            name,
-            min_version: 1,
-            max_version: 1,
-        }))
-        .collect();
+    let supported: Vec<SupportedFeatureKey<'_>> =
+        known_features(ctx.view.settings.cluster.is_some())
+            .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
+            .filter(|feature| feature.level_min > 0 || ctx.version >= LEVEL_0_VERSION)
+            .map(|feature| SupportedFeatureKey {
+                name: feature.name,
+                min_version: feature.level_min,
+                max_version: feature.level_max,
+            })
+            .chain(listener_hint.map(|name| SupportedFeatureKey {
+                name,
+                min_version: 1,
+                max_version: 1,
+            }))
+            .collect();
     let finalized: Vec<FinalizedFeatureKey<'_>> = image
         .features
         .iter()
@@ -143,5 +146,5 @@ fn respond(
         finalized_features: Array::new(&finalized),
         ..Default::default()
     };
-    ctx.respond(frame, &response)
+    ctx.respond(&response)
 }

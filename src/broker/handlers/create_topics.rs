@@ -7,13 +7,15 @@ use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::lists_of;
 use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::protocol::{Array, ErrorCode};
+use crate::request::Mutations;
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_topic_error_code;
 use crate::types::NodeId;
 
@@ -30,7 +32,6 @@ const RESERVED: Reason<'static> =
 /// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreateTopics {
-    version: i16,
     validate_only: bool,
     /// Each topic's name, and whether the client may see the topic's settings.
     names: Vec<(String, bool)>,
@@ -39,9 +40,7 @@ struct CreateTopics {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = CreateTopicsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a CreateTopics request that cannot be decoded");
-    };
+    let request = decode!(frame, CreateTopicsRequest, "a CreateTopics");
     let mut topics: Vec<NewTopic> = request.topics.iter().map(|topic| new_topic(&topic)).collect();
     let who = frame.requester;
     let names = topics.iter().map(|NewTopic { name, .. }| {
@@ -54,13 +53,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         (!may).then_some(if name == METADATA_LOG { RESERVED } else { DENIED })
     };
     let screening = Screening::apply(ctx, &mut topics, |it| it.name.clone(), objection);
-    let (version, validate_only) = (frame.version, request.validate_only);
+    let validate_only = request.validate_only;
     let audit = AuditTrail::of_parts(ctx, frame, validate_only, topics.iter().map(describe));
-    let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
+    let allowance = ctx.allowance_from(THROTTLED_FROM);
     let command = Command::CreateTopics { topics, validate_only, allowance };
     let unasked = screening.refuses_all().then(|| Answer::Created(Vec::new()));
-    let request = CreateTopics { version, validate_only, names, screening, audit };
-    submit(ctx, frame, (command, unasked), request)
+    let request = CreateTopics { validate_only, names, screening, audit };
+    submit(ctx, command, unasked, request)
 }
 
 /// Describes a creation for the audit log.
@@ -92,16 +91,14 @@ fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
 }
 
 impl Pending for CreateTopics {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
-        let Answer::Created(results) = answer else {
-            unreachable!("a creation was answered by {answer:?}")
-        };
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let results = answer_of!(answer, Answer::Created);
         let exhausted =
             results.iter().any(|result| matches!(result, Err(CreateTopicError::Exhausted(_))));
         let created = results.iter().flatten().filter(|_| !self.validate_only);
         let partitions = created.map(|created| created.partitions as usize).sum();
-        let waits = exhausted || self.version < THROTTLED_FROM;
-        *ctx.mutations = Mutations { partitions, waits };
+        let waits = exhausted || ctx.version < THROTTLED_FROM;
+        ctx.state.mutations = Mutations { partitions, waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
         let rows: Vec<_> = results
@@ -109,18 +106,12 @@ impl Pending for CreateTopics {
             .zip(&self.names)
             .map(|(result, (_, is_shown))| match result {
                 Ok(created) if *is_shown => {
-                    ctx.topics.describe(ctx.settings, &created.settings, |_| true)
+                    ctx.view.topics.describe(&ctx.view.settings, &created.settings, |_| true)
                 }
                 _ => Vec::new(),
             })
             .collect();
-        let configs: Vec<Vec<CreatableTopicConfigs<'_>>> = rows
-            .iter()
-            .map(|rows| {
-                let row = |row| super::describe_configs::creatable(row);
-                rows.iter().map(row).collect()
-            })
-            .collect();
+        let configs = lists_of(&rows, |rows| rows.iter().map(super::describe_configs::creatable));
         let topics: Vec<CreatableTopicResult<'_>> = results
             .iter()
             .zip(&self.names)
@@ -142,8 +133,7 @@ impl Pending for CreateTopics {
             })
             .collect();
         let topics = Array::new(&topics);
-        let response = CreateTopicsResponse { topics, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, []);
+        ctx.write(&CreateTopicsResponse { topics, ..Default::default() });
         Step::Responded
     }
 }

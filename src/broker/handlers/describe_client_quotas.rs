@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 
 use crate::controller::QUOTA_ENTITY_TYPES;
+use crate::handlers::refusals::refuse;
 use crate::metadata::QuotaEntity;
 use crate::protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
     EntryData, ValueData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 /// How a filter component matches the entity's name of the same type.
@@ -24,20 +25,10 @@ enum Match<'a> {
 type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeClientQuotasRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeClientQuotas request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeClientQuotasRequest, "a DescribeClientQuotas");
     let filter = match filter(&request.components) {
         Ok(filter) => filter,
-        Err((code, message)) => {
-            let response = DescribeClientQuotasResponse {
-                error_code: code.code(),
-                error_message: Some(&message),
-                entries: None,
-                ..Default::default()
-            };
-            return ctx.respond(frame, &response);
-        }
+        Err((code, message)) => return refuse(ctx, frame, (code, &message)),
     };
     let quotas = std::sync::Arc::clone(&ctx.image.quotas);
     let found: Vec<_> =
@@ -61,7 +52,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         })
         .collect();
     let entries = Some(Array::new(&entries));
-    ctx.respond(frame, &DescribeClientQuotasResponse { entries, ..Default::default() })
+    ctx.respond(&DescribeClientQuotasResponse { entries, ..Default::default() })
 }
 
 fn filter<'a>(

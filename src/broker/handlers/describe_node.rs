@@ -6,10 +6,10 @@ use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
-use crate::protocol::{ErrorCode, Message as _, NodeQuery};
+use crate::protocol::{ErrorCode, NodeQuery};
 use crate::request::FigureOrder;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
-use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 
 const DOCUMENT_BYTES_MAX: usize = 32 << 20;
@@ -28,21 +28,18 @@ pub(super) enum NodeAnswer<'a> {
 }
 
 /// Encodes an answer for the API by which the query came.
-type Encoder = fn(&mut Context<'_>, Caller, NodeAnswer<'_>);
+type Encoder = fn(&mut Context<'_>, NodeAnswer<'_>);
 
 #[derive(Debug)]
 struct PendingQuery {
-    caller: Caller,
     encode: Encoder,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeNodeRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeNode request that cannot be decoded");
-    };
-    if ![-1, ctx.identity.node.get()].contains(&request.node_id) {
+    let request = decode!(frame, DescribeNodeRequest, "a DescribeNode");
+    if ![-1, ctx.view.identity.node.get()].contains(&request.node_id) {
         let reason = (ErrorCode::InvalidRequest, "this address belongs to another node");
-        encode(ctx, Caller::of(frame), NodeAnswer::Refused(reason));
+        encode(ctx, NodeAnswer::Refused(reason));
         return Handled::Responded;
     }
     answer(ctx, frame, NodeQuery::of(&request), encode)
@@ -55,7 +52,7 @@ pub(super) fn answer(
     query: Option<NodeQuery>,
     encode: Encoder,
 ) -> Handled {
-    let (caller, who) = (Caller::of(frame), frame.requester);
+    let who = frame.requester;
     let answer = match query {
         // With DESCRIBE on the cluster, DescribeLogDirs already names the topics.
         Some(NodeQuery::HiddenTopics) => {
@@ -69,8 +66,8 @@ pub(super) fn answer(
             let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
                 (Some(id), CoordinatorRequest::Transactions(Box::new(TransactionRequest::Shortage)))
             });
-            let api = CallingApi::Transactions(Box::new(PendingQuery { caller, encode }));
-            return ctx.call_coordinators(caller, questions, api).into();
+            let api = CallingApi::Transactions(Box::new(PendingQuery { encode }));
+            return ctx.call_coordinators(questions, api).into();
         }
         Some(NodeQuery::IdShortage) => {
             NodeAnswer::Refused((DENIED.0, "these counts need DESCRIBE_CONFIGS on the cluster"))
@@ -78,16 +75,16 @@ pub(super) fn answer(
         _ if !ctx.may_on_cluster(who, AclOperation::Describe) => NodeAnswer::Refused(DENIED),
         Some(NodeQuery::Figures(query)) => {
             let order = FigureOrder { reply: ctx.reply(0), query };
-            ctx.watch.figure_orders.push(order);
-            return Handled::wait_for(PendingQuery { caller, encode });
+            ctx.state.watch.figure_orders.push(order);
+            return Handled::wait_for(PendingQuery { encode });
         }
         None => NodeAnswer::Refused(UNANSWERED),
     };
-    encode(ctx, caller, answer);
+    encode(ctx, answer);
     Handled::Responded
 }
 
-fn encode(ctx: &mut Context<'_>, to: Caller, answer: NodeAnswer<'_>) {
+fn encode(ctx: &mut Context<'_>, answer: NodeAnswer<'_>) {
     let text;
     let document = match answer {
         NodeAnswer::Figures(document) if document.len() > DOCUMENT_BYTES_MAX => {
@@ -112,17 +109,15 @@ fn encode(ctx: &mut Context<'_>, to: Caller, answer: NodeAnswer<'_>) {
         document: document.unwrap_or_default().as_bytes(),
         ..Default::default()
     };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.write(&response);
 }
 
 impl Pending for PendingQuery {
-    fn answered(&mut self, ctx: &mut Context<'_>, _: u32, answer: Answer, _: i32) -> Step {
-        let Answer::Figures(document) = answer else {
-            unreachable!("figures were answered by {answer:?}")
-        };
+    fn answered(&mut self, ctx: &mut Context<'_>, _: u32, answer: Answer) -> Step {
+        let document = answer_of!(answer, Answer::Figures);
         let answer =
             document.as_deref().map_or(NodeAnswer::Refused(UNANSWERED), NodeAnswer::Figures);
-        (self.encode)(ctx, self.caller, answer);
+        (self.encode)(ctx, answer);
         Step::Responded
     }
 
@@ -133,7 +128,7 @@ impl Pending for PendingQuery {
 }
 
 impl Respond<TransactionResponse> for PendingQuery {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
         let (mut expired_early, mut refused) = (0, 0);
         // Skip error answers: they come from coordinators that are still loading or have moved.
         for answer in answers {
@@ -142,6 +137,6 @@ impl Respond<TransactionResponse> for PendingQuery {
                 refused += shortage.refused;
             }
         }
-        (self.encode)(ctx, to, NodeAnswer::IdShortage([expired_early, refused]));
+        (self.encode)(ctx, NodeAnswer::IdShortage([expired_early, refused]));
     }
 }

@@ -2,13 +2,15 @@
 //! standalone broker is the only voter. A broker in a cluster runs this handler only if it cannot
 //! forward the request.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::calls::controller::NO_CONTROLLER;
 use crate::controller::METADATA_LOG;
+use crate::handlers::refusals::refuse;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionQuorum, ReplicaState,
     TopicQuorum,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::Uuid;
 
@@ -17,21 +19,15 @@ use crate::types::Uuid;
 const LISTENER: &str = "CONTROLLER";
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeQuorum request that cannot be decoded");
-    };
-    if ctx.cluster.is_member {
-        let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER));
-        return ctx.respond(
-            frame,
-            &DescribeQuorumResponse { error_code, error_message, ..Default::default() },
-        );
+    let request = decode!(frame, DescribeQuorumRequest, "a DescribeQuorum");
+    if ctx.view.cluster.is_member {
+        return refuse(ctx, frame, (ErrorCode::RequestTimedOut, NO_CONTROLLER));
     }
-    let (node, at, now) = (ctx.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
+    let (node, at, now) = (ctx.view.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
     // Metadata entries are numbered from 1 but Kafka offsets from 0, so the number of the last
     // entry equals the log end offset.
     let end = at.index as i64;
-    let first = ctx.store.directories().next();
+    let first = ctx.service.store().directories().next();
     let voters = [ReplicaState {
         replica_id: node,
         replica_directory_id: first.map_or(Uuid::ZERO, |first| first.directory.id),
@@ -57,26 +53,17 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             ..Default::default()
         }
     };
-    let partitions: Vec<Vec<PartitionQuorum<'_>>> = request
-        .topics
-        .iter()
-        .map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions.map(|wanted| quorum(topic.topic_name, wanted.partition_index)).collect()
-        })
-        .collect();
-    let topics: Vec<TopicQuorum<'_>> = request
-        .topics
-        .iter()
-        .zip(&partitions)
-        .map(|(topic, partitions)| TopicQuorum {
-            topic_name: topic.topic_name,
-            partitions: Array::new(partitions),
-        })
-        .collect();
-    let endpoint = ctx.image.endpoint(ctx.identity.node, frame.listener);
+    let partitions = lists_of(request.topics.iter(), |topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |wanted| quorum(topic.topic_name, wanted.partition_index))
+    });
+    let topics = nest(request.topics, &partitions, |topic, partitions| TopicQuorum {
+        topic_name: topic.topic_name,
+        partitions,
+    });
+    let endpoint = ctx.image.endpoint(ctx.view.identity.node, frame.listener);
     let listener = endpoint.map(|it| Listener { name: LISTENER, host: &it.host, port: it.port });
     let nodes = [Node { node_id: node, listeners: Array::new(listener.as_slice()) }];
     let (topics, nodes) = (Array::new(&topics), Array::new(&nodes));
-    ctx.respond(frame, &DescribeQuorumResponse { topics, nodes, ..Default::default() })
+    ctx.respond(&DescribeQuorumResponse { topics, nodes, ..Default::default() })
 }

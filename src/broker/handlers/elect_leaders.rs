@@ -3,11 +3,12 @@
 //!
 //! If the request covers all partitions, the response omits partitions that need no election.
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::controller::{ControlError, ElectionKind};
 use crate::protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::{code_and_message, error_code};
 use crate::types::TopicPartition;
@@ -22,9 +23,7 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     mut elect: impl FnMut(TopicPartition, ElectionKind) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = ElectLeadersRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an ElectLeaders request that cannot be decoded");
-    };
+    let request = decode!(frame, ElectLeadersRequest, "an ElectLeaders");
     let kind = match request.election_type {
         0 => Ok(ElectionKind::Preferred),
         1 => Ok(ElectionKind::Unclean),
@@ -58,18 +57,16 @@ pub(super) fn serve(
             ctx.audit_change(frame, || format!("elected a leader of {topic}-{index}{manner}"));
         }
     }
-    let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();
-    let topics = decided.iter().zip(&results).map(|((topic, _), results)| ReplicaElectionResult {
+    let results = lists_of(decided.iter(), |it| it.1.iter().map(result));
+    let topics = nest(&decided, &results, |(topic, _), partition_result| ReplicaElectionResult {
         topic,
-        partition_result: Array::new(results),
+        partition_result,
     });
-    let topics: Vec<_> = topics.collect();
-    let response = ElectLeadersResponse {
+    ctx.respond(&ElectLeadersResponse {
         error_code: error_code(&kind),
         replica_election_results: Array::new(&topics),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 fn result((index, (code, message)): &(i32, (i16, Option<String>))) -> PartitionResult<'_> {

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use crate::calls::arrays::lists_of;
 use crate::metadata::PartitionState;
+use crate::protocol::Array;
 use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::TopicPartition;
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ListPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ListPartitionReassignments request that cannot be decoded");
-    };
+    let request = decode!(frame, ListPartitionReassignmentsRequest, "a ListPartitionReassignments");
     let image = ctx.image;
     let mut moving = BTreeMap::<&str, BTreeMap<i32, [Vec<i32>; 3]>>::new();
     let mut add = |name, (id, state): (TopicPartition, &PartitionState)| {
@@ -35,13 +34,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             topic.states().for_each(|partition| add(&*topic.name, partition));
         }
     }
-    let rows: Vec<Vec<_>> = moving.values().map(|it| it.iter().map(ongoing).collect()).collect();
+    let rows = lists_of(moving.values(), |it| it.iter().map(ongoing));
     let topics = moving.keys().zip(&rows);
     let topics =
         topics.map(|(name, rows)| OngoingTopicReassignment { name, partitions: Array::new(rows) });
     let topics: Vec<_> = topics.collect();
     let topics = Array::new(&topics);
-    ctx.respond(frame, &ListPartitionReassignmentsResponse { topics, ..Default::default() })
+    ctx.respond(&ListPartitionReassignmentsResponse { topics, ..Default::default() })
 }
 
 fn ongoing<'a>((index, lists): (&i32, &'a [Vec<i32>; 3])) -> OngoingPartitionReassignment<'a> {

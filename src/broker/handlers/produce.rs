@@ -27,7 +27,7 @@ use crate::protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
+use crate::protocol::{ApiKey, Array, ErrorCode, Records};
 use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{
@@ -131,18 +131,17 @@ impl Refusal {
 }
 
 pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P> {
-    let Ok(request) = ProduceRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a Produce request that cannot be decoded");
-    };
+    let request = decode!(frame, ProduceRequest, "a Produce");
     let (parts, bytes) = size_of_request(&request);
     if parts > PARTITIONS_MAX {
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
     // Check for room for all batches up front, so that a request is never appended only in part.
-    if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
+    if !(ctx.service.store_mut().has_room(bytes) && ctx.service.outbound().may_lend(bytes)) {
         return Handled::NoRoom;
     }
     let in_cluster = ctx
+        .view
         .cluster
         .is_member
         .then(|| ClusterProduce::new(ctx.now.instant, frame, request.acks, request.timeout_ms));
@@ -175,7 +174,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
             Handled::Refuse(ClientFault::Unacknowledged, error.name())
         });
     }
-    produce.respond(ctx, frame.correlation_id, frame.version);
+    produce.respond(ctx);
     Handled::Responded
 }
 
@@ -205,9 +204,9 @@ fn hold(
     unverified: Option<&TransactionalWrite>,
     reply: Reply,
 ) {
-    ctx.votes.count(ctx.placement.owner(route.1));
+    ctx.votes.count(ctx.view.placement.owner(route.1));
     let header = batch.header;
-    ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
+    ctx.service.append_order().wait(route, reply, Some(batch), unverified.cloned());
     if let Some(transaction) = unverified.cloned() {
         ctx.partitions().verify_batch(route, reply, VerificationRequest { transaction, header });
     }
@@ -226,7 +225,7 @@ impl Produce {
         data: &TopicProduceData<'_>,
         may_transact: &mut Option<bool>,
     ) -> bool {
-        let (who, topics) = (frame.requester, ctx.topics);
+        let (who, topics) = (frame.requester, &ctx.view.topics);
         let may_transact = request.transactional_id.is_none_or(|id| {
             *may_transact.get_or_insert_with(|| {
                 let mut batches = request.topic_data.iter().flat_map(|it| it.partition_data);
@@ -271,7 +270,7 @@ impl Produce {
         data: &TopicProduceData<'_>,
         transaction: Option<&TransactionalWrite>,
     ) {
-        let topics = ctx.topics;
+        let topics = &ctx.view.topics;
         let (entry, unknown) = if frame.version >= TOPIC_IDS_FROM {
             (topics.by_id(data.topic_id), ErrorCode::UnknownTopicId)
         } else {
@@ -310,19 +309,15 @@ impl Produce {
         transaction: Option<&TransactionalWrite>,
         item: usize,
     ) -> Option<Result<Appended, Box<Refusal>>> {
-        let exists =
-            usize::try_from(data.index).is_ok_and(|index| index < entry.topic.partitions.len());
-        if !exists {
+        let Some(id) = entry.partition(data.index) else {
             let code = ErrorCode::UnknownTopicOrPartition;
             return Some(Err(Refusal::new(code, "the partition does not exist")));
-        }
+        };
         if entry.is_internal() && frame.client_id != Some(ADMIN_CLIENT_ID) {
             let code = ErrorCode::InvalidTopicException;
             return Some(Err(Refusal::new(code, "clients may not write to internal topics")));
         }
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
-        let id =
-            TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
         let acks = match self.acks {
             -1 if entry.lacks_replicas(data.index) => {
                 return self.refuse_unreplicated(ctx, id, bytes, item);
@@ -331,15 +326,15 @@ impl Produce {
             _ => Acks::Leader,
         };
         let reply = Reply { acks, ..ctx.reply(item) };
-        let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
+        let rules = entry.rules(&ctx.view.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
-            ctx.votes.count(ctx.placement.owner(id));
-            let copy = ctx.outbound.copy(bytes);
-            ctx.append_order.wait(route, reply, None, transaction.cloned());
+            ctx.votes.count(ctx.view.placement.owner(id));
+            let copy = ctx.service.outbound().copy(bytes);
+            ctx.service.append_order().wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
-            ctx.outbound.prepare(job);
+            ctx.service.outbound().prepare(job);
             None
         };
         if Job::is_needed_for(bytes, &rules, entry.compression()) {
@@ -355,8 +350,8 @@ impl Produce {
             Ok(validated) => validated,
             Err(invalid) => return refused(ctx, invalid),
         };
-        let unverified =
-            transaction.filter(|_| may_need_verification(ctx.store, id, validated.header));
+        let unverified = transaction
+            .filter(|_| may_need_verification(ctx.service.store(), id, validated.header));
         if let Some(compression) = entry.compression()
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
@@ -365,8 +360,8 @@ impl Produce {
                 Err(invalid) => refused(ctx, invalid),
             };
         }
-        if unverified.is_some() || ctx.append_order.holds_back(route) {
-            let body = ctx.outbound.copy(validated.stored_section);
+        if unverified.is_some() || ctx.service.append_order().holds_back(route) {
+            let body = ctx.service.outbound().copy(validated.stored_section);
             hold(ctx, route, Prepared { header: validated.header, body }, unverified, reply);
             return None;
         }
@@ -402,19 +397,19 @@ impl Produce {
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let (header, body) = (validated.header, validated.stored_section);
         let route = ctx.route(id);
-        if route != Some(ctx.shard) {
-            let body = ctx.outbound.copy(body);
+        if route != Some(ctx.view.shard) {
+            let body = ctx.service.outbound().copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
-            ctx.outbound.ask_elsewhere(route, id, ask, reply);
+            ctx.service.outbound().ask_elsewhere(route, id, ask, reply);
             return None;
         }
-        let Some(slot) = ctx.store.slot(id) else {
+        let Some(slot) = ctx.service.store().slot(id) else {
             return Some(self.outcome(Err(AppendError::NotHere)));
         };
         let batch = Batch { header: &header, body, log_append_time };
         let is_silent = self.is_silent();
         let answer_to = if is_silent { ctx.silent_reply(connection) } else { reply };
-        match ctx.store.append(slot, &batch, Some(answer_to), ctx.now) {
+        match ctx.service.store_mut().append(slot, &batch, Some(answer_to), ctx.now) {
             Outcome::Answered(answer) => Some(self.outcome(answer)),
             Outcome::Pending if is_silent => {
                 ctx.silent_appends += 1;
@@ -422,8 +417,8 @@ impl Produce {
             }
             Outcome::Pending => None,
             Outcome::NoRoom => {
-                let body = ctx.outbound.copy(body);
-                ctx.store.queue(id, header, body, log_append_time, reply);
+                let body = ctx.service.outbound().copy(body);
+                ctx.service.store_mut().queue(id, header, body, log_append_time, reply);
                 None
             }
         }
@@ -437,12 +432,12 @@ impl Produce {
         unverified: Option<&TransactionalWrite>,
         reply: Reply,
     ) -> Option<Result<Appended, Box<Refusal>>> {
-        if unverified.is_some() || ctx.append_order.holds_back(route) {
-            ctx.outbound.keep(&prepared.body);
+        if unverified.is_some() || ctx.service.append_order().holds_back(route) {
+            ctx.service.outbound().keep(&prepared.body);
             hold(ctx, route, prepared, unverified, reply);
             return None;
         }
-        let ask = prepared.into_ask(ctx.topics, route.1, ctx.now.timestamp);
+        let ask = prepared.into_ask(&ctx.view.topics, route.1, ctx.now.timestamp);
         match ctx.ask_for(route.1, ask, reply)? {
             Answer::Appended(answer) => Some(self.outcome(answer)),
             other => unreachable!("an append was answered by {other:?}"),
@@ -508,11 +503,6 @@ impl Produce {
         self.acks == 0
     }
 
-    /// Whether any batch was refused.
-    fn has_failed(&self) -> bool {
-        self.first_error().is_some()
-    }
-
     /// The error code of the first rejected batch.
     pub(crate) fn first_error(&self) -> Option<ErrorCode> {
         self.items.iter().find_map(|item| Some(item.outcome.as_ref()?.as_ref().err()?.code))
@@ -535,10 +525,7 @@ impl Produce {
                 response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
         }
-        hints
-            .into_nodes()
-            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-            .collect()
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
     }
 
     /// Lists the topics whose latency objectives this request counts towards. A batch that was
@@ -548,7 +535,7 @@ impl Produce {
         use ErrorCode::{
             KafkaStorageError, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut,
         };
-        ctx.watch.acknowledged.clear();
+        ctx.state.watch.acknowledged.clear();
         for (at, target) in self.topics.iter().enumerate() {
             let TopicRef::Known(topic) = &target.topic else { continue };
             let end = self.topics.get(at + 1).map_or(self.items.len(), |next| next.items_start);
@@ -568,16 +555,17 @@ impl Produce {
                 counts = true;
             }
             let acknowledged = AcknowledgedTopic { id: topic.id, is_refused, awaits_followers };
-            ctx.watch.acknowledged.extend(counts.then_some(acknowledged));
+            ctx.state.watch.acknowledged.extend(counts.then_some(acknowledged));
         }
     }
 
-    pub(crate) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
-        if ctx.topics.has_objectives() {
+    pub(crate) fn respond(&self, ctx: &mut Context<'_>) {
+        if ctx.view.topics.has_objectives() {
             self.note_acknowledged(ctx);
         }
+        let has_failed = self.first_error().is_some();
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
-            if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
+            if has_failed { self.items.iter().map(faults_of).collect() } else { Vec::new() };
         let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
             .items
             .iter()
@@ -606,20 +594,17 @@ impl Produce {
                 partition_responses: Array::new(&partitions[target.items_start..end]),
             })
             .collect();
-        let response = ProduceResponse {
+        ctx.write(&ProduceResponse {
             responses: Array::new(&topics),
             node_endpoints,
             ..Default::default()
-        };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        });
     }
 }
 
 #[cold]
 fn refused_verification(answer: Answer, version: i16) -> Box<Refusal> {
-    let Answer::Transaction(response) = answer else {
-        unreachable!("an append was answered by {answer:?}")
-    };
+    let response = answer_of!(answer, Answer::Transaction);
     let error = response.granted().expect_err("a verified batch is answered by its append");
     let code = transaction_error_code(error, ApiKey::Produce, version);
     Refusal::new(code, transaction_error_text(error))

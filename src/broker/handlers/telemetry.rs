@@ -8,7 +8,7 @@ use crate::protocol::messages::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
 use crate::protocol::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::record::{Codec, crc32c};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::subscriptions::{PushedMetrics, Subscription};
@@ -32,9 +32,7 @@ struct Subscribed {
 }
 
 pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = GetTelemetrySubscriptionsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a GetTelemetrySubscriptions request that cannot be decoded");
-    };
+    let request = decode!(frame, GetTelemetrySubscriptionsRequest, "a GetTelemetrySubscriptions");
     let prng = &mut *ctx.prng;
     let client_instance_id = match request.client_instance_id {
         Uuid::ZERO => Uuid::from_random(|| prng.next_u64()),
@@ -43,27 +41,24 @@ pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
     let subscribed = subscribed(ctx, frame, client_instance_id);
     let metrics: Vec<&str> = subscribed.metrics.iter().map(String::as_str).collect();
     let accepted = CODECS.map(|codec| codec.id() as i8);
-    let response = GetTelemetrySubscriptionsResponse {
+    ctx.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id,
         subscription_id: subscribed.id,
         accepted_compression_types: Array::new(&accepted),
         push_interval_ms: subscribed.interval_ms,
-        telemetry_max_bytes: ctx.settings.network.telemetry_bytes_max,
+        telemetry_max_bytes: ctx.view.settings.network.telemetry_bytes_max,
         // Ask for cumulative values. Only the latest push is kept, so deltas between two scrapes
         // would be lost.
         delta_temporality: false,
         requested_metrics: Array::new(&metrics),
         ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    })
 }
 
 pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = PushTelemetryRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a PushTelemetry request that cannot be decoded");
-    };
+    let request = decode!(frame, PushTelemetryRequest, "a PushTelemetry");
     let codec = u8::try_from(request.compression_type).ok().and_then(Codec::from_id);
-    let bytes_max = ctx.settings.network.telemetry_bytes_max;
+    let bytes_max = ctx.view.settings.network.telemetry_bytes_max;
     let subscribed = subscribed(ctx, frame, request.client_instance_id);
     let error = if request.client_instance_id == Uuid::ZERO {
         ErrorCode::InvalidRequest
@@ -79,7 +74,7 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if let (ErrorCode::None, Some(codec)) = (error, codec)
         && !subscribed.metrics.is_empty()
     {
-        ctx.pushed_metrics.push(PushedMetrics {
+        ctx.state.pushed_metrics.push(PushedMetrics {
             principal: frame.requester.principal.clone(),
             prefixes: subscribed.metrics,
             client_id: frame.client_id.unwrap_or_default().to_owned(),
@@ -89,7 +84,7 @@ pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             bytes: request.metrics.to_vec(),
         });
     }
-    ctx.respond(frame, &PushTelemetryResponse { error_code: error.code(), ..Default::default() })
+    ctx.respond(&PushTelemetryResponse { error_code: error.code(), ..Default::default() })
 }
 
 fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subscribed {
@@ -108,8 +103,8 @@ fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subsc
     };
     let mut subscribed = Subscribed { id: 0, interval_ms: INTERVAL_MS, metrics: Vec::new() };
     let mut told = String::new();
-    ctx.subscriptions.update(ctx.image);
-    for (name, Subscription { given, settings }) in &ctx.subscriptions.by_name {
+    ctx.state.subscriptions.update(ctx.image);
+    for (name, Subscription { given, settings }) in &ctx.state.subscriptions.by_name {
         if !settings.matches(attribute) {
             continue;
         }

@@ -1,7 +1,6 @@
 //! UnregisterController: removes a stopped controller from the cluster.
 
 use crate::controller::ControlError;
-use crate::protocol::Message as _;
 use crate::protocol::messages::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
@@ -19,16 +18,11 @@ pub(super) fn serve(
     frame: &Frame<'_>,
     unregister: impl FnOnce(NodeId) -> Result<(), ControlError>,
 ) -> Handled {
-    let Ok(request) = UnregisterControllerRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an UnregisterController request that cannot be decoded");
-    };
+    let request = decode!(frame, UnregisterControllerRequest, "an UnregisterController");
     let (error_code, message) = code_and_message(&unregister(NodeId::new(request.controller_id)));
     if error_code == 0 {
         ctx.audit_change(frame, || format!("unregistered controller {}", request.controller_id));
     }
     let error_message = message.as_deref();
-    ctx.respond(
-        frame,
-        &UnregisterControllerResponse { error_code, error_message, ..Default::default() },
-    )
+    ctx.respond(&UnregisterControllerResponse { error_code, error_message, ..Default::default() })
 }

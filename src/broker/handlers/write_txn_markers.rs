@@ -4,15 +4,16 @@
 
 use super::audit_trail::ChangeAuthor;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::calls::arrays::{nest, next_array};
 use crate::partitions::CoordinatorRequest;
 use crate::peers;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
+use crate::request::coordinator_call::{CallingApi, QUESTIONS_MAX, Respond};
 use crate::request::error::append_error_code;
 use crate::store::{AppendAnswer, Marker};
 use crate::types::{ClientFault, ProducerEpoch, ProducerId};
@@ -30,9 +31,7 @@ struct WriteTxnMarkers {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = WriteTxnMarkersRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a WriteTxnMarkers request that cannot be decoded");
-    };
+    let request = decode!(frame, WriteTxnMarkersRequest, "a WriteTxnMarkers");
     let topics = request.markers.iter().flat_map(|marker| marker.topics);
     let parts = topics.map(|topic| 1 + topic.partition_indexes.len());
     if request.markers.len() + parts.sum::<usize>() > QUESTIONS_MAX {
@@ -51,7 +50,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             transaction_version: written.transaction_version,
         };
         let is_forbidden = !is_allowed || (marker.committed && ctx.is_on_client_listener(frame));
-        let mut send = |name, index| match ctx.topics.partition(name, index) {
+        let mut send = |name, index| match ctx.view.topics.partition(name, index) {
             _ if is_forbidden => Some(ErrorCode::ClusterAuthorizationFailed),
             None => Some(ErrorCode::UnknownTopicOrPartition),
             _ if written.producer_id < 0 => Some(ErrorCode::InvalidRequest),
@@ -72,14 +71,14 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         false => ChangeAuthor::default(),
     };
     let api = CallingApi::Markers(Box::new(WriteTxnMarkers { markers, author }));
-    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+    ctx.call_coordinators(questions, api).into()
 }
 
 /// Whether another broker has sent the request. Those markers end every transaction, and are not
 /// audited. The client id is believed only with CLUSTER_ACTION, which can act as any principal anyway.
 fn is_from_coordinator(ctx: &mut Context<'_>, frame: &Frame<'_>) -> bool {
     let is_of_broker = |id: &str| id == peers::CLIENT_ID || id.ends_with(KAFKA_CLIENT_ID_END);
-    ctx.cluster.is_member
+    ctx.view.cluster.is_member
         && frame.client_id.is_some_and(is_of_broker)
         && !ctx.is_on_client_listener(frame)
         && ctx.sees(
@@ -110,7 +109,7 @@ impl WriteTxnMarkers {
 }
 
 impl Respond<AppendAnswer> for WriteTxnMarkers {
-    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<AppendAnswer>, to: Caller) {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<AppendAnswer>) {
         let mut errors = answers.into_iter().map(|it| it.err().map(|it| append_error_code(it).0));
         let mut result = |&(partition_index, refused): &(i32, Option<ErrorCode>)| {
             let error = refused.or_else(|| errors.next().expect("each marker is answered"));
@@ -121,26 +120,15 @@ impl Respond<AppendAnswer> for WriteTxnMarkers {
         let partitions: Vec<Vec<_>> =
             topics().map(|(_, partitions)| partitions.iter().map(&mut result).collect()).collect();
         self.audit(ctx, &partitions);
-        let topics: Vec<_> = topics()
-            .zip(&partitions)
-            .map(|((name, _), it)| WritableTxnMarkerTopicResult {
-                name,
-                partitions: Array::new(it),
-            })
-            .collect();
+        let topics = nest(topics(), &partitions, |(name, _), partitions| {
+            WritableTxnMarkerTopicResult { name, partitions }
+        });
         let mut rest = &topics[..];
-        let markers: Vec<_> = self
-            .markers
-            .iter()
-            .map(|(marker, own)| {
-                let own = rest.split_off(..own.len()).expect("each topic has its result");
-                WritableTxnMarkerResult {
-                    producer_id: marker.producer_id.get(),
-                    topics: Array::new(own),
-                }
-            })
-            .collect();
-        let response = WriteTxnMarkersResponse { markers: Array::new(&markers) };
-        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+        let markers = self.markers.iter().map(|(marker, own)| WritableTxnMarkerResult {
+            producer_id: marker.producer_id.get(),
+            topics: next_array(&mut rest, own.len()),
+        });
+        let markers = Vec::from_iter(markers);
+        ctx.write(&WriteTxnMarkersResponse { markers: Array::new(&markers) });
     }
 }

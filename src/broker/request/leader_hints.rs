@@ -21,7 +21,7 @@ pub(crate) struct LeaderHints<'a> {
 
 impl<'a> LeaderHints<'a> {
     pub(crate) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
-        Self { image: ctx.image, own: ctx.identity.node, listener, nodes: BTreeMap::new() }
+        Self { image: ctx.image, own: ctx.view.identity.node, listener, nodes: BTreeMap::new() }
     }
 
     /// Returns the leader id and epoch to report with this error, if any.
@@ -38,7 +38,8 @@ impl<'a> LeaderHints<'a> {
         Some((leader, state.leader_epoch.get()))
     }
 
-    pub(crate) fn into_nodes(self) -> impl Iterator<Item = HintedNode<'a>> {
-        self.nodes.into_values()
+    /// The hinted leaders, as `endpoint` builds them for the response.
+    pub(crate) fn into_nodes<T>(self, endpoint: impl Fn(HintedNode<'a>) -> T) -> Vec<T> {
+        self.nodes.into_values().map(endpoint).collect()
     }
 }

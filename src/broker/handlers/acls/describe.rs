@@ -2,16 +2,15 @@
 
 use super::{AclCodes, UNKNOWN, admit};
 use crate::acl::{Acl, AclOperation};
+use crate::calls::arrays::next_array;
+use crate::protocol::Array;
 use crate::protocol::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 
 pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeAclsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeAcls request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeAclsRequest, "a DescribeAcls");
     let codes = AclCodes {
         resource: request.resource_type_filter,
         pattern: request.pattern_type_filter,
@@ -24,7 +23,7 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if let Err(refusal) = admit(ctx, frame, AclOperation::Describe) {
         let (error_code, error_message) = (refusal.code.code(), Some(refusal.message));
         let response = DescribeAclsResponse { error_code, error_message, ..Default::default() };
-        return ctx.respond(frame, &response);
+        return ctx.respond(&response);
     }
     // A filter with an unknown code matches nothing.
     let filter =
@@ -45,10 +44,8 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         resource_type: acls[0].resource.code(),
         resource_name: &acls[0].name,
         pattern_type: acls[0].pattern.code(),
-        acls: Array::new(rest.split_off(..acls.len()).expect("one entry for each ACL")),
+        acls: next_array(&mut rest, acls.len()),
     }));
     let resources = Array::new(&resources);
-    let response =
-        DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() };
-    ctx.respond(frame, &response)
+    ctx.respond(&DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() })
 }

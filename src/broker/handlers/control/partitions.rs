@@ -1,9 +1,11 @@
 //! AlterPartition and AssignReplicasToDirs: brokers report changes of their replicas.
 
 use super::InOffice;
+use crate::calls::arrays::next_array;
 use crate::controller::{
     ActiveController, BucketSwap, ControlError, InSyncProposal, PartitionUsage, UsageReport,
 };
+use crate::protocol::Array;
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, ShardUsage,
     TopicResult,
@@ -11,7 +13,6 @@ use crate::protocol::messages::alter_partition::{
 use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
-use crate::protocol::{Array, Message as _};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::error_code;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
@@ -23,20 +24,13 @@ fn for_sender(controller: InOffice<'_>, broker: NodeId, epoch: i64) -> InOffice<
     Ok(controller)
 }
 
-/// Splits off the next `count` results.
-fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
-    Array::new(rest.split_off(..count).expect("each item of the request has a result"))
-}
-
 pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
-    let Ok(request) = AlterPartitionRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AlterPartition request that cannot be decoded");
-    };
+    let request = decode!(frame, AlterPartitionRequest, "an AlterPartition");
     let leader = NodeId::new(request.broker_id);
     let controller = for_sender(controller, leader, request.broker_epoch);
     let response =
         AlterPartitionResponse { error_code: error_code(&controller), ..Default::default() };
-    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let Ok(controller) = controller else { return ctx.respond(&response) };
     for usage in request.millstream_usage {
         controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
     }
@@ -55,10 +49,10 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     let mut rest = &results[..];
     let topics = request.topics.iter().map(|topic| TopicResult {
         topic_id: topic.topic_id,
-        partitions: next_results(&mut rest, topic.partitions.len()),
+        partitions: next_array(&mut rest, topic.partitions.len()),
     });
     let topics: Vec<_> = topics.collect();
-    ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
+    ctx.respond(&AlterPartitionResponse { topics: Array::new(&topics), ..response })
 }
 
 fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {
@@ -116,14 +110,12 @@ pub(crate) fn assign_directories(
     frame: &Frame<'_>,
     controller: InOffice<'_>,
 ) -> Handled {
-    let Ok(request) = AssignReplicasToDirsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("an AssignReplicasToDirs request that cannot be decoded");
-    };
+    let request = decode!(frame, AssignReplicasToDirsRequest, "an AssignReplicasToDirs");
     let broker = NodeId::new(request.broker_id);
     let controller = for_sender(controller, broker, request.broker_epoch);
     let response =
         AssignReplicasToDirsResponse { error_code: error_code(&controller), ..Default::default() };
-    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let Ok(controller) = controller else { return ctx.respond(&response) };
     let mut results = Vec::new();
     for directory in request.directories {
         for topic in directory.topics {
@@ -139,15 +131,15 @@ pub(crate) fn assign_directories(
     let topics = request.directories.iter().flat_map(|directory| directory.topics);
     let topics = topics.map(|topic| assign::TopicResult {
         topic_id: topic.topic_id,
-        partitions: next_results(&mut rest, topic.partitions.len()),
+        partitions: next_array(&mut rest, topic.partitions.len()),
     });
     let topics: Vec<_> = topics.collect();
     let mut rest = &topics[..];
     let directories = request.directories.iter().map(|directory| assign::DirectoryResult {
         id: directory.id,
-        topics: next_results(&mut rest, directory.topics.len()),
+        topics: next_array(&mut rest, directory.topics.len()),
     });
     let directories: Vec<_> = directories.collect();
     let directories = Array::new(&directories);
-    ctx.respond(frame, &AssignReplicasToDirsResponse { directories, ..response })
+    ctx.respond(&AssignReplicasToDirsResponse { directories, ..response })
 }

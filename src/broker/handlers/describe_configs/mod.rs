@@ -24,7 +24,7 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::{CollectTree as _, NodeId};
 
@@ -50,7 +50,7 @@ struct Known<'a> {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    queries::handle(ctx, frame).unwrap_or_else(|| serve(ctx, frame, ctx.settings))
+    queries::handle(ctx, frame).unwrap_or_else(|| serve(ctx, frame, &ctx.view.settings))
 }
 
 /// Handles the request on the controller listener. Dynamic settings are read from the cluster's
@@ -58,15 +58,18 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
-        ["", &ctx.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
-    serve(ctx, frame, &ctx.settings.altered_fitting(&for_all, &own))
+        ["", &ctx.view.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
+    serve(ctx, frame, &ctx.view.settings.altered_fitting(&for_all, &own))
 }
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
-    let Ok(request) = DescribeConfigsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeConfigs request that cannot be decoded");
+    let request = decode!(frame, DescribeConfigsRequest, "a DescribeConfigs");
+    let known = Known {
+        settings,
+        topics: &ctx.view.topics,
+        image: ctx.image,
+        node: ctx.view.identity.node,
     };
-    let known = Known { settings, topics: ctx.topics, image: ctx.image, node: ctx.identity.node };
     let mut denials = Denials::new();
     for resource in request.resources {
         let key = (resource.resource_type, resource.resource_name);
@@ -74,7 +77,7 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
         denials.extend(denial.map(|denial| (key, denial)));
     }
     known.answer(&request, &denials, |response| {
-        ctx.responder.respond(frame.correlation_id, frame.version, response, []);
+        ctx.write(response);
     });
     Handled::Responded
 }

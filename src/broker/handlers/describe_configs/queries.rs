@@ -12,7 +12,6 @@ use crate::protocol::{
     Array, FIGURES, FigureQuery, HIDDEN_TOPICS, ID_SHORTAGE, Message as _, NodeQuery,
 };
 use crate::request::context::{Context, Frame, Handled};
-use crate::request::coordinator_call::Caller;
 
 /// A document is cut into values of this size, since a string of the protocol is below 32 KiB.
 const VALUE_BYTES_MAX: usize = 32_000;
@@ -25,7 +24,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Option<Handled
         resource.configuration_keys.filter(|_| resource.resource_type == resource_type::BROKER)?;
     let query = match Vec::from_iter(keys.iter().take(3))[..] {
         [HIDDEN_TOPICS] if resource.resource_name.is_empty() => Some(NodeQuery::HiddenTopics),
-        _ if resource.resource_name != ctx.identity.node.to_string() => return None,
+        _ if resource.resource_name != ctx.view.identity.node.to_string() => return None,
         [name] if name.starts_with(FIGURES) => {
             FigureQuery::of_setting(name).map(NodeQuery::Figures)
         }
@@ -40,8 +39,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Option<Handled
     Some(answer(ctx, frame, query, encode))
 }
 
-fn encode(ctx: &mut Context<'_>, to: Caller, answer: NodeAnswer<'_>) {
-    let (node, mut values) = (ctx.identity.node.to_string(), Vec::new());
+fn encode(ctx: &mut Context<'_>, answer: NodeAnswer<'_>) {
+    let (node, mut values) = (ctx.view.identity.node.to_string(), Vec::new());
     let mut result = DescribeConfigsResult {
         resource_type: resource_type::BROKER,
         resource_name: &node,
@@ -77,5 +76,5 @@ fn encode(ctx: &mut Context<'_>, to: Caller, answer: NodeAnswer<'_>) {
         }));
     let results = [DescribeConfigsResult { configs: Array::new(&configs), ..result }];
     let response = DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
-    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    ctx.write(&response);
 }

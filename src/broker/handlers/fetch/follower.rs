@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use super::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::acl::AclOperation;
+use crate::calls::arrays::nest;
 use crate::log::{Part, Parts};
 use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{
@@ -62,12 +63,12 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     replica_id: i32,
 ) -> Handled<P> {
     if ctx.is_misplaced_replica(replica_id, frame) {
-        return refuse(ctx, frame, request, ErrorCode::ClusterAuthorizationFailed);
+        return refuse(ctx, request, ErrorCode::ClusterAuthorizationFailed);
     }
     if frame.version < TOPIC_IDS_FROM {
-        return refuse(ctx, frame, request, ErrorCode::UnsupportedVersion);
+        return refuse(ctx, request, ErrorCode::UnsupportedVersion);
     }
-    let (connection, sessions) = (frame.connection, &mut ctx.leading.sessions);
+    let (connection, sessions) = (frame.connection, &mut ctx.service.leading_mut().sessions);
     if sessions.is_fetching(connection) {
         return Handled::Close("a follower's Fetch request before the response to its last one");
     }
@@ -75,17 +76,19 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     let follower = FollowerId { node: NodeId::new(replica_id), broker_epoch };
     if let Err(error) = sessions.request(connection, follower, request, ctx.operation) {
         let error_code = session_error_code(error).code();
-        return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+        return ctx.respond(&FetchResponse { error_code, ..Default::default() });
     }
     for topic in request.topics {
         for wanted in topic.partitions {
             let partition = PartitionIndex::new(wanted.partition);
-            ctx.votes
-                .count(ctx.placement.owner(TopicPartition { topic: topic.topic_id, partition }));
+            ctx.votes.count(
+                ctx.view.placement.owner(TopicPartition { topic: topic.topic_id, partition }),
+            );
         }
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
-    let bytes_max = positive(request.max_bytes).min(ctx.settings.network.fetch_bytes_max).max(1);
+    let bytes_max =
+        positive(request.max_bytes).min(ctx.view.settings.network.fetch_bytes_max).max(1);
     Handled::Pending(P::from(Box::new(FollowerFetch {
         connection,
         items: Vec::new(),
@@ -101,7 +104,6 @@ pub(super) fn handle<P: From<Box<FollowerFetch>>>(
 
 pub(super) fn refuse<P>(
     ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
     request: &FetchRequest<'_>,
     code: ErrorCode,
 ) -> Handled<P> {
@@ -109,14 +111,12 @@ pub(super) fn refuse<P>(
     let partitions = request.topics.iter().map(|it| it.partitions.iter());
     let partitions: Vec<Vec<_>> =
         partitions.map(|all| all.map(|it| refused(it.partition)).collect()).collect();
-    let topics =
-        request.topics.iter().zip(&partitions).map(|(it, partitions)| FetchableTopicResponse {
-            topic: it.topic,
-            topic_id: it.topic_id,
-            partitions: partitions.into(),
-        });
-    let topics: Vec<_> = topics.collect();
-    ctx.respond(frame, &FetchResponse { responses: Array::new(&topics), ..Default::default() })
+    let topics = nest(request.topics, &partitions, |it, partitions| FetchableTopicResponse {
+        topic: it.topic,
+        topic_id: it.topic_id,
+        partitions,
+    });
+    ctx.respond(&FetchResponse { responses: Array::new(&topics), ..Default::default() })
 }
 
 impl FollowerFetch {
@@ -125,7 +125,7 @@ impl FollowerFetch {
     }
 
     pub(crate) fn abandon(&self, ctx: &mut Context<'_>) {
-        ctx.leading.sessions.remove(self.connection);
+        ctx.service.leading_mut().sessions.remove(self.connection);
     }
 
     /// Reads the partitions that the fetch session has marked for reading. Returns whether the
@@ -135,7 +135,7 @@ impl FollowerFetch {
         if self.is_woken {
             return false;
         }
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         if self.until <= ctx.now.instant {
             // The wait is over. Read the non-idle partitions again, so that the response has their
             // current high watermarks.
@@ -151,7 +151,7 @@ impl FollowerFetch {
     /// Asks the owning shard to read a partition. Returns the number of bytes read, or an estimate
     /// if the read is still pending.
     fn read(&mut self, ctx: &mut Context<'_>, id: TopicPartition, has_room: bool) -> u64 {
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let partition = session.partitions.get_mut(&id).expect("it is due");
         let index = *partition.item.get_or_insert(self.items.len());
         let unknown = match ctx.image.topic(id.topic) {
@@ -186,7 +186,7 @@ impl FollowerFetch {
 
     fn take(&mut self, ctx: &mut Context<'_>, index: usize, answer: Answer) {
         let item = &mut self.items[index];
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let partition = session.partitions.get_mut(&item.id).expect("it was asked for");
         let position = partition.position;
         item.result = match answer {
@@ -217,7 +217,7 @@ impl FollowerFetch {
             (Ok(bounds), Some((log_start, high_watermark))) => {
                 let has_moved = bounds.high_watermark != high_watermark;
                 bounds.log_start != log_start
-                    || (has_moved && ctx.settings.replication.is_rack_aware)
+                    || (has_moved && ctx.view.settings.replication.is_rack_aware)
             }
             // The follower has not been sent this partition's offsets yet, so respond at once.
             // Without a session (id 0) that is true of every fetch, and no fetch would ever wait.
@@ -238,7 +238,7 @@ impl FollowerFetch {
             && (self.is_urgent || self.until <= ctx.now.instant || bytes() >= self.bytes_min)
     }
 
-    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>) {
         if let Some(grant) = self.grant.as_ref().filter(|grant| ctx.is_outdated(grant))
             && !ctx.may_on_cluster(&grant.requester, AclOperation::ClusterAction)
         {
@@ -247,7 +247,7 @@ impl FollowerFetch {
                 item.parts.clear();
             }
         }
-        let session = ctx.leading.sessions.of(self.connection);
+        let session = ctx.service.leading_mut().sessions.of(self.connection);
         let mut sent_bytes = 0;
         self.items.retain_mut(|item| {
             if !item.is_idle {
@@ -272,11 +272,11 @@ impl FollowerFetch {
         }
         session.pending = None;
         let session_id = session.id;
-        ctx.leading.bytes_out += sent_bytes;
-        self.write(ctx, correlation_id, version, session_id);
+        ctx.service.leading_mut().bytes_out += sent_bytes;
+        self.write(ctx, session_id);
     }
 
-    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16, session_id: i32) {
+    fn write(&mut self, ctx: &mut Context<'_>, session_id: i32) {
         let partitions = self.items.iter().map(|item| match &item.result {
             Ok(bounds) => bounded_partition(item.id.partition.get(), bounds, item.bytes()),
             Err(unread) => unread_partition(item.id.partition.get(), unread),
@@ -291,6 +291,6 @@ impl FollowerFetch {
         let responses = Array::new(&topics);
         let response = FetchResponse { session_id, responses, ..Default::default() };
         let parts = self.items.drain(..).flat_map(|item| item.parts);
-        ctx.responder.respond(correlation_id, version, &response, parts);
+        ctx.write_with(&response, parts);
     }
 }

@@ -27,14 +27,14 @@ use crate::protocol::messages::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::record::{Codec, Compression};
 use crate::request::TopicUse;
 use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{ask_error_code, session_error_code};
 use crate::request::leader_hints::LeaderHints;
-use crate::types::{Instant, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition, Uuid};
 
 pub(crate) use self::follower::FollowerFetch;
 
@@ -58,7 +58,6 @@ struct ConsumerPlace {
 /// A pending fetch.
 #[derive(Debug)]
 pub struct Fetch {
-    version: i16,
     mode: Mode,
     items: SmallVec<[FetchItem; 1]>,
     bytes_min: u64,
@@ -128,26 +127,16 @@ impl FetchItem {
     }
 }
 
-/// Whether the response can be written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Progress {
-    Done,
-    /// The fetch waits for answers or for more data.
-    Waiting,
-}
-
 pub(crate) fn handle<P>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P>
 where
     P: From<Box<Fetch>> + From<Box<FollowerFetch>>,
 {
-    let Ok(mut request) = FetchRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a Fetch request that cannot be decoded");
-    };
+    let mut request = decode!(frame, FetchRequest, "a Fetch");
     if ctx.has_authorizer() && !access::admit(ctx, frame, &mut request) {
-        return follower::refuse(ctx, frame, &request, ErrorCode::TopicAuthorizationFailed);
+        return follower::refuse(ctx, &request, ErrorCode::TopicAuthorizationFailed);
     }
     let mut place = None;
-    if ctx.cluster.is_member {
+    if ctx.view.cluster.is_member {
         let replica_id = replica_id(&request);
         if ctx.is_replica(replica_id) {
             return follower::handle(ctx, frame, &request, replica_id);
@@ -158,15 +147,15 @@ where
         place = Some(Box::new(ConsumerPlace { listener, rack }));
     }
     let uses_ids = frame.version >= TOPIC_IDS_FROM;
-    let wanted = once(wanted(&request, uses_ids, ctx.topics));
-    let forgotten = forgotten(&request, uses_ids, ctx.topics);
+    let wanted = once(wanted(&request, uses_ids, &ctx.view.topics));
+    let forgotten = forgotten(&request, uses_ids, &ctx.view.topics);
     let session = SessionRequest { id: request.session_id, epoch: request.session_epoch, uses_ids };
     let now = ctx.now.instant;
-    let mode = match ctx.sessions.request(session, &wanted, &forgotten, now, ctx.prng) {
+    let mode = match ctx.state.sessions.request(session, &wanted, &forgotten, now, ctx.prng) {
         Ok(mode) => mode,
         Err(error) => {
             let error_code = session_error_code(error).code();
-            return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+            return ctx.respond(&FetchResponse { error_code, ..Default::default() });
         }
     };
     let (Mode::Full(session_id) | Mode::Incremental(session_id)) = mode;
@@ -174,15 +163,14 @@ where
     let wanted = match mode {
         Mode::Full(_) => wanted,
         Mode::Incremental(id) => {
-            let session = ctx.sessions.get_mut(id).expect("it was just asked for");
+            let session = ctx.state.sessions.get_mut(id).expect("it was just asked for");
             session.wanted().cloned().collect()
         }
     };
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
-    let limit = ctx.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max);
+    let limit = ctx.view.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max);
     let bytes_max = u64::try_from(request.max_bytes).unwrap_or(0).min(limit);
     let mut fetch = Fetch {
-        version: frame.version,
         mode,
         items: wanted.into_iter().map(|wanted| item(ctx, wanted, frame.version)).collect(),
         // Cap at `bytes_max`: a larger minimum could never be reached.
@@ -202,10 +190,10 @@ where
     for id in fetch.items.iter().filter_map(|item| item.id) {
         ctx.note_use(frame, (id.topic, TopicUse::Consume));
     }
-    if fetch.read(ctx) == Progress::Waiting {
+    if !fetch.read(ctx) {
         return Handled::Pending(Box::new(fetch).into());
     }
-    fetch.respond(ctx, frame.correlation_id);
+    fetch.respond(ctx);
     Handled::Responded
 }
 
@@ -272,27 +260,21 @@ fn forgotten(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> Vec
 /// already set.
 fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> FetchItem {
     let (entry, unknown) = match &wanted.topic {
-        TopicKey::Name(name) => (ctx.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
-        TopicKey::Id(id) => (ctx.topics.by_id(*id), ErrorCode::UnknownTopicId),
+        TopicKey::Name(name) => (ctx.view.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
+        TopicKey::Id(id) => (ctx.view.topics.by_id(*id), ErrorCode::UnknownTopicId),
     };
-    let Some(entry) = entry else {
-        return FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(unknown))) };
-    };
-    let exists =
-        usize::try_from(wanted.partition).is_ok_and(|index| index < entry.topic.partitions.len());
-    if !exists {
-        let error = Unread::Refused(ErrorCode::UnknownTopicOrPartition);
-        return FetchItem { wanted, id: None, result: Some(Err(error)) };
+    let found = entry.ok_or(unknown).and_then(|entry| {
+        let id = entry.partition(wanted.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // As in Kafka, this checks the topic's setting, not the batches' actual codec.
+        if version < ZSTD_FROM && entry.compression().map(Compression::codec) == Some(Codec::Zstd) {
+            return Err(ErrorCode::UnsupportedCompressionType);
+        }
+        Ok(id)
+    });
+    match found {
+        Ok(id) => FetchItem { wanted, id: Some(id), result: None },
+        Err(error) => FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(error))) },
     }
-    // As in Kafka, this checks the topic's setting, not the batches' actual codec.
-    let codec = entry.compression().map(Compression::codec);
-    if version < ZSTD_FROM && codec == Some(Codec::Zstd) {
-        let error = Unread::Refused(ErrorCode::UnsupportedCompressionType);
-        return FetchItem { wanted, id: None, result: Some(Err(error)) };
-    }
-    let partition = PartitionIndex::new(wanted.partition);
-    let id = Some(TopicPartition { topic: entry.topic.id, partition });
-    FetchItem { wanted, id, result: None }
 }
 
 impl Fetch {
@@ -314,8 +296,9 @@ impl Fetch {
         self.until
     }
 
-    /// Reads every partition that exists.
-    fn read(&mut self, ctx: &mut Context<'_>) -> Progress {
+    /// Reads every partition that exists. Returns whether the response can be written, as do
+    /// [`Fetch::answered`] and [`Fetch::look_again`].
+    fn read(&mut self, ctx: &mut Context<'_>) -> bool {
         let mut bytes = 0;
         let mut waiting = 0;
         for index in 0..self.items.len() {
@@ -346,16 +329,11 @@ impl Fetch {
     }
 
     /// Records the result of the read for the partition at index `item`.
-    pub(crate) fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-    ) -> Progress {
-        let Phase::Reading(waiting) = &mut self.phase else { return Progress::Waiting };
+    pub(crate) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+        let Phase::Reading(waiting) = &mut self.phase else { return false };
         let item = &mut self.items[item as usize];
         if item.result.is_some() {
-            return Progress::Waiting;
+            return false;
         }
         *waiting -= 1;
         item.result = Some(read_result(answer));
@@ -363,9 +341,9 @@ impl Fetch {
     }
 
     /// Reads again after a partition received data or the deadline passed.
-    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> Progress {
+    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase != Phase::Watching {
-            return Progress::Waiting;
+            return false;
         }
         self.unwatch(ctx);
         self.waited_nanos += ctx.now.instant.since(self.watches_since).as_nanos() as u64;
@@ -384,15 +362,15 @@ impl Fetch {
         }
     }
 
-    fn progress(&mut self, ctx: &mut Context<'_>) -> Progress {
+    fn progress(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading(0) {
-            return Progress::Waiting;
+            return false;
         }
         let bytes: u64 = self.items.iter().map(FetchItem::bytes).sum();
         let over = self.until.is_none_or(|until| until <= ctx.now.instant);
         let ready = self.items.iter().any(|item| item.has_failed() || item.is_behind());
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
-            return Progress::Done;
+            return true;
         }
         // Ask each of the n partitions to wake this fetch once it gains 1/n of the missing bytes.
         // By the time all missing bytes have arrived, at least one partition has gained that much.
@@ -412,18 +390,16 @@ impl Fetch {
             };
             ctx.ask(id, ask, index);
         }
-        Progress::Waiting
+        false
     }
 
-    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>) {
         if self.grant.is_some() {
             self.authorize_again(ctx);
         }
         self.trim();
-        let session_id = match self.mode {
-            Mode::Full(id) | Mode::Incremental(id) => id,
-        };
-        if let Some(session) = ctx.sessions.get_mut(session_id) {
+        let (Mode::Full(session_id) | Mode::Incremental(session_id)) = self.mode;
+        if let Some(session) = ctx.state.sessions.get_mut(session_id) {
             let incremental = matches!(self.mode, Mode::Incremental(_));
             self.items.retain(|item| {
                 let (topic, partition) = (&item.wanted.topic, item.wanted.partition);
@@ -442,7 +418,7 @@ impl Fetch {
                 session.move_to_end(&item.wanted.topic, item.wanted.partition);
             }
         }
-        self.write(ctx, correlation_id, session_id);
+        self.write(ctx, session_id);
     }
 
     /// Drops reads until the response fits in `bytes_max`. Other shards read independently of each
@@ -477,13 +453,10 @@ impl Fetch {
                 data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
         }
-        hints
-            .into_nodes()
-            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-            .collect()
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
     }
 
-    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, session_id: i32) {
+    fn write(&mut self, ctx: &mut Context<'_>, session_id: i32) {
         let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
         let mut aborted = Vec::new();
         if self.read_committed {
@@ -509,7 +482,7 @@ impl Fetch {
             .collect();
         let nodes;
         let mut node_endpoints = Array::EMPTY;
-        if let Some(place) = self.place.as_ref().filter(|_| self.version >= HINTS_FROM) {
+        if let Some(place) = self.place.as_ref().filter(|_| ctx.version >= HINTS_FROM) {
             nodes = self.hint_at_leaders(LeaderHints::new(ctx, &place.listener), &mut partitions);
             node_endpoints = Array::new(&nodes);
         }
@@ -534,7 +507,7 @@ impl Fetch {
         let responses = Array::new(&topics);
         let response =
             FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-        ctx.responder.respond(correlation_id, self.version, &response, parts);
+        ctx.write_with(&response, parts);
     }
 }
 
@@ -549,10 +522,7 @@ impl From<AskError> for Unread {
 }
 
 fn read_result(answer: Answer) -> Result<ReadResult, Unread> {
-    match answer {
-        Answer::Read(read) => read.map_err(Unread::from),
-        other => unreachable!("a read was answered by {other:?}"),
-    }
+    answer_of!(answer, Answer::Read).map_err(Unread::from)
 }
 
 fn partition_data<'a>(

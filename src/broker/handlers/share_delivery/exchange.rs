@@ -36,7 +36,7 @@ enum ExchangeStage {
 
 #[derive(Debug)]
 pub(super) struct ShareExchange {
-    api: (ApiKey, i16),
+    api: ApiKey,
     listener: Arc<str>,
     requester: Requester,
     key: ShareSessionKey,
@@ -60,7 +60,7 @@ pub(super) fn ask_partition(
     item: usize,
 ) {
     let (key, reply) = (ShareKey { group: Arc::clone(group), partition }, ctx.reply(item));
-    ctx.outbound.ask_delivery(DeliveryRequest::Partition(key, call), reply);
+    ctx.service.outbound().ask_delivery(DeliveryRequest::Partition(key, call), reply);
 }
 
 /// Checks that a partition exists and that the client may read it.
@@ -69,7 +69,7 @@ pub(super) fn check_access(
     who: &Requester,
     id: TopicPartition,
 ) -> Result<(), ShareFailure> {
-    let topic = &ctx.topics.by_id(id.topic).ok_or_else(unknown_topic)?.topic;
+    let topic = &ctx.view.topics.by_id(id.topic).ok_or_else(unknown_topic)?.topic;
     if let Some(code) = ctx.denial(who, AclOperation::Read, AclResource::Topic, &topic.name) {
         return Err(ShareFailure::new(code, "READ on the topic is denied"));
     }
@@ -95,9 +95,9 @@ impl ShareExchange {
         terms: Option<FetchTerms>,
     ) -> Self {
         let reply = ctx.reply(UNREPORTED);
-        ctx.outbound.ask_delivery(DeliveryRequest::Session(key.clone(), call), reply);
+        ctx.service.outbound().ask_delivery(DeliveryRequest::Session(key.clone(), call), reply);
         Self {
-            api: (frame.api, frame.version),
+            api: frame.api,
             listener: Arc::clone(frame.listener),
             requester: frame.requester.clone(),
             key,
@@ -135,7 +135,7 @@ impl ShareExchange {
         all: BTreeMap<TopicPartition, PartitionAcknowledgements>,
     ) {
         for (id, batches) in all {
-            let known = ctx.topics.by_id(id.topic).ok_or_else(unknown_topic);
+            let known = ctx.view.topics.by_id(id.topic).ok_or_else(unknown_topic);
             let batches = known.and(batches).and_then(|batches| {
                 check_access(ctx, &self.requester, id)?;
                 Ok(batches)
@@ -167,18 +167,20 @@ impl ShareExchange {
             }
         }
         let (call, reply) = (ShareSessionCall::Close { serial: session.serial }, ctx.reply(0));
-        ctx.outbound.ask_delivery(DeliveryRequest::Session(self.key.clone(), call), reply);
+        ctx.service
+            .outbound()
+            .ask_delivery(DeliveryRequest::Session(self.key.clone(), call), reply);
         self.unanswered += 1;
     }
 
-    fn proceed(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+    fn proceed(&mut self, ctx: &mut Context<'_>) -> Step {
         match &self.stage {
             ExchangeStage::Session(_) => return Step::Waiting,
             ExchangeStage::Crowded(failure) => {
                 if self.deadline().is_some_and(|until| until > ctx.now.instant) {
                     return Step::Waiting;
                 }
-                response::refuse(ctx, self.api, correlation_id, failure);
+                response::refuse(ctx, self.api, failure);
                 return Step::Responded;
             }
             ExchangeStage::Partitions => {}
@@ -194,22 +196,14 @@ impl ShareExchange {
         for (id, result) in self.acknowledged.drain(..) {
             outcomes.entry(id).or_default().acknowledge_failure = result.err();
         }
-        response::write(ctx, self.api, correlation_id, (&self.listener, self.lock), &outcomes);
+        response::write(ctx, self.api, (&self.listener, self.lock), &outcomes);
         Step::Responded
     }
 }
 
 impl Pending for ShareExchange {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let Answer::Delivery(answer) = answer else {
-            unreachable!("a share request was answered by {answer:?}")
-        };
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
+        let answer = answer_of!(answer, Answer::Delivery);
         let index = item as usize;
         match (*answer, &mut self.fetching) {
             (DeliveryAnswer::Session(_), _) if matches!(self.stage, ExchangeStage::Partitions) => {
@@ -218,7 +212,7 @@ impl Pending for ShareExchange {
             (DeliveryAnswer::Session(Ok(session)), _) => self.session_found(ctx, &session),
             (DeliveryAnswer::Session(Err(failure)), _) => {
                 if failure.code != ErrorCode::ShareSessionLimitReached {
-                    response::refuse(ctx, self.api, correlation_id, &failure);
+                    response::refuse(ctx, self.api, &failure);
                     return Step::Responded;
                 }
                 self.stage = ExchangeStage::Crowded(failure);
@@ -233,15 +227,15 @@ impl Pending for ShareExchange {
             (DeliveryAnswer::Woken(offer), Some(fetching)) => fetching.woken(index, offer),
             (answer, None) => unreachable!("{answer:?} came without a fetch"),
         }
-        self.proceed(ctx, correlation_id)
+        self.proceed(ctx)
     }
 
     fn deadline(&self) -> Option<Instant> {
         self.terms.map(|terms| terms.until)
     }
 
-    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
-        self.proceed(ctx, correlation_id)
+    fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
+        self.proceed(ctx)
     }
 
     fn abandon(&mut self, ctx: &mut Context<'_>) {

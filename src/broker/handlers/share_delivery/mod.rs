@@ -23,7 +23,7 @@ use crate::partitions::delivery::{
 };
 use crate::protocol::messages::share_acknowledge::ShareAcknowledgeRequest;
 use crate::protocol::messages::share_fetch::ShareFetchRequest;
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::TopicUse;
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
@@ -34,17 +34,13 @@ const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
 pub(crate) fn fetch(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ShareFetchRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ShareFetch request that cannot be decoded");
-    };
+    let request = decode!(frame, ShareFetchRequest, "a ShareFetch");
     let begun = begin_fetch(ctx, frame, &request);
     wait_or_refuse(ctx, frame, begun)
 }
 
 pub(crate) fn acknowledge(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = ShareAcknowledgeRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a ShareAcknowledge request that cannot be decoded");
-    };
+    let request = decode!(frame, ShareAcknowledgeRequest, "a ShareAcknowledge");
     let begun = begin_acknowledge(ctx, frame, &request);
     wait_or_refuse(ctx, frame, begun)
 }
@@ -57,7 +53,7 @@ fn wait_or_refuse(
     match begun {
         Ok(exchange) => Handled::wait_for(exchange),
         Err(failure) => {
-            response::refuse(ctx, (frame.api, frame.version), frame.correlation_id, &failure);
+            response::refuse(ctx, frame.api, &failure);
             Handled::Responded
         }
     }
@@ -98,7 +94,7 @@ fn begin_fetch(
     } else if has_batches {
         return Err(invalid("a request that opens a share session cannot acknowledge records"));
     } else {
-        let owner = SessionOwner { shard: ctx.shard, connection: frame.connection };
+        let owner = SessionOwner { shard: ctx.view.shard, connection: frame.connection };
         ShareSessionCall::Open { owner, partitions: named }
     };
     let terms = Some(terms).filter(|_| epoch != CLOSING_EPOCH && !request.is_renew_ack);
@@ -106,7 +102,7 @@ fn begin_fetch(
 }
 
 fn note_use(ctx: &mut Context<'_>, frame: &Frame<'_>, topic: Uuid) {
-    let (topics, used) = (ctx.topics, (topic, TopicUse::Consume));
+    let (topics, used) = (&ctx.view.topics, (topic, TopicUse::Consume));
     if !frame.topics.has(used)
         && let Some(entry) = topics.by_id(topic)
         && ctx.sees(frame.requester, AclOperation::Read, AclResource::Topic, &entry.topic.name)
@@ -194,7 +190,7 @@ fn fetch_terms(
         return Err(invalid("the acquire mode must be 0 (batch_optimized) or 1 (record_limit)"));
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
-    let limit = ctx.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max).max(1);
+    let limit = ctx.view.settings.network.fetch_bytes_max.min(ctx.fetch_bytes_max).max(1);
     let bytes_max = positive(max_bytes).min(limit);
     Ok(FetchTerms {
         until: ctx.now.instant.after(Duration::from_millis(positive(max_wait_ms))),

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use crate::calls::arrays::next_array;
 use crate::coordinator::share::ShareFailure;
 use crate::log::Part;
 use crate::partitions::delivery::Supply;
@@ -28,34 +29,26 @@ impl PartitionOutcome {
 type Outcomes = BTreeMap<TopicPartition, PartitionOutcome>;
 
 /// Responds with an error for the whole request.
-pub(super) fn refuse(
-    ctx: &mut Context<'_>,
-    (api, version): (ApiKey, i16),
-    correlation_id: i32,
-    failure: &ShareFailure,
-) {
+pub(super) fn refuse(ctx: &mut Context<'_>, api: ApiKey, failure: &ShareFailure) {
     let (error_code, error_message) = code_and_message(Some(failure));
     if api == ApiKey::ShareFetch {
-        let response = ShareFetchResponse { error_code, error_message, ..Default::default() };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        ctx.write(&ShareFetchResponse { error_code, error_message, ..Default::default() });
     } else {
-        let response = ShareAcknowledgeResponse { error_code, error_message, ..Default::default() };
-        ctx.responder.respond(correlation_id, version, &response, []);
+        ctx.write(&ShareAcknowledgeResponse { error_code, error_message, ..Default::default() });
     }
 }
 
 pub(super) fn write(
     ctx: &mut Context<'_>,
-    (api, version): (ApiKey, i16),
-    correlation_id: i32,
+    api: ApiKey,
     (listener, lock): (&str, Duration),
     outcomes: &Outcomes,
 ) {
     let hints = LeaderHints::new(ctx, listener);
     let lock_ms = i32::try_from(lock.as_millis()).unwrap_or(i32::MAX);
     match api {
-        ApiKey::ShareFetch => write_fetch(ctx, (correlation_id, version), lock_ms, hints, outcomes),
-        _ => write_acknowledge(ctx, (correlation_id, version), lock_ms, hints, outcomes),
+        ApiKey::ShareFetch => write_fetch(ctx, lock_ms, hints, outcomes),
+        _ => write_acknowledge(ctx, lock_ms, hints, outcomes),
     }
 }
 
@@ -75,17 +68,18 @@ fn current_leader(hints: &mut LeaderHints<'_>, id: TopicPartition, error_code: i
 }
 
 /// Groups `partitions`, which has one element for each outcome, by topic.
-fn by_topic<'a, P>(outcomes: &Outcomes, mut partitions: &'a [P]) -> Vec<(Uuid, Array<'a, P>)> {
+fn by_topic<'a, P, T>(
+    outcomes: &Outcomes,
+    mut partitions: &'a [P],
+    topic: impl Fn(Uuid, Array<'a, P>) -> T,
+) -> Vec<T> {
     let ids: Vec<Uuid> = outcomes.keys().map(|id| id.topic).collect();
-    let topics = ids
-        .chunk_by(|a, b| a == b)
-        .map(|ids| (ids[0], Array::new(partitions.split_off(..ids.len()).unwrap_or_default())));
-    topics.collect()
+    let topics = ids.chunk_by(|a, b| a == b);
+    topics.map(|ids| topic(ids[0], next_array(&mut partitions, ids.len()))).collect()
 }
 
 fn write_fetch(
     ctx: &mut Context<'_>,
-    (correlation_id, version): (i32, i16),
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -120,14 +114,11 @@ fn write_fetch(
         }
     });
     let partitions: Vec<_> = partitions.collect();
-    let topics = by_topic(outcomes, &partitions).into_iter();
-    let topics: Vec<_> = topics
-        .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions })
-        .collect();
-    let nodes = hints.into_nodes();
-    let nodes: Vec<_> = nodes
-        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-        .collect();
+    let topics = by_topic(outcomes, &partitions, |topic_id, partitions| {
+        ShareFetchableTopicResponse { topic_id, partitions }
+    });
+    let nodes =
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
     let response = ShareFetchResponse {
         acquisition_lock_timeout_ms,
         responses: Array::new(&topics),
@@ -135,12 +126,11 @@ fn write_fetch(
         ..Default::default()
     };
     let parts = supplies().flat_map(|supply| supply.parts.iter().cloned());
-    ctx.responder.respond(correlation_id, version, &response, parts);
+    ctx.write_with(&response, parts);
 }
 
 fn write_acknowledge(
     ctx: &mut Context<'_>,
-    (correlation_id, version): (i32, i16),
     acquisition_lock_timeout_ms: i32,
     mut hints: LeaderHints<'_>,
     outcomes: &Outcomes,
@@ -160,19 +150,15 @@ fn write_acknowledge(
         }
     });
     let partitions: Vec<_> = partitions.collect();
-    let topics = by_topic(outcomes, &partitions).into_iter();
-    let topics: Vec<_> = topics
-        .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions })
-        .collect();
-    let nodes = hints.into_nodes();
-    let nodes: Vec<_> = nodes
-        .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
-        .collect();
-    let response = ShareAcknowledgeResponse {
+    let topics = by_topic(outcomes, &partitions, |topic_id, partitions| {
+        ShareAcknowledgeTopicResponse { topic_id, partitions }
+    });
+    let nodes =
+        hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
+    ctx.write(&ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms,
         responses: Array::new(&topics),
         node_endpoints: Array::new(&nodes),
         ..Default::default()
-    };
-    ctx.responder.respond(correlation_id, version, &response, []);
+    });
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::{admit, code_fields};
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{AssignedTopic, Request, Response};
 use crate::coordinator::share::{ShareCall, ShareKey, ShareRequest};
 use crate::partitions::{Answer, CoordinatorRequest};
@@ -16,9 +17,9 @@ use crate::protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup,
     DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
-use crate::request::coordinator_call::{Caller, QUESTIONS_MAX};
+use crate::request::coordinator_call::QUESTIONS_MAX;
 use crate::request::error::group_error_code;
 use crate::types::{PartitionIndex, Requester, TopicPartition, Uuid};
 
@@ -28,7 +29,6 @@ const UNKNOWN: i64 = -1;
 
 #[derive(Debug)]
 struct DescribeShareOffsets {
-    caller: Caller,
     requester: Requester,
     groups: Vec<ShareOffsetsGroup>,
     /// The partitions of all groups. Their indexes are the items of their questions.
@@ -60,14 +60,11 @@ struct ShareOffsetsPartition {
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let Ok(request) = DescribeShareGroupOffsetsRequest::decode(frame.body, frame.version) else {
-        return Handled::Close("a DescribeShareGroupOffsets request that cannot be decoded");
-    };
+    let request = decode!(frame, DescribeShareGroupOffsetsRequest, "a DescribeShareGroupOffsets");
     if request.groups.len() > QUESTIONS_MAX {
         return Handled::Close("a DescribeShareGroupOffsets request with too many groups");
     }
     let mut call = DescribeShareOffsets {
-        caller: Caller::of(frame),
         requester: frame.requester.clone(),
         groups: Vec::new(),
         partitions: Vec::new(),
@@ -85,8 +82,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             (None, None) => call.groups[index].code = ErrorCode::NotCoordinator,
             (None, Some(id)) => {
                 let request = Request::SharePartitions { group: asked.group_id.to_owned() };
-                let reply = ctx.reply(index);
-                ctx.outbound.ask_host(id, CoordinatorRequest::Groups(Box::new(request)), reply);
+                ctx.ask_host(id, CoordinatorRequest::Groups(Box::new(request)), index);
                 call.waiting += 1;
             }
         }
@@ -152,7 +148,9 @@ impl DescribeShareOffsets {
             if exists && source == item {
                 let key = ShareKey { group: Arc::clone(&group.id), partition: id };
                 let reply = ctx.reply(item);
-                ctx.outbound.ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
+                ctx.service
+                    .outbound()
+                    .ask_share_state(ShareRequest { key, call: ShareCall::Summary }, reply);
                 self.waiting += 1;
             }
             let result = without_offset(index, code);
@@ -164,35 +162,32 @@ impl DescribeShareOffsets {
     fn respond(&self, ctx: &mut Context<'_>) {
         let partitions: Vec<_> =
             self.partitions.iter().map(|it| self.partitions[it.source].result).collect();
-        let topics = self.groups.iter().map(|group| {
-            let topics = group.topics.iter().map(|(topic_name, topic_id, range)| {
+        let topics = lists_of(self.groups.iter(), |group| {
+            group.topics.iter().map(|(topic_name, topic_id, range)| {
                 let (topic_id, partitions) = (*topic_id, Array::new(&partitions[range.clone()]));
                 DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions }
-            });
-            topics.collect()
+            })
         });
-        let topics: Vec<Vec<_>> = topics.collect();
-        let groups = self.groups.iter().zip(&topics).map(|(group, topics)| {
+        let groups = nest(&self.groups, &topics, |group, topics| {
             let (error_code, mut error_message) = code_fields(group.code);
             if group.code == ErrorCode::InvalidRequest {
                 error_message = Some("The request is about too many partitions: split it.");
             }
             DescribeShareGroupOffsetsResponseGroup {
                 group_id: &group.id,
-                topics: topics.into(),
+                topics,
                 error_code,
                 error_message,
             }
         });
-        let groups: Vec<_> = groups.collect();
         let response =
             DescribeShareGroupOffsetsResponse { groups: (&groups).into(), ..Default::default() };
-        ctx.responder.respond(self.caller.correlation_id, self.caller.version, &response, []);
+        ctx.write(&response);
     }
 }
 
 impl Pending for DescribeShareOffsets {
-    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer, _: i32) -> Step {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Step {
         let item = item as usize;
         match answer {
             Answer::Group(response) => match *response {
@@ -210,9 +205,8 @@ impl Pending for DescribeShareOffsets {
                     partition.result.leader_epoch = state.leader_epoch.get();
                     partition.completed = state.delivery_complete_count;
                     let has_lag = state.start_offset.get() != UNKNOWN && partition.completed >= 0;
-                    if has_lag && self.caller.version >= LAG_FROM {
-                        let reply = ctx.reply(item);
-                        ctx.outbound.ask_host(partition.id, CoordinatorRequest::EndOffset, reply);
+                    if has_lag && ctx.version >= LAG_FROM {
+                        ctx.ask_host(partition.id, CoordinatorRequest::EndOffset, item);
                         self.waiting += 1;
                     }
                 }
