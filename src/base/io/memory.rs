@@ -17,10 +17,6 @@ pub const BLOCK_BYTES: usize = 4096;
 /// The alignment of [contiguous buffers](Buffer::contiguous), by which the allocator knows them.
 pub const CONTIGUOUS_BYTES: usize = 1 << 20;
 
-/// From this size on, a copy to cold memory is faster if it bypasses the cache.
-const UNCACHED_BYTES_MIN: usize = 4096;
-const CACHE_LINE_BYTES: usize = 64;
-
 /// Rounds `bytes` down to a multiple of [`BLOCK_BYTES`].
 pub const fn round_down_to_block(bytes: u64) -> u64 {
     bytes & !(BLOCK_BYTES as u64 - 1)
@@ -139,23 +135,10 @@ impl Buffer {
         self.len += bytes.len();
     }
 
-    /// Like [`Buffer::extend`], for bytes that this core will not read soon. A large copy bypasses
-    /// the processor's cache, which then need not load the old content from memory first.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the bytes do not fit.
+    /// An alias of [`Buffer::extend`].
     #[inline]
     pub fn extend_uncached(&mut self, bytes: &[u8]) {
-        if bytes.len() < UNCACHED_BYTES_MIN {
-            return self.extend(bytes);
-        }
-        let (head, rest) = bytes.split_at(self.len.next_multiple_of(CACHE_LINE_BYTES) - self.len);
-        let (lines, tail) = rest.split_at(rest.len() - rest.len() % CACHE_LINE_BYTES);
-        self.extend(head);
-        copy_uncached(&mut self.spare()[..lines.len()], lines);
-        self.len += lines.len();
-        self.extend(tail);
+        self.extend(bytes);
     }
 
     /// Appends `count` zeros.
@@ -224,35 +207,6 @@ impl Buffer {
             end: u32::try_from(range.end).expect("buffers stay below 4 GiB"),
         }
     }
-}
-
-/// Copies whole cache lines to the start of a cache line.
-fn copy_uncached(to: &mut [u8], from: &[u8]) {
-    #[cfg(target_arch = "x86_64")]
-    if std::arch::is_x86_feature_detected!("avx") {
-        // SAFETY: the processor has AVX.
-        return unsafe { stream_with_avx(to, from) };
-    }
-    to.copy_from_slice(from);
-}
-
-#[cfg(target_arch = "x86_64")]
-#[target_feature(enable = "avx")]
-fn stream_with_avx(to: &mut [u8], from: &[u8]) {
-    use core::arch::x86_64::{__m256i, _mm_sfence, _mm256_loadu_si256, _mm256_stream_si256};
-    const VECTOR_BYTES: usize = size_of::<__m256i>();
-
-    assert!(to.len() == from.len() && to.len().is_multiple_of(VECTOR_BYTES));
-    assert!(to.as_ptr().addr().is_multiple_of(VECTOR_BYTES));
-    for (to, from) in to.chunks_exact_mut(VECTOR_BYTES).zip(from.chunks_exact(VECTOR_BYTES)) {
-        // SAFETY: both chunks hold one vector, and `to` is aligned. The fence below comes before
-        // any other access to the stored bytes.
-        unsafe {
-            _mm256_stream_si256(to.as_mut_ptr().cast(), _mm256_loadu_si256(from.as_ptr().cast()));
-        }
-    }
-    // These stores are weakly ordered: without a fence, another core or a device could miss them.
-    _mm_sfence();
 }
 
 impl fmt::Debug for Buffer {
@@ -366,21 +320,6 @@ mod tests {
         assert_eq!(reader.join().unwrap(), b"bc");
         assert_eq!(buffer.filled(), b"abcdefg");
         assert_eq!(&*buffer.range(2..6).slice(1..3), b"de");
-    }
-
-    #[test]
-    fn an_uncached_copy_is_exact_at_every_alignment_and_length() {
-        let source: Vec<u8> = (0..3 * BLOCK_BYTES).map(|at| (at % 251) as u8 + 1).collect();
-        for before in 0..=CACHE_LINE_BYTES {
-            for len in UNCACHED_BYTES_MIN - 1..=UNCACHED_BYTES_MIN + CACHE_LINE_BYTES {
-                let (mut buffer, bytes) =
-                    (Buffer::with_capacity(source.len()), &source[3..][..len]);
-                buffer.extend(&source[..before]);
-                buffer.extend_uncached(bytes);
-                assert_eq!(buffer.filled(), [&source[..before], bytes].concat(), "{before} {len}");
-                assert_eq!(buffer.spare()[..CACHE_LINE_BYTES], [0; CACHE_LINE_BYTES]);
-            }
-        }
     }
 
     #[test]
