@@ -62,30 +62,20 @@ const CLUSTER: [Figure<ClusterReport>; 8] = [
         |it| it.high_watermark.get().unsigned_abs()),
 ];
 
-impl Page {
-    pub(super) fn cluster(&mut self, reports: &[Arc<CoreReport>]) {
-        let shards = || reports.iter().map(|report| &report.shard.replication);
-        for (name, help, value) in REPLICATION {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            self.single(
-                &format!("millstream_{name}"),
-                kind,
-                help,
-                shards().map(value).sum::<u64>(),
-            );
-        }
-        let lag = shards().map(|figures| figures.follower_lag_max).max().unwrap_or(0);
-        let help = "Offsets by which the slowest follower here is behind its leader.";
-        self.single("millstream_follower_lag_records_max", "gauge", help, lag);
-        let first = reports.first().map(|report| &report.shard);
-        let cluster = first.and_then(|shard| shard.cluster.as_ref());
-        for (name, help, value) in CLUSTER {
-            let name = format!("millstream_{name}");
-            self.head(&name, "gauge", help);
-            cluster.iter().for_each(|cluster| self.sample(&name, "", value(cluster)));
-        }
-        let is_active = cluster.is_none_or(|it| it.controller == first.map(|shard| shard.node));
-        let help = "1 if this node is the active controller.";
-        self.single("millstream_active_controller", "gauge", help, u8::from(is_active));
+pub(super) fn write(page: &mut Page, reports: &[Arc<CoreReport>]) {
+    let shards = || reports.iter().map(|report| &report.shard.replication);
+    for (name, help, value) in REPLICATION {
+        page.single(&format!("millstream_{name}"), help, shards().map(value).sum::<u64>());
     }
+    let lag = shards().map(|figures| figures.follower_lag_max).max().unwrap_or(0);
+    let help = "Offsets by which the slowest follower here is behind its leader.";
+    page.single("millstream_follower_lag_records_max", help, lag);
+    let first = reports.first().map(|report| &report.shard);
+    let cluster = first.and_then(|shard| shard.cluster.as_ref());
+    for (name, help, value) in CLUSTER {
+        page.family(&format!("millstream_{name}"), help, cluster.map(|it| ("", value(it))));
+    }
+    let is_active = cluster.is_none_or(|it| it.controller == first.map(|shard| shard.node));
+    let help = "1 if this node is the active controller.";
+    page.single("millstream_active_controller", help, u8::from(is_active));
 }

@@ -7,35 +7,33 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::{NANOS_PER_SECOND, Page};
 
-impl Page {
-    pub(super) fn process(&mut self) {
-        let used = clock_gettime(ClockId::ProcessCPUTime);
-        let seconds = used.tv_sec as f64 + used.tv_nsec as f64 / NANOS_PER_SECOND;
-        let help = "User and system CPU time spent, in seconds.";
-        self.single("process_cpu_seconds_total", "counter", help, seconds);
-        if let Some(started) = start_time() {
-            let help = "Start time of the process, in seconds since 1970.";
-            self.single("process_start_time_seconds", "gauge", help, started);
-        }
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        for (key, unit, name, help) in [
-            ("VmRSS:", 1024, "process_resident_memory_bytes", "Resident memory of the process."),
-            ("VmSize:", 1024, "process_virtual_memory_bytes", "Virtual memory of the process."),
-            ("Threads:", 1, "process_threads", "Threads of the process."),
-        ] {
-            if let Some(value) = number(&status, key) {
-                self.single(name, "gauge", help, value * unit);
-            }
-        }
-        let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
-        let help = "Limit of the virtual memory.";
-        self.single("process_virtual_memory_max_bytes", "gauge", help, limit(Resource::As));
-        if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-            self.single("process_open_fds", "gauge", "Open descriptors.", open.count());
-        }
-        let help = "Limit of open descriptors.";
-        self.single("process_max_fds", "gauge", help, limit(Resource::Nofile));
+pub(super) fn write(page: &mut Page) {
+    let used = clock_gettime(ClockId::ProcessCPUTime);
+    let seconds = used.tv_sec as f64 + used.tv_nsec as f64 / NANOS_PER_SECOND;
+    let help = "User and system CPU time spent, in seconds.";
+    page.single("process_cpu_seconds_total", help, seconds);
+    if let Some(started) = start_time() {
+        let help = "Start time of the process, in seconds since 1970.";
+        page.single("process_start_time_seconds", help, started);
     }
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    for (key, unit, name, help) in [
+        ("VmRSS:", 1024, "process_resident_memory_bytes", "Resident memory of the process."),
+        ("VmSize:", 1024, "process_virtual_memory_bytes", "Virtual memory of the process."),
+        ("Threads:", 1, "process_threads", "Threads of the process."),
+    ] {
+        if let Some(value) = number(&status, key) {
+            page.single(name, help, value * unit);
+        }
+    }
+    let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
+    let help = "Limit of the virtual memory.";
+    page.single("process_virtual_memory_max_bytes", help, limit(Resource::As));
+    if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
+        page.single("process_open_fds", "Open descriptors.", open.count());
+    }
+    let help = "Limit of open descriptors.";
+    page.single("process_max_fds", help, limit(Resource::Nofile));
 }
 
 /// Parses the number on the line of a `/proc` file that begins with `key`.

@@ -56,51 +56,42 @@ impl Topic {
     }
 }
 
-type Column = (&'static str, &'static str, &'static str, fn(&Topic) -> i64);
+type Column = (&'static str, &'static str, fn(&Topic) -> i64);
 #[rustfmt::skip]
 const COLUMNS: [Column; 10] = [
-    ("partitions", "gauge", "Partitions of a topic.", |topic| topic.partitions),
-    ("log_start_offsets", "gauge", "Log start offsets of a topic's partitions, added up.",
+    ("partitions", "Partitions of a topic.", |topic| topic.partitions),
+    ("log_start_offsets", "Log start offsets of a topic's partitions, added up.",
         |topic| topic.starts),
-    ("high_watermarks", "gauge", "High watermarks of a topic's partitions, added up.",
+    ("high_watermarks", "High watermarks of a topic's partitions, added up.",
         |topic| topic.ends),
-    ("log_start_offset_sum", "gauge", "The same as millstream_topic_log_start_offsets.",
+    ("log_start_offset_sum", "The same as millstream_topic_log_start_offsets.",
         |topic| topic.starts),
-    ("high_watermark_sum", "gauge", "The same as millstream_topic_high_watermarks.",
+    ("high_watermark_sum", "The same as millstream_topic_high_watermarks.",
         |topic| topic.ends),
-    ("size_bytes", "gauge", "Bytes of a topic's segments.", |topic| topic.size_bytes),
-    ("appended_bytes_total", "counter", "Bytes appended.", |topic| topic.appended_bytes),
-    ("removed_segments_total", "counter", "Segments that retention removed.",
+    ("size_bytes", "Bytes of a topic's segments.", |topic| topic.size_bytes),
+    ("appended_bytes_total", "Bytes appended.", |topic| topic.appended_bytes),
+    ("removed_segments_total", "Segments that retention removed.",
         |topic| topic.removed_segments),
-    ("removed_bytes_total", "counter", "Bytes that retention removed.",
+    ("removed_bytes_total", "Bytes that retention removed.",
         |topic| topic.removed_bytes),
-    ("compacted_bytes_total", "counter", "Bytes that compaction removed.",
+    ("compacted_bytes_total", "Bytes that compaction removed.",
         |topic| topic.compacted_bytes),
 ];
 
-impl Page {
-    pub(super) fn topics(&mut self, reports: &[Arc<CoreReport>]) {
-        let partitions = || reports.iter().flat_map(|report| &report.shard.partitions);
-        let topics = partitions().map(|report| (&*report.topic.name, Topic::of(report)));
-        let topics = bounded(topics, Topic::add);
-        let help = "Partitions that are led here.";
-        let led = partitions().filter(|report| report.is_leader).count();
-        self.single("millstream_partitions", "gauge", help, led);
-        let segments: i64 = topics.values().map(|topic| topic.segments).sum();
-        self.single("millstream_segments", "gauge", "Segments of all partitions.", segments);
-        for (name, kind, help, value) in COLUMNS {
-            let name = format!("millstream_topic_{name}");
-            self.head(&name, kind, help);
-            for (topic, figures) in &topics {
-                self.sample(&name, &format!("{{topic=\"{topic}\"}}"), value(figures));
-            }
-        }
-        let name = "millstream_topic_dirty_ratio";
-        self.head(name, "gauge", "The part that compaction has not seen, of the worst partition.");
-        for (topic, figures) in &topics {
-            if let Some(ratio) = figures.dirty_ratio {
-                self.sample(name, &format!("{{topic=\"{topic}\"}}"), ratio);
-            }
-        }
+pub(super) fn write(page: &mut Page, reports: &[Arc<CoreReport>]) {
+    let partitions = || reports.iter().flat_map(|report| &report.shard.partitions);
+    let topics = partitions().map(|report| (&*report.topic.name, Topic::of(report)));
+    let topics = bounded(topics, Topic::add);
+    let help = "Partitions that are led here.";
+    let led = partitions().filter(|report| report.is_leader).count();
+    page.single("millstream_partitions", help, led);
+    let segments: i64 = topics.values().map(|topic| topic.segments).sum();
+    page.single("millstream_segments", "Segments of all partitions.", segments);
+    for (name, help, value) in COLUMNS {
+        let samples = topics.iter().map(|(topic, figures)| (topic, value(figures)));
+        page.labeled(&format!("millstream_topic_{name}"), help, "topic", samples);
     }
+    let samples = topics.iter().filter_map(|(topic, it)| Some((topic, it.dirty_ratio?)));
+    let help = "The part that compaction has not seen, of the worst partition.";
+    page.labeled("millstream_topic_dirty_ratio", help, "topic", samples);
 }

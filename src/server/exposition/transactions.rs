@@ -14,48 +14,46 @@ use crate::shard::UnstablePartition;
 /// been stalled the longest are chosen.
 const UNSTABLE_MAX: usize = 100;
 
-impl Page {
-    pub(super) fn transactions(&mut self, reports: &[Arc<CoreReport>], sum: &Metrics) {
-        let mut census = TransactionCensus::default();
-        reports.iter().for_each(|report| census.add(report.shard.transactions));
-        for (name, help, value) in [
-            ("transactional_ids", "Transactional ids that are coordinated here.", census.ids),
-            ("transactions_open", "Open transactions.", census.open),
-            ("transactions_ending", "Transactions whose markers are being written.", census.ending),
-            ("transactions_memory_bytes", "Memory of transactional ids.", census.memory_bytes),
-        ] {
-            self.single(&format!("millstream_{name}"), "gauge", help, value);
-        }
-        for (name, help, value) in [
-            ("transactions_committed", "Committed transactions.", sum.transactions_committed),
-            ("transactions_aborted", "Aborted transactions.", sum.transactions_aborted),
-            ("transactions_timed_out", "Aborts by the timeout.", sum.transactions_timed_out),
-            ("transactional_ids_expired", "Idle ids removed.", sum.transactional_ids_expired),
-            (
-                "transactional_ids_expired_early",
-                "Idle ids removed to make room for new ones.",
-                sum.transactional_ids_expired_early,
-            ),
-        ] {
-            self.single(&format!("millstream_{name}_total"), "counter", help, value);
-        }
-        self.unstable_partitions(reports.iter().flat_map(|it| &it.shard.unstable).collect());
+pub(super) fn write(page: &mut Page, reports: &[Arc<CoreReport>], sum: &Metrics) {
+    let mut census = TransactionCensus::default();
+    reports.iter().for_each(|report| census.add(report.shard.transactions));
+    for (name, help, value) in [
+        ("transactional_ids", "Transactional ids that are coordinated here.", census.ids),
+        ("transactions_open", "Open transactions.", census.open),
+        ("transactions_ending", "Transactions whose markers are being written.", census.ending),
+        ("transactions_memory_bytes", "Memory of transactional ids.", census.memory_bytes),
+    ] {
+        page.single(&format!("millstream_{name}"), help, value);
     }
+    for (name, help, value) in [
+        ("transactions_committed", "Committed transactions.", sum.transactions_committed),
+        ("transactions_aborted", "Aborted transactions.", sum.transactions_aborted),
+        ("transactions_timed_out", "Aborts by the timeout.", sum.transactions_timed_out),
+        ("transactional_ids_expired", "Idle ids removed.", sum.transactional_ids_expired),
+        (
+            "transactional_ids_expired_early",
+            "Idle ids removed to make room for new ones.",
+            sum.transactional_ids_expired_early,
+        ),
+    ] {
+        page.single(&format!("millstream_{name}_total"), help, value);
+    }
+    write_unstable_partitions(page, reports.iter().flat_map(|it| &it.shard.unstable).collect());
+}
 
-    fn unstable_partitions(&mut self, mut unstable: Vec<&UnstablePartition>) {
-        let help = "Partitions whose last stable offset has stood still beyond any timeout.";
-        let late = unstable.iter().filter(|partition| partition.is_late).count();
-        self.single("millstream_partitions_with_late_transactions", "gauge", help, late);
-        unstable.sort_by_key(|partition| Reverse(partition.stalled));
-        unstable.truncate(UNSTABLE_MAX);
-        let labels = |UnstablePartition { name: (topic, partition), .. }: &UnstablePartition| {
-            format!("{{topic=\"{}\",partition=\"{partition}\"}}", topic.name)
-        };
-        let name = "millstream_last_stable_offset_lag";
-        self.head(name, "gauge", "Offsets from the last stable offset to the high watermark.");
-        unstable.iter().for_each(|it| self.sample(name, &labels(it), it.lag));
-        let name = "millstream_last_stable_offset_stalled_seconds";
-        self.head(name, "gauge", "Time since this last stable offset was first reported.");
-        unstable.iter().for_each(|it| self.sample(name, &labels(it), it.stalled.as_secs_f64()));
-    }
+fn write_unstable_partitions(page: &mut Page, mut unstable: Vec<&UnstablePartition>) {
+    let help = "Partitions whose last stable offset has stood still beyond any timeout.";
+    let late = unstable.iter().filter(|partition| partition.is_late).count();
+    page.single("millstream_partitions_with_late_transactions", help, late);
+    unstable.sort_by_key(|partition| Reverse(partition.stalled));
+    unstable.truncate(UNSTABLE_MAX);
+    let labels = |UnstablePartition { name: (topic, partition), .. }: &UnstablePartition| {
+        format!("{{topic=\"{}\",partition=\"{partition}\"}}", topic.name)
+    };
+    let name = "millstream_last_stable_offset_lag";
+    page.head(name, "gauge", "Offsets from the last stable offset to the high watermark.");
+    unstable.iter().for_each(|it| page.sample(name, &labels(it), it.lag));
+    let name = "millstream_last_stable_offset_stalled_seconds";
+    page.head(name, "gauge", "Time since this last stable offset was first reported.");
+    unstable.iter().for_each(|it| page.sample(name, &labels(it), it.stalled.as_secs_f64()));
 }
