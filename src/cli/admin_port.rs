@@ -1,6 +1,6 @@
 //! Requests to a broker's admin port.
 
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -14,10 +14,12 @@ use clap::Args;
 use super::client_settings::{ClientOptions, ClientSettings, Destination};
 use super::{Bootstrap, CliError};
 use crate::client::configs::{self, Resource};
-use crate::client::{Cluster, TlsSession, host_of, speaks_tls, tls_failure};
+use crate::client::{Cluster, host_of, speaks_tls, tls_failure};
 use crate::config::Secret;
 use crate::runtime::Status;
 use crate::security::connector::Connector;
+use crate::security::http_get;
+use crate::types::Address;
 
 const ADMIN: &str = "127.0.0.1:9644";
 const TIMEOUT_SECONDS: u64 = 10;
@@ -146,9 +148,10 @@ impl AdminAccess {
     }
 }
 
-/// The text of an HTTP response.
 struct HttpResponse {
-    text: String,
+    /// `None` if the peer does not speak HTTP.
+    status: Option<u16>,
+    body: String,
     had_login: bool,
 }
 
@@ -156,11 +159,11 @@ impl AdminPort {
     /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
         serde_json::from_str(&self.page("/status")?).map_err(|error| {
-            CliError::Message(format!(
+            failure!(
                 "unexpected response from {}: {error}. Is it the admin port of a broker of this \
                  version?",
                 self.admin
-            ))
+            )
         })
     }
 
@@ -168,17 +171,16 @@ impl AdminPort {
         let admin = &self.admin;
         let answer = self.reporting_silence(|| self.ask(path));
         let answer = answer.map_err(|error| CliError::Message(self.explain(&error)))?;
-        let (head, body) = answer.text.split_once("\r\n\r\n").unwrap_or((&answer.text, ""));
-        let problem = match (head.split(' ').nth(1), body.trim()) {
-            (Some("200"), _) => return Ok(body.to_owned()),
-            (Some("401"), _) if answer.had_login => {
+        let problem = match (answer.status, answer.body.trim()) {
+            (Some(200), _) => return Ok(answer.body),
+            (Some(401), _) if answer.had_login => {
                 format!("{admin} rejects the login: check the user and password, or the token")
             }
-            (Some("401"), _) if self.login.is_some() => format!(
+            (Some(401), _) if self.login.is_some() => format!(
                 "{admin} asks for a login, but has no TLS to protect it: set admin.ssl.enable=true on \
                  the broker, or send it as clear text with --admin http://{admin}"
             ),
-            (Some("401"), _) => format!(
+            (Some(401), _) => format!(
                 "{admin} asks for a login: add --user NAME, --token-file FILE, --tls-cert FILE or \
                  --profile NAME"
             ),
@@ -253,28 +255,16 @@ impl AdminPort {
     }
 
     fn get(&self, path: &str, has_tls: bool) -> io::Result<HttpResponse> {
-        let mut stream = self.connect()?;
+        let stream = self.connect()?;
         let may_log_in = match self.scheme {
             Scheme::Unnamed => stream.peer_addr()?.ip().is_loopback(),
             Scheme::Http => true,
             Scheme::Https | Scheme::HttpsIfOffered => has_tls,
         };
         let login = self.login.as_ref().filter(|_| may_log_in);
-        let header = login.map_or_else(String::new, |it| format!("authorization: {}\r\n", it.0));
-        let host = &self.admin;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n{header}connection: close\r\n\r\n");
-        let mut bytes = Vec::new();
-        if let Some(client) = self.connector.tls().filter(|_| has_tls) {
-            let mut tls = TlsSession::begin(client, host_of(host))?;
-            tls.write_all(&mut stream, request.as_bytes())?;
-            while tls.read(&mut stream, &mut bytes)? {}
-        } else {
-            stream.write_all(request.as_bytes())?;
-            stream.read_to_end(&mut bytes)?;
-        }
-        let text = String::from_utf8_lossy(&bytes).into_owned();
-        Ok(HttpResponse { text, had_login: login.is_some() })
+        let (tls, target) = (self.connector.tls().filter(|_| has_tls), self.admin.clone() + path);
+        let (status, body) = http_get(stream, tls, &target, login.map(|it| &*it.0))?.unzip();
+        Ok(HttpResponse { status, body: body.unwrap_or_default(), had_login: login.is_some() })
     }
 
     fn connect(&self) -> io::Result<TcpStream> {
@@ -301,8 +291,7 @@ fn reachable_at(listen: SocketAddr, host: &str) -> Option<String> {
         (_, 0) => None,
         (ip, _) if ip.is_loopback() && !is_local => None,
         (ip, _) if !ip.is_unspecified() => Some(listen.to_string()),
-        (_, port) if host.contains(':') => Some(format!("[{host}]:{port}")),
-        (_, port) => Some(format!("{host}:{port}")),
+        (_, port) => Some(Address { host: host.to_owned(), port }.to_string()),
     }
 }
 

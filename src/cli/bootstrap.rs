@@ -43,6 +43,16 @@ pub struct Bootstrap {
     connector: OnceLock<Arc<Connector>>,
 }
 
+/// The options of a command that asks a cluster, and prints text or JSON.
+#[derive(Debug, Args)]
+pub(super) struct ReportArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) bootstrap: Bootstrap,
+}
+
 impl Bootstrap {
     /// Creates a client for the bootstrap addresses.
     ///

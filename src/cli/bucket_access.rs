@@ -49,7 +49,7 @@ impl BucketAccess {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if broker_setting(name).is_none() && !name.starts_with("config.providers") {
                 let name = crate::config::shown_argument(name);
-                return Err(CliError::Message(format!("--set {name}: unknown setting")));
+                bail!("--set {name}: unknown setting");
             }
             pairs.insert(name.to_owned(), value.to_owned());
         }

@@ -6,7 +6,7 @@ use clap_complete::engine::ArgValueCompleter;
 use super::json::Json;
 use super::names::{complete_group, complete_topic, complete_topic_setting};
 use super::output::{print, print_rows};
-use super::{Bootstrap, CliError, units};
+use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::ClientError;
 use crate::client::configs::{Resource, Setting, alter, describe};
 use crate::protocol::ErrorCode;
@@ -37,11 +37,8 @@ Examples:
         /// Include settings that still have their default
         #[arg(long)]
         all: bool,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Change settings
     #[command(after_help = "\
@@ -121,14 +118,14 @@ struct How {
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
     match &args.action {
-        ConfigsAction::Describe { of, all, json, bootstrap } => {
+        ConfigsAction::Describe { of, all, report } => {
             let resource = of.resource();
-            let described = describe(&mut bootstrap.cluster()?, &resource);
+            let described = describe(&mut report.bootstrap.cluster()?, &resource);
             let mut settings = described.map_err(|error| with_remedy(&resource, error))?;
             settings.retain(|setting| *all || setting.is_own(&resource));
             let none =
                 format!("{resource} has no settings of its own; add --all to see every setting");
-            print_rows(settings.iter().map(row).collect(), *json, &none)
+            print_rows(settings.iter().map(row).collect(), report.json, &none)
         }
         ConfigsAction::Set { of, settings, how } => {
             let changes: Vec<_> =
@@ -143,8 +140,7 @@ pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
             let has = |name: &&String| given.iter().any(|setting| setting.name == **name);
             if let Some(missing) = settings.iter().find(|name| !has(name)) {
                 let words = "`millstream configs describe` shows its settings";
-                let message = format!("{resource} has no {missing} of its own; {words}");
-                return Err(CliError::Message(message));
+                bail!("{resource} has no {missing} of its own; {words}");
             }
             let changes: Vec<_> = settings.iter().map(|name| (name.clone(), None)).collect();
             change(&resource, &changes, how)
@@ -196,9 +192,9 @@ fn with_remedy(resource: &Resource, error: ClientError) -> CliError {
             "; `millstream topics list` shows those that exist"
         }
         (Some(ErrorCode::InvalidConfig), Resource::Topic(name)) => {
-            return CliError::Message(format!(
+            return failure!(
                 "{error}; `millstream configs describe --topic {name} --all` shows every setting"
-            ));
+            );
         }
         // The node has tried the settings of a listener, and its message has the cause.
         (_, Resource::Broker(_)) if error.to_string().contains(": listener ") => "",
@@ -207,5 +203,5 @@ fn with_remedy(resource: &Resource, error: ClientError) -> CliError {
         }
         _ => "",
     };
-    CliError::Message(format!("{error}{remedy}"))
+    failure!("{error}{remedy}")
 }

@@ -5,16 +5,30 @@ use std::io;
 
 use crate::client::ClientError;
 
+/// Builds a [`CliError::Message`] from the arguments of `format!`.
+macro_rules! failure {
+    ($($message:tt)*) => { $crate::cli::CliError::Message(format!($($message)*)) };
+}
+
+/// Returns from the function with a `failure!`.
+macro_rules! bail {
+    ($($message:tt)*) => { return Err(failure!($($message)*)) };
+}
+
 /// The reason why a command failed or ended early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CliError {
     /// The reader closed stdout, as `| head` does. This is not reported as an error.
+    #[error("the output was closed")]
     OutputClosed,
     /// The error has already been logged.
+    #[error("the log says why")]
     Logged,
     /// A check failed, and the command has already printed the result.
+    #[error("what was checked does not hold")]
     Refuted,
     /// An error message to print for the user.
+    #[error("{0}")]
     Message(String),
 }
 
@@ -32,19 +46,6 @@ impl CliError {
         }
     }
 }
-
-impl fmt::Display for CliError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutputClosed => f.write_str("the output was closed"),
-            Self::Logged => f.write_str("the log says why"),
-            Self::Refuted => f.write_str("what was checked does not hold"),
-            Self::Message(message) => f.write_str(message),
-        }
-    }
-}
-
-impl core::error::Error for CliError {}
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {

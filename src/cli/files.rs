@@ -13,11 +13,11 @@ use rustix::io::Errno;
 
 use super::CliError;
 use crate::io::{
-    Buffer, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle,
-    FileName, MemoryRange, OpenFile,
+    Buffer, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName,
+    MemoryRange, OpenFile,
 };
 use crate::migration::{BlockingFiles, Disk};
-use crate::runtime::{create_directory, lock_exclusively};
+use crate::runtime::{create_directory, list_directory, lock_exclusively};
 use crate::store::{LOCK_FILE, META_PROPERTIES};
 
 /// Most of their time is spent waiting for reads and syncs, so there are more than cores.
@@ -53,9 +53,9 @@ impl Files {
     /// Locks a log directory against Millstream and Kafka until the file is closed.
     pub(super) fn lock(self, directory: &FileName) -> Result<File, CliError> {
         self.try_lock(directory)?.ok_or_else(|| {
-            CliError::Message(format!(
+            failure!(
                 "{directory} is in use by a running node: stop the node, then run this command"
-            ))
+            )
         })
     }
 
@@ -157,21 +157,7 @@ fn plain(file: &FileHandle) -> &File {
 
 /// Lists a directory, sorted by name.
 pub(super) fn list(path: &str) -> Result<Vec<DirectoryEntry>, DiskError> {
-    let mut entries = Vec::new();
-    for entry in fs::read_dir(path).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
-        let Ok(name) = entry.file_name().into_string() else { continue };
-        let metadata = entry.metadata().map_err(failed)?;
-        let kind = match () {
-            () if metadata.is_file() => EntryKind::File,
-            () if metadata.is_dir() => EntryKind::Directory,
-            () => EntryKind::Other,
-        };
-        let len = if kind == EntryKind::File { metadata.len() } else { 0 };
-        entries.push(DirectoryEntry { name, kind, len });
-    }
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(entries)
+    list_directory(path).map_err(failed)
 }
 
 /// Reads a whole file. Fails if it is larger than `bytes_max`.

@@ -39,7 +39,7 @@ pub(super) fn meaning_of_offset(option: &str, offset: Offset) -> String {
     let digits = offset.to_string();
     let date = (digits.len() == 8 && digits.starts_with("20"))
         .then(|| format!("{}-{}-{}", &digits[..4], &digits[4..6], &digits[6..]))
-        .filter(|date| timestamp::parse(date).is_some());
+        .filter(|date| Timestamp::from_rfc3339(date).is_some());
     match (likely_time(offset.get()), date) {
         (Some(("milliseconds", time)), _) => {
             format!("if it is milliseconds since 1970 ({time}), write {option} @{offset}")

@@ -1,7 +1,11 @@
-//! A minimal JSON writer that can also render values as text tables.
+//! The values that commands print, as JSON or as text tables.
+
+use std::io::{self, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::{Serialize, Serializer};
+use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
 use super::table::Table;
 use super::units;
@@ -27,7 +31,14 @@ pub(super) enum Json {
 
 impl Json {
     pub(super) fn object<const N: usize>(fields: [(&str, Self); N]) -> Self {
-        Self::Object(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        Self::Object(Self::fields(fields))
+    }
+
+    /// Builds the fields of an object that gets further fields later.
+    pub(super) fn fields<'a>(
+        fields: impl IntoIterator<Item = (&'a str, Self)>,
+    ) -> Vec<(String, Self)> {
+        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     pub(super) fn text(value: impl ToString) -> Self {
@@ -76,7 +87,7 @@ impl Json {
                     }
                 }
             }
-            Self::List(values) => match self.as_table() {
+            Self::List(values) => match self.as_table(str::to_owned) {
                 Some(table) => *text += &table.render(indent),
                 None => values.iter().for_each(|value| value.write_outline(indent, text)),
             },
@@ -92,15 +103,11 @@ impl Json {
             let name = name.trim_end_matches("_bytes").replace("_seconds", "_time");
             name.to_uppercase().replace('_', " ")
         };
-        Some(self.as_table_with(headline)?.render(0))
+        Some(self.as_table(headline)?.render(0))
     }
 
     /// Builds a table if the value is a list of objects with the same scalar fields.
-    fn as_table(&self) -> Option<Table> {
-        self.as_table_with(str::to_owned)
-    }
-
-    fn as_table_with(&self, headline: impl Fn(&str) -> String) -> Option<Table> {
+    fn as_table(&self, headline: impl Fn(&str) -> String) -> Option<Table> {
         let Self::List(values) = self else { return None };
         let Some(Self::Object(first)) = values.first() else { return None };
         let names: Vec<&str> = first.iter().map(|(name, _)| name.as_str()).collect();
@@ -132,41 +139,56 @@ impl Json {
 
     /// Appends the value to `out` as single-line JSON.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
+        let mut serializer = serde_json::Serializer::with_formatter(out, TerminalFormatter);
+        self.serialize(&mut serializer).expect("names are strings, and a vector takes all bytes");
+    }
+}
+
+impl Serialize for Json {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Null => out.extend_from_slice(b"null"),
-            Self::Bool(value) => out.extend_from_slice(value.to_string().as_bytes()),
-            Self::Number(value) => out.extend_from_slice(value.to_string().as_bytes()),
-            Self::Real(value) if value.is_finite() => {
-                out.extend_from_slice(value.to_string().as_bytes());
-            }
-            Self::Real(_) => out.extend_from_slice(b"null"),
-            Self::Bytes(bytes) => out.extend_from_slice(bytes.to_string().as_bytes()),
-            Self::Nanos(nanos) => {
-                out.extend_from_slice((*nanos as f64 / 1e9).to_string().as_bytes());
-            }
-            Self::Text(text) => write_text(text, out),
-            Self::List(values) => {
-                out.push(b'[');
-                for (at, value) in values.iter().enumerate() {
-                    if at > 0 {
-                        out.push(b',');
-                    }
-                    value.write(out);
-                }
-                out.push(b']');
-            }
-            Self::Object(fields) => {
-                out.push(b'{');
-                for (at, (name, value)) in fields.iter().enumerate() {
-                    if at > 0 {
-                        out.push(b',');
-                    }
-                    write_text(name, out);
-                    out.push(b':');
-                    value.write(out);
-                }
-                out.push(b'}');
-            }
+            Self::Null => to.serialize_none(),
+            Self::Bool(value) => to.serialize_bool(*value),
+            Self::Number(value) => to.serialize_i128(*value),
+            Self::Real(value) => to.serialize_f64(*value),
+            Self::Bytes(bytes) => to.serialize_u64(*bytes),
+            Self::Nanos(nanos) => to.serialize_f64(*nanos as f64 / 1e9),
+            Self::Text(text) => to.serialize_str(text),
+            Self::List(values) => to.collect_seq(values),
+            Self::Object(fields) => to.collect_map(fields.iter().map(|(name, it)| (name, it))),
+        }
+    }
+}
+
+/// The released forms that differ from serde_json's: numbers have neither an exponent nor `.0`,
+/// and backspace, form feed and DEL are escaped by their codes.
+struct TerminalFormatter;
+
+impl Formatter for TerminalFormatter {
+    fn write_f64<W: ?Sized + Write>(&mut self, out: &mut W, value: f64) -> io::Result<()> {
+        write!(out, "{value}")
+    }
+
+    fn write_string_fragment<W: ?Sized + Write>(
+        &mut self,
+        out: &mut W,
+        text: &str,
+    ) -> io::Result<()> {
+        match text.contains('\x7f') {
+            true => out.write_all(text.replace('\x7f', "\\u007f").as_bytes()),
+            false => out.write_all(text.as_bytes()),
+        }
+    }
+
+    fn write_char_escape<W: ?Sized + Write>(
+        &mut self,
+        out: &mut W,
+        escape: CharEscape,
+    ) -> io::Result<()> {
+        match escape {
+            CharEscape::Backspace => out.write_all(b"\\u0008"),
+            CharEscape::FormFeed => out.write_all(b"\\u000c"),
+            other => CompactFormatter.write_char_escape(out, other),
         }
     }
 }
@@ -194,29 +216,28 @@ impl From<usize> for Json {
     }
 }
 
-fn write_text(text: &str, out: &mut Vec<u8>) {
-    const HEX: &[u8; 16] = b"0123456789abcdef";
-    out.push(b'"');
-    for byte in text.bytes() {
-        match byte {
-            b'"' | b'\\' => out.extend_from_slice(&[b'\\', byte]),
-            b'\n' => out.extend_from_slice(b"\\n"),
-            b'\r' => out.extend_from_slice(b"\\r"),
-            b'\t' => out.extend_from_slice(b"\\t"),
-            0..0x20 | 0x7f => {
-                out.extend_from_slice(b"\\u00");
-                out.push(HEX[usize::from(byte >> 4)]);
-                out.push(HEX[usize::from(byte & 15)]);
-            }
-            _ => out.push(byte),
-        }
-    }
-    out.push(b'"');
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn field_order_numbers_and_escapes_keep_their_released_forms() {
+        let reals = [2.0, -0.0, 1e21, 1e-7, f64::NAN, f64::INFINITY];
+        let json = Json::object([
+            ("z", Json::list(reals.map(Json::Real))),
+            ("a", Json::list([Json::Nanos(1500), Json::Bytes(u64::MAX), i64::MIN.into()])),
+            ("a\n", Json::text("\"\\/\r\t\0\x08\x0c\x1b\x7fé")),
+            ("z", Json::list([Json::object([]), Json::list([])])),
+        ]);
+        let mut out = Vec::new();
+        json.write(&mut out);
+        let expected = concat!(
+            r#"{"z":[2,-0,1000000000000000000000,0.0000001,null,null],"#,
+            r#""a":[0.0000015,18446744073709551615,-9223372036854775808],"#,
+            r#""a\n":"\"\\/\r\t\u0000\u0008\u000c\u001b\u007fé","z":[{},[]]}"#,
+        );
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
 
     #[test]
     fn writes_what_another_parser_reads() {

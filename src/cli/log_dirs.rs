@@ -11,7 +11,7 @@ use clap_complete::engine::ArgValueCompleter;
 use super::json::Json;
 use super::names::complete_topic;
 use super::output::{Progress, print, print_rows};
-use super::{Bootstrap, CliError, units};
+use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::Cluster;
 use crate::client::log_directories::{LogDirectory, Replica, begin_move, describe};
 use crate::protocol::ErrorCode;
@@ -35,11 +35,8 @@ enum LogDirsAction {
 Example:
   millstream log-dirs list --json")]
     List {
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Show the partitions in data directories, the largest first
     #[command(after_help = "\
@@ -49,11 +46,8 @@ Example:
         /// Only partitions of this topic
         #[arg(long, short = 't', value_name = "NAME", add = ArgValueCompleter::new(complete_topic))]
         topic: Option<String>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Move partitions to another directory of their broker
     ///
@@ -114,8 +108,8 @@ impl Partitions {
 /// Fails if a broker does not respond or a move fails.
 pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
     match &args.action {
-        LogDirsAction::List { json, bootstrap } => {
-            let directories = directories(bootstrap)?;
+        LogDirsAction::List { report } => {
+            let directories = directories(&report.bootstrap)?;
             let rows = directories.iter().map(|directory| {
                 let partitions = directory.replicas.iter().filter(|it| !it.is_future);
                 let bytes: i64 = directory.replicas.iter().map(|it| it.size_bytes).sum();
@@ -134,10 +128,10 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
                     ("total_bytes", Json::size(directory.total_bytes.unwrap_or(-1))),
                 ])
             });
-            print_rows(rows.collect(), *json, "there are no data directories")
+            print_rows(rows.collect(), report.json, "there are no data directories")
         }
-        LogDirsAction::Describe { topic, json, bootstrap } => {
-            let directories = directories(bootstrap)?;
+        LogDirsAction::Describe { topic, report } => {
+            let directories = directories(&report.bootstrap)?;
             let replicas = directories
                 .iter()
                 .flat_map(|directory| directory.replicas.iter().map(move |it| (directory, it)));
@@ -155,7 +149,7 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
                     ("directory", Json::text(&directory.path)),
                 ])
             });
-            print_rows(rows.collect(), *json, "there are no such partitions")
+            print_rows(rows.collect(), report.json, "there are no such partitions")
         }
         LogDirsAction::Move { partition, directory, broker, no_wait, bootstrap } => {
             let partition = &Partitions { broker: *broker, ..partition.clone() };
@@ -191,15 +185,14 @@ fn move_partitions(
     by_node.retain(|_, partitions| !partitions.is_empty());
     let count: usize = by_node.values().map(Vec::len).sum();
     if count == 0 {
-        let problem = format!("no online data directory has this partition of {topic}");
-        return Err(CliError::Message(problem));
+        bail!("no online data directory has this partition of {topic}");
     }
     for (node, partitions) in &by_node {
         begin_move(cluster, *node, (topic, partitions), path).map_err(|error| {
             match error.code() {
-                Some(ErrorCode::LogDirNotFound) => CliError::Message(format!(
+                Some(ErrorCode::LogDirNotFound) => failure!(
                     "broker {node} has no data directory {path}; `millstream log-dirs list` shows them"
-                )),
+                ),
                 _ => error.into(),
             }
         })?;
@@ -224,10 +217,13 @@ fn await_moves(cluster: &mut Cluster, wanted: &Partitions, path: &str) -> Result
             let Some((directory, replica)) = replicas.iter().find(is_elsewhere) else {
                 return Ok(());
             };
-            return Err(CliError::Message(format!(
+            bail!(
                 "{}-{} stayed in {}: the move failed or was cancelled; see the log of broker {}",
-                replica.topic, replica.partition, directory.path, directory.node
-            )));
+                replica.topic,
+                replica.partition,
+                directory.path,
+                directory.node
+            );
         }
         let mib = |is_elsewhere: bool| {
             let there = replicas.iter().filter(|it| (it.0.path != path) == is_elsewhere);

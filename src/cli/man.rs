@@ -27,6 +27,6 @@ pub fn run(args: &ManArgs, command: Command) -> Result<(), CliError> {
         .and_then(|()| clap_mangen::generate_to(command, &args.directory))
         .map_err(|error| {
             let directory = args.directory.display();
-            CliError::Message(format!("could not write manual pages to {directory}: {error}"))
+            failure!("could not write manual pages to {directory}: {error}")
         })
 }

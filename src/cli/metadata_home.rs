@@ -9,6 +9,7 @@ use std::path::Path;
 
 use super::CliError;
 use super::files::{self, Files};
+use super::text::property_in;
 use crate::config::Properties;
 use crate::consensus::{COMMITTED_FILE, METADATA_DIRECTORY};
 use crate::io::{DiskOp, FileName};
@@ -24,8 +25,7 @@ const SETTING: &str = "metadata.log.dir";
 /// The value of `name` in a properties file; `None` if the file or the value is missing.
 fn property(file: &FileName, name: &str) -> Option<String> {
     let bytes = files::read_file(file, META_BYTES_MAX).ok()?;
-    let properties = Properties::parse_bytes(file, &bytes).ok()?;
-    properties.counting().find(|it| it.name == name).map(|it| it.value.trim().to_owned())
+    property_in(&Properties::parse_bytes(file, &bytes).ok()?, name).map(str::to_owned)
 }
 
 /// The node that a directory's `meta.properties` names.
@@ -171,7 +171,7 @@ impl MetadataHome {
 }
 
 fn perform(files: Files, path: &FileName, op: DiskOp) -> Result<(), CliError> {
-    files.perform(op).map(drop).map_err(|error| CliError::Message(format!("{path}: {error}")))
+    files.perform(op).map(drop).map_err(|error| failure!("{path}: {error}"))
 }
 
 /// Gives a file this content, atomically and durably.

@@ -1,5 +1,8 @@
 //! The command line: one module for each command.
 
+#[macro_use]
+mod failure;
+
 pub mod acls;
 mod admin_port;
 pub mod bench;
@@ -13,7 +16,6 @@ pub mod completions;
 pub mod configs;
 pub mod consume;
 mod escapes;
-mod failure;
 mod files;
 mod from;
 pub mod groups;
@@ -58,6 +60,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
 pub use self::bootstrap::Bootstrap;
+use self::bootstrap::ReportArgs;
 pub use self::failure::CliError;
 use crate::insight::{timestamp, units};
 

@@ -129,12 +129,12 @@ pub(super) fn plan(
                 ", or use `millstream topics alter {topic} --replication-factor {available}`"
             ),
         };
-        CliError::Message(format!(
+        failure!(
             "topic {topic} needs {}, and has {available} to choose from: allow more brokers, or add \
              one with `millstream serve --join` (a single broker needs a restart with --cluster \
              first){lower}",
             units::count(needed as u64, "broker")
-        ))
+        )
     })
 }
 
@@ -258,23 +258,23 @@ fn check(
     for ReplicaMove { partition, from, to } in moves {
         let ((topic, index), replicas) = (partition, to.len());
         if partitions.get(partition).is_some_and(|info| info.leader < 0) {
-            return Err(CliError::Message(format!(
+            bail!(
                 "{topic}-{index} has no leader to copy from: start one of its brokers ({}), or delete \
                  the topic",
                 units::ids(from)
-            )));
+            );
         }
         if replicas < from.len() && !minimums.contains_key(topic) {
-            return Err(CliError::Message(format!(
+            bail!(
                 "could not read min.insync.replicas of topic {topic}: lowering its number of replicas \
                  needs DESCRIBE_CONFIGS on the topic"
-            )));
+            );
         }
         if let Some(min) = minimums.get(topic).filter(|min| replicas < from.len().min(**min)) {
-            return Err(CliError::Message(format!(
+            bail!(
                 "topic {topic} has min.insync.replicas={min}: lower it first with `millstream configs \
                  set --topic {topic} min.insync.replicas={replicas}`"
-            )));
+            );
         }
     }
     let copying = moves.iter().filter(|it| it.adding().next().is_some());
@@ -309,10 +309,10 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
             let progress = stalls::progress(&count, &meter, &reasons);
             let is_hopeless = !meter.advances() && reasons.iter().any(stalls::is_lasting);
             if is_hopeless && was_hopeless {
-                return Err(CliError::Message(format!(
+                bail!(
                     "{progress}the moves stay pending: `millstream topics reassign --all --cancel` \
                      reverts them"
-                )));
+                );
             }
             was_hopeless = is_hopeless;
             eprint!("{progress}");
@@ -344,9 +344,7 @@ fn await_metadata(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), Cl
         };
         if patience.left().is_none() {
             let to = units::ids(to);
-            return Err(CliError::Message(format!(
-                "the move of {topic}-{index} to {to} was cancelled or replaced by another"
-            )));
+            bail!("the move of {topic}-{index} to {to} was cancelled or replaced by another");
         }
         thread::sleep(PAUSE);
     }

@@ -50,6 +50,12 @@ impl TopicsArg {
         self.names.iter().chain(&self.options)
     }
 
+    /// Fails if no topic is named.
+    pub(super) fn required(&self) -> Result<&Self, CliError> {
+        let missing = || failure!("which topic? `millstream topics list` shows those that exist");
+        self.names().next().map(|_| self).ok_or_else(missing)
+    }
+
     /// Resolves names and patterns to topics, in command-line order and without duplicates. `find`
     /// looks up a literal name.
     ///
@@ -73,7 +79,7 @@ impl TopicsArg {
             };
             if topics.is_empty() {
                 let words = "`millstream topics list` shows those that exist";
-                return Err(CliError::Message(format!("no topic matches {name}; {words}")));
+                bail!("no topic matches {name}; {words}");
             }
             for topic in topics {
                 if found.iter().all(|known| known.name != topic.name) {
@@ -125,8 +131,7 @@ impl GroupsArg {
     pub(super) fn names(&self) -> Result<Vec<String>, CliError> {
         let names: Vec<String> = self.names.iter().chain(&self.options).cloned().collect();
         if names.is_empty() {
-            let words = "which group? `millstream groups list` shows those that exist";
-            return Err(CliError::Message(words.to_owned()));
+            bail!("which group? `millstream groups list` shows those that exist");
         }
         Ok(names)
     }
@@ -143,7 +148,7 @@ fn pattern(name: &str) -> Result<Option<Regex>, CliError> {
         }
         _ => return Ok(None),
     };
-    let failed = |_| CliError::Message(format!("{name} is not a regular expression"));
+    let failed = |_| failure!("{name} is not a regular expression");
     Regex::new(&expression).map(Some).map_err(failed)
 }
 

@@ -11,7 +11,7 @@ use super::names::{TopicsArg, complete_group, complete_topic};
 use super::output::{print, print_rows};
 use super::question::Consent;
 use super::topics::check_partitions;
-use super::{Bootstrap, CliError};
+use super::{Bootstrap, CliError, ReportArgs};
 use crate::client::groups::delete_offsets;
 use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups, visibility};
 
@@ -46,11 +46,8 @@ Examples:
         at: Option<From>,
         #[command(flatten)]
         isolation: IsolationArg,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Delete the offsets that a group has committed for a topic it no longer consumes
     ///
@@ -85,8 +82,8 @@ Examples:
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     match &args.action {
-        OffsetsAction::List { topics, at, isolation, json, bootstrap } => {
-            let mut cluster = isolation.apply(bootstrap.cluster()?);
+        OffsetsAction::List { topics, at, isolation, report } => {
+            let mut cluster = isolation.apply(report.bootstrap.cluster()?);
             let found = match topics.names().next() {
                 Some(_) => topics.resolve(&mut cluster, topic)?,
                 None => {
@@ -100,7 +97,7 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
             for topic in found {
                 rows.extend(rows_of(&mut cluster, topic, *at)?);
             }
-            print_rows(rows, *json, "there are no topics")
+            print_rows(rows, report.json, "there are no topics")
         }
         OffsetsAction::Delete { group, topic: name, partition, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
@@ -112,10 +109,10 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
             let is_share = share_groups::exists(&mut cluster, group);
             let is_share = is_share.map_err(|error| with_remedy(group, error))?;
             if is_share && wanted.len() < topic.partitions.len() {
-                return Err(CliError::Message(format!(
+                bail!(
                     "the offsets of share group {group} can be deleted only for a whole topic: \
                      leave out --partition"
-                )));
+                );
             }
             consent.ask(&format!("delete the offsets of group {group} for {name}"))?;
             let deleted = match is_share {
@@ -128,10 +125,10 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     }
 }
 
-fn topic(cluster: &mut Cluster, name: &str) -> Result<TopicInfo, CliError> {
-    cluster.topic(name, false).map_err(|error| {
-        CliError::Message(format!("{error}; `millstream topics list` shows those that exist"))
-    })
+pub(super) fn topic(cluster: &mut Cluster, name: &str) -> Result<TopicInfo, CliError> {
+    cluster
+        .topic(name, false)
+        .map_err(|error| failure!("{error}; `millstream topics list` shows those that exist"))
 }
 
 fn rows_of(
@@ -160,8 +157,7 @@ fn rows_of(
         Some(From::End) => OffsetAt::End,
         Some(From::Time(time)) => OffsetAt::Time(time),
         Some(From::Offset(_) | From::Last(_)) => {
-            let words = "--at takes a time such as 2026-01-31T12:00:00Z, beginning or end";
-            return Err(CliError::Message(words.to_owned()));
+            bail!("--at takes a time such as 2026-01-31T12:00:00Z, beginning or end");
         }
     };
     let patience = cluster.patience();

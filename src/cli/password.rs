@@ -25,9 +25,9 @@ pub(super) fn read(name: &str, input: impl Read) -> Result<String, CliError> {
     let bytes = input.take(SECRET_BYTES_MAX).read_to_string(&mut text);
     let is_cut = bytes.map_err(|error| CliError::io(name, &error))? as u64 == SECRET_BYTES_MAX;
     match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
-        "" => Err(CliError::Message(format!("{name} is empty"))),
+        "" => Err(failure!("{name} is empty")),
         secret if is_cut || secret.contains('\n') => {
-            Err(CliError::Message(format!("{name}: expected one line with nothing but the secret")))
+            Err(failure!("{name}: expected one line with nothing but the secret"))
         }
         secret => Ok(secret.to_owned()),
     }
@@ -42,7 +42,7 @@ pub(super) fn prompt(question: &str) -> Result<Option<String>, CliError> {
         read_hidden(&terminal, question).map_err(|error| CliError::io("terminal", &error))?;
     match line.strip_suffix('\n').filter(|password| !password.is_empty()) {
         Some(password) => Ok(Some(password.to_owned())),
-        None => Err(CliError::Message("no password was entered".to_owned())),
+        None => Err(failure!("no password was entered")),
     }
 }
 

@@ -33,7 +33,7 @@ impl Consent {
         read.map_err(|error| CliError::io("standard input", &error))?;
         match answer.trim().to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(CliError::Message("nothing was changed".to_owned())),
+            _ => Err(failure!("nothing was changed")),
         }
     }
 }

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::bootstrap::only_sasl_user;
 use super::json::Json;
 use super::output::{print, print_json, print_rows};
-use super::{Bootstrap, CliError, units};
+use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::quotas::{Entity, Quotas, alter, describe};
 
 /// Show and set the quotas of users, client ids and addresses
@@ -44,11 +44,8 @@ Examples:
     List {
         #[command(flatten)]
         whose: Whose,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Set quotas
     #[command(
@@ -122,9 +119,10 @@ impl Whose {
     fn one_entity(&self) -> Result<Entity, CliError> {
         let entity = self.entity();
         if entity.is_empty() {
-            let words = "whose quotas? Add a user, a client id or an address, such as \
-                         --client-id ID or --default-user";
-            return Err(CliError::Message(words.to_owned()));
+            bail!(
+                "whose quotas? Add a user, a client id or an address, such as \
+                         --client-id ID or --default-user"
+            );
         }
         Ok(entity)
     }
@@ -145,9 +143,9 @@ fn quota(text: &str) -> Result<(String, f64), String> {
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &QuotasArgs) -> Result<(), CliError> {
     match &args.action {
-        QuotasAction::List { whose, json, bootstrap } => {
-            let found = describe(&mut bootstrap.cluster()?, &whose.entity())?;
-            list(&found, *json)
+        QuotasAction::List { whose, report } => {
+            let found = describe(&mut report.bootstrap.cluster()?, &whose.entity())?;
+            list(&found, report.json)
         }
         QuotasAction::Set { whose, quotas, bootstrap } => {
             let changes: Vec<_> =
@@ -166,8 +164,7 @@ pub fn run(args: &QuotasArgs) -> Result<(), CliError> {
             };
             if let Some(missing) = quotas.iter().find(|name| !has(name)) {
                 let (whose, words) = (name_of(&entity), "`millstream quotas list` shows all");
-                let message = format!("{whose} has no quota {missing} of its own; {words}");
-                return Err(CliError::Message(message));
+                bail!("{whose} has no quota {missing} of its own; {words}");
             }
             alter(&mut cluster, &entity, &changes)?;
             print(format!("changed the quotas of {}\n", name_of(&entity)))

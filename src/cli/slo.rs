@@ -5,7 +5,7 @@ use clap::Args;
 use super::json::Json;
 use super::output::{print, print_json};
 use super::table::Table;
-use super::{Bootstrap, CliError, units};
+use super::{CliError, ReportArgs, units};
 use crate::insight::objectives::{ClusterObjectives, DelayShare, is_burning, subject};
 use crate::runtime::{ObjectiveStanding, ObjectiveWindow};
 
@@ -34,11 +34,8 @@ pub struct SloArgs {
     /// Exit with code 3 if an objective has no budget left
     #[arg(long)]
     check: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 /// Prints the objectives.
@@ -47,7 +44,7 @@ pub struct SloArgs {
 ///
 /// Fails if no broker reports its figures.
 pub fn run(args: &SloArgs) -> Result<(), CliError> {
-    let cluster = &mut args.bootstrap.cluster()?;
+    let cluster = &mut args.report.bootstrap.cluster()?;
     if let Some(topic) = &args.topic {
         cluster.topic(topic, false)?;
     }
@@ -55,7 +52,7 @@ pub fn run(args: &SloArgs) -> Result<(), CliError> {
     all.gaps.iter().for_each(|gap| eprintln!("millstream: {gap}"));
     let chosen = all.standings().filter(|it| args.topic.is_none() || it.topic == args.topic);
     let chosen: Vec<&ObjectiveStanding> = chosen.collect();
-    let printed = match args.json {
+    let printed = match args.report.json {
         true => print_json(&Json::object([
             ("objectives", Json::list(chosen.iter().copied().map(as_json))),
             ("yielding_nodes", Json::list(all.yielding.iter().copied().map(Json::from))),
@@ -66,7 +63,7 @@ pub fn run(args: &SloArgs) -> Result<(), CliError> {
     if args.check && chosen.iter().any(|it| it.budget_left() < 0.0) {
         Err(CliError::Refuted)
     } else if args.check && !all.gaps.is_empty() {
-        Err(CliError::Message("the objectives cannot be judged without all brokers".to_owned()))
+        Err(failure!("the objectives cannot be judged without all brokers"))
     } else {
         printed
     }

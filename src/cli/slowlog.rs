@@ -50,7 +50,7 @@ pub struct SlowlogArgs {
 /// Fails if the broker does not respond.
 pub fn run(args: &SlowlogArgs) -> Result<(), CliError> {
     let [port] = &args.admin.ports()?[..] else {
-        return Err(CliError::Message("slowlog shows one broker: name it with --admin".to_owned()));
+        bail!("slowlog shows one broker: name it with --admin");
     };
     let mut slow = port.status()?.slow;
     slow.retain(|slow| args.api.as_ref().is_none_or(|api| slow.api.eq_ignore_ascii_case(api)));

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::CliError;
+use crate::config::Properties;
 
 /// Minimum input length for detecting UTF-16 without a byte order mark.
 const UNMARKED_BYTES_MIN: usize = 8;
@@ -131,7 +132,7 @@ impl Decoder {
 /// Fails if the file cannot be read, is empty, or is not UTF-8 or UTF-16 text.
 pub(super) fn read_file(path: &Path) -> Result<String, CliError> {
     let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
-    decode(&bytes).map_err(|problem| CliError::Message(format!("{} {problem}", path.display())))
+    decode(&bytes).map_err(|problem| failure!("{} {problem}", path.display()))
 }
 
 /// Decodes a whole file. The error describes the problem.
@@ -150,6 +151,16 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         true => Err("is empty".to_owned()),
         false => Ok(text),
     }
+}
+
+pub(super) fn read_properties(file: &Path) -> Result<Properties, CliError> {
+    let bytes = fs::read(file).map_err(|error| CliError::io(file.display(), &error))?;
+    Properties::parse_bytes(&file.to_string_lossy(), &bytes).map_err(|error| failure!("{error}"))
+}
+
+/// Returns the trimmed value that counts for `name`.
+pub(super) fn property_in<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
+    properties.counting().find(|it| it.name == name).map(|it| it.value.trim())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::json::Json;
 use super::names::{complete_topic, complete_transactional_id};
 use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
-use super::{Bootstrap, CliError, timestamp};
+use super::{Bootstrap, CliError, ReportArgs, timestamp};
 use crate::client::transactions::{
     PartitionTransaction, TransactionInfo, abort_hanging, describe, fence, hanging_in, list,
     open_in,
@@ -53,11 +53,8 @@ Example:
     Describe {
         #[command(flatten)]
         id: TransactionalIdArg,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     Abort(AbortArgs),
 }
@@ -96,11 +93,8 @@ struct ListTransactionsArgs {
     /// them
     #[arg(long, conflicts_with_all = ["state", "open_for"])]
     hanging: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 /// Abort an open or a hanging transaction
@@ -140,8 +134,8 @@ pub fn run(args: &TransactionsArgs) -> Result<(), CliError> {
     match &args.action {
         TransactionsAction::List(args) if args.hanging => show_hanging(args),
         TransactionsAction::List(args) => show_all(args),
-        TransactionsAction::Describe { id, json, bootstrap } => {
-            show(&mut bootstrap.cluster()?, id, *json)
+        TransactionsAction::Describe { id, report } => {
+            show(&mut report.bootstrap.cluster()?, id, report.json)
         }
         TransactionsAction::Abort(args) => match (&args.topic, args.partition, args.start_offset) {
             (Some(topic), Some(index), Some(offset)) => abort_at(args, topic, index, offset),
@@ -154,9 +148,9 @@ impl TransactionalIdArg {
     fn describe(&self, cluster: &mut Cluster) -> Result<TransactionInfo, CliError> {
         let remedy = "`millstream transactions list` shows those that exist";
         let Some(id) = self.name.as_ref().or(self.transactional_id.as_ref()) else {
-            return Err(CliError::Message(format!("which transactional id? {remedy}")));
+            bail!("which transactional id? {remedy}");
         };
-        let missing = || CliError::Message(format!("there is no transactional id {id}; {remedy}"));
+        let missing = || failure!("there is no transactional id {id}; {remedy}");
         describe(cluster, id)?.ok_or_else(missing)
     }
 }
@@ -186,7 +180,7 @@ fn row(info: &TransactionInfo, partitions: Json) -> Json {
 fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     let is_named = |state: &&str| args.state.iter().any(|it| it.eq_ignore_ascii_case(state));
     let states: Vec<&str> = STATES.into_iter().filter(is_named).collect();
-    let mut cluster = args.bootstrap.cluster()?;
+    let mut cluster = args.report.bootstrap.cluster()?;
     let mut all = list(&mut cluster, &states, &[])?;
     if let Some(seconds) = args.open_for {
         all.retain(|info| info.open_since.is_some_and(|since| age(since).as_secs() >= seconds));
@@ -209,9 +203,9 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
         false => "no transaction matches",
     };
     let mut rows: Vec<_> = all.iter().map(|info| row(info, info.partitions.len().into())).collect();
-    if args.json || hanging.is_empty() {
+    if args.report.json || hanging.is_empty() {
         rows.extend(hanging.iter().map(row_without_coordinator));
-        return print_rows(rows, args.json, none);
+        return print_rows(rows, args.report.json, none);
     }
     if !rows.is_empty() {
         print_rows(rows, false, none)?;
@@ -240,7 +234,7 @@ fn row_without_coordinator(open: &PartitionTransaction) -> Json {
 }
 
 fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
-    let mut cluster = args.bootstrap.cluster()?;
+    let mut cluster = args.report.bootstrap.cluster()?;
     let topics = match &args.topic {
         Some(name) => vec![cluster.topic(name, false)?],
         None => all_topics(&mut cluster)?,
@@ -251,7 +245,7 @@ fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
         hanging.extend(hanging_in(&mut cluster, &topic.name)?);
     }
     drop(progress);
-    print_hanging(&hanging, args.json)
+    print_hanging(&hanging, args.report.json)
 }
 
 fn print_hanging(hanging: &[PartitionTransaction], json: bool) -> Result<(), CliError> {
@@ -299,7 +293,7 @@ fn abort_by_id(args: &AbortArgs) -> Result<(), CliError> {
     let info = args.id.describe(&mut cluster)?;
     let TransactionInfo { id, state, .. } = &info;
     if state != "Ongoing" {
-        return Err(CliError::Message(format!("{id} has no open transaction: it is {state}")));
+        bail!("{id} has no open transaction: it is {state}");
     }
     args.consent.ask(&format!("abort the transaction of {id} and fence its producer"))?;
     let options = TransactionOptions { timeout: timeout(&info), ..TransactionOptions::new(id) };

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::json::Json;
 use super::output::{print, print_json, print_rows};
 use super::question::Consent;
-use super::{Bootstrap, CliError, password};
+use super::{Bootstrap, CliError, ReportArgs, password};
 use crate::client::Cluster;
 use crate::client::users::{self, UserCredentials};
 use crate::security::rustls::crypto::aws_lc_rs::default_provider;
@@ -68,11 +68,8 @@ Example:
 Example:
   millstream users list --json")]
     List {
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Delete users; their ACLs and quotas remain
     #[command(after_help = "\
@@ -143,11 +140,10 @@ impl UserPassword {
         let has_source =
             self.new_password_file.is_some() || self.new_password_stdin || self.generate;
         if !has_source && bootstrap.client.has_lone_password() {
-            return Err(CliError::Message(
+            bail!(
                 "--password and --password-file are for your own login: give the user's password \
                  with --new-password-file, --new-password-stdin or --generate"
-                    .to_owned(),
-            ));
+            );
         }
         let mut cluster = bootstrap.cluster()?;
         let known = users::list(&mut cluster, Some(&self.name))?.remove(&self.name);
@@ -164,7 +160,7 @@ impl UserPassword {
         if self.generate {
             let mut bytes = [0; GENERATED_BYTES];
             let filled = default_provider().secure_random.fill(&mut bytes);
-            filled.map_err(|_| CliError::Message("the system has no random numbers".to_owned()))?;
+            filled.map_err(|_| failure!("the system has no random numbers"))?;
             return Ok(URL_SAFE_NO_PAD.encode(bytes));
         }
         let first = password::prompt(&format!("New password of {}", self.name.escape_debug()))?;
@@ -232,16 +228,16 @@ pub fn run(args: &UsersArgs) -> Result<(), CliError> {
                     eprintln!("user {name} exists already");
                     Ok(())
                 }
-                (false, false) => Err(CliError::Message(format!(
+                (false, false) => Err(failure!(
                     "user {name} exists already; `millstream users update` changes its password"
-                ))),
+                )),
             }
         }
         UsersAction::Update { user, bootstrap } => match user.look_up(bootstrap)? {
             (_, known) if known.is_empty() => Err(absent(&user.name)),
             (mut cluster, known) => user.set(&mut cluster, &known),
         },
-        UsersAction::List { json, bootstrap } => list(&mut bootstrap.cluster()?, *json),
+        UsersAction::List { report } => list(&mut report.bootstrap.cluster()?, report.json),
         UsersAction::Delete { names, mechanism, if_exists, consent, bootstrap } => {
             delete(&mut bootstrap.cluster()?, names, *mechanism, *if_exists, *consent)
         }
@@ -250,7 +246,7 @@ pub fn run(args: &UsersArgs) -> Result<(), CliError> {
 
 fn absent(name: &str) -> CliError {
     let name = name.escape_debug();
-    CliError::Message(format!("there is no user {name}; `millstream users list` shows all"))
+    failure!("there is no user {name}; `millstream users list` shows all")
 }
 
 fn list(cluster: &mut Cluster, json: bool) -> Result<(), CliError> {
@@ -287,7 +283,7 @@ fn delete(
         None => format!("user {}", name.escape_debug()),
     };
     if let Some((name, _)) = doomed.iter().find(|(_, credentials)| credentials.is_empty()) {
-        return Err(CliError::Message(format!("there is no {}", what(name))));
+        bail!("there is no {}", what(name));
     }
     if !doomed.is_empty() {
         consent

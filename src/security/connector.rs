@@ -1,6 +1,5 @@
 //! Secures a new connection to a Kafka listener: the TLS handshake, then the SASL login.
 
-use core::fmt;
 use core::time::Duration;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -40,29 +39,14 @@ pub struct Secured {
     pub session_lifetime: Option<Duration>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The connection broke or timed out; another attempt may succeed.
+    #[error("{0}")]
     Io(io::Error),
     /// One side has rejected the other, or no credential could be obtained.
-    Refused(SecurityError),
-}
-
-impl fmt::Display for ConnectError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => error.fmt(f),
-            Self::Refused(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for ConnectError {}
-
-impl From<SecurityError> for ConnectError {
-    fn from(error: SecurityError) -> Self {
-        Self::Refused(error)
-    }
+    #[error(transparent)]
+    Refused(#[from] SecurityError),
 }
 
 impl From<io::Error> for ConnectError {

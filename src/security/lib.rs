@@ -8,22 +8,13 @@ pub mod http;
 pub mod sasl;
 pub mod tls;
 
-use core::fmt;
-
 use millstream_base::config;
 use millstream_wire::{protocol, types};
 pub use rustls;
 
-pub use self::agent::http_agent;
+pub use self::agent::{http_agent, http_get};
 
 /// A failure, described for the operator: what failed, why, and what to do. It has no secret.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct SecurityError(pub String);
-
-impl fmt::Display for SecurityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for SecurityError {}

@@ -56,7 +56,9 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         DiskOp::CreateDirectory { path } => done(create_directory(&path)),
         DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&*path))),
         DiskOp::SyncDirectory { path } => done(File::open(&*path).and_then(|dir| dir.sync_all())),
-        DiskOp::List { path } => list(&path),
+        DiskOp::List { path } => {
+            list_directory(&path).map(DiskDone::Listed).map_err(|it| failed(&it))
+        }
         DiskOp::Lock { path } => lock(&path, closer),
         DiskOp::FreeSpace { path } => free_space(&path),
         DiskOp::Write { .. }
@@ -164,26 +166,27 @@ fn create_directory(path: &FileName) -> io::Result<()> {
     }
 }
 
-fn list(path: &FileName) -> DiskResult {
-    let read = || -> io::Result<Vec<DirectoryEntry>> {
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(&**path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            let metadata = entry.metadata()?;
-            let (kind, len) = if metadata.is_file() {
-                (EntryKind::File, metadata.len())
-            } else if metadata.is_dir() {
-                (EntryKind::Directory, 0)
-            } else {
-                (EntryKind::Other, 0)
-            };
-            entries.push(DirectoryEntry { name, kind, len });
-        }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
-    };
-    read().map(DiskDone::Listed).map_err(|error| failed(&error))
+/// Lists the entries with UTF-8 names, sorted by name.
+///
+/// # Errors
+/// The directory or an entry cannot be read.
+pub fn list_directory(path: &str) -> io::Result<Vec<DirectoryEntry>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        let metadata = entry.metadata()?;
+        let (kind, len) = if metadata.is_file() {
+            (EntryKind::File, metadata.len())
+        } else if metadata.is_dir() {
+            (EntryKind::Directory, 0)
+        } else {
+            (EntryKind::Other, 0)
+        };
+        entries.push(DirectoryEntry { name, kind, len });
+    }
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(entries)
 }
 
 /// Size assumed for a file system that does not report its size. If such a file system fills up,

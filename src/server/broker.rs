@@ -229,11 +229,9 @@ impl Broker {
                 thread::sleep(std::time::Duration::from_millis(5));
                 continue;
             };
-            match self.cores.swap_remove(ended).join() {
-                Ok(Ok(Exit::Stopped)) => {}
-                Ok(Ok(Exit::Failed(reason))) => return Err(StartError::Data(reason)),
-                Ok(Err(error)) => return Err(StartError::Core(error)),
-                Err(_) => return Err(StartError::Data("a core panicked".to_owned())),
+            match self.why_ended(ended) {
+                StartError::Stopped => {}
+                error => return Err(error),
             }
         }
         self.observer.security.finish();

@@ -40,7 +40,7 @@ use millstream_wire::{protocol, types};
 
 pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};
 pub use allocator::HugePages;
-pub use blocking::{for_ring, perform};
+pub use blocking::{for_ring, list_directory, perform};
 pub use broker::{Broker, StartError, Stopper};
 pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};

@@ -31,6 +31,8 @@ const BANNED: &[&[&str]] = &[
     &["std", "collections", "HashSet"],
     &["core", "cell", "RefCell"],
     &["core", "sync", "atomic"],
+    &["chrono", "Local"],
+    &["chrono", "Utc"],
     &["io_uring"],
     &["glommio"],
     &["rustix"],

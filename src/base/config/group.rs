@@ -7,11 +7,11 @@ use super::alteration::fitting;
 use super::broker::BrokerSettings;
 use super::definition::Definition;
 use super::definitions;
-use super::error::{self, Place, SettingError};
+use super::error::{Place, SettingError};
 use super::iso_duration;
 use super::layers::Layers;
-use super::reader::{self, Found, Reader};
-use super::topic::inherited;
+use super::reader::{Found, Reader};
+use super::topic::{check_each, inherited};
 
 /// Group settings whose range the broker limits. For example, `consumer.session.timeout.ms` must
 /// lie between `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
@@ -120,7 +120,7 @@ impl GroupSettings {
         layers: &Layers,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Self, SettingError> {
-        check_each(overrides)?;
+        check_each(overrides, definitions::group_setting, definitions::nearest_group_setting)?;
         let value = |definition: &'static Definition| value_of(layers, overrides, definition);
         let reader = Reader::new(definitions::group_setting, &value);
         check_ranges(&reader, layers)?;
@@ -161,17 +161,6 @@ pub(super) fn value_of(
         place: Place::Request,
     });
     own.or_else(|| inherited(layers, definition))
-}
-
-fn check_each(overrides: &BTreeMap<String, String>) -> Result<(), SettingError> {
-    for (name, text) in overrides {
-        let Some(definition) = definitions::group_setting(name) else {
-            let problem = error::unknown(definitions::nearest_group_setting(name));
-            return Err(SettingError::new(Place::Request, name, None, problem));
-        };
-        reader::parse(definition, name, text, &Place::Request)?;
-    }
-    Ok(())
 }
 
 fn check_ranges(reader: &Reader<'_>, layers: &Layers) -> Result<(), SettingError> {

@@ -1,5 +1,7 @@
 //! Suggests the closest known name for a misspelled one.
 
+use strsim::osa_distance;
+
 /// Maximum length of a name that gets a suggestion. A longer name is not a plausible typo.
 const NAME_LEN_MAX: usize = 128;
 
@@ -12,31 +14,10 @@ pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
     let changes_max = (name.len() / 4).clamp(1, 6);
     candidates
         .filter(|candidate| candidate.len().abs_diff(name.len()) <= changes_max)
-        .map(|candidate| (distance(name.as_bytes(), candidate.as_bytes()), candidate))
+        .map(|candidate| (osa_distance(name, candidate), candidate))
         .min()
         .filter(|(changes, _)| *changes <= changes_max)
         .map(|(_, candidate)| candidate)
-}
-
-/// Edit distance in bytes, counting insertions, deletions, substitutions and adjacent swaps.
-fn distance(from: &[u8], to: &[u8]) -> usize {
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=to.len()).collect();
-    for (row, byte) in from.iter().enumerate() {
-        let mut current = vec![row + 1; to.len() + 1];
-        for (column, other) in to.iter().enumerate() {
-            let replaced = last[column] + usize::from(byte != other);
-            let mut best = replaced.min(last[column + 1] + 1).min(current[column] + 1);
-            let swapped =
-                row > 0 && column > 0 && from[row - 1] == *other && to[column - 1] == *byte;
-            if swapped {
-                best = best.min(before[column - 1] + 1);
-            }
-            current[column + 1] = best;
-        }
-        before = core::mem::replace(&mut last, current);
-    }
-    last[to.len()]
 }
 
 #[cfg(test)]
@@ -53,7 +34,7 @@ mod tests {
             ("num.patritions", "num.partitions", 1),
             ("abc", "xyz", 3),
         ] {
-            assert_eq!(distance(from.as_bytes(), to.as_bytes()), changes, "{from} {to}");
+            assert_eq!(osa_distance(from, to), changes, "{from} {to}");
         }
     }
 

@@ -140,9 +140,6 @@ pub struct TopicSettings {
     pub segments: SegmentSettings,
     pub cleanup: CleanupSettings,
     pub tiering: TopicTiering,
-    /// Kafka's `flush.messages`. The value 1 implies [`Durability::Disk`]; other values have no
-    /// effect.
-    pub flush_messages: u64,
     /// Kafka's `flush.ms`, which has no effect here.
     pub flush_interval: Duration,
     /// Replicas that are throttled on the leader side.
@@ -185,7 +182,7 @@ impl TopicSettings {
         layers: &Layers,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Self, SettingError> {
-        check_each(overrides)?;
+        check_each(overrides, definitions::topic_setting, definitions::nearest_topic_setting)?;
         let value = |definition: &'static Definition| value_of(layers, overrides, definition);
         let reader = Reader::new(definitions::topic_setting, &value);
         Ok(Self {
@@ -199,7 +196,6 @@ impl TopicSettings {
             segments: segments(&reader)?,
             cleanup: cleanup(&reader)?,
             tiering: TopicTiering::read(&reader)?,
-            flush_messages: reader.whole("flush.messages")?,
             flush_interval: reader.millis("flush.ms")?,
             leader_throttled: ThrottledReplicas::read(
                 &reader,
@@ -255,10 +251,15 @@ pub(super) fn inherited(layers: &Layers, definition: &Definition) -> Option<Foun
     Some(Found { name: definition.name, text, place: Place::Default })
 }
 
-fn check_each(overrides: &BTreeMap<String, String>) -> Result<(), SettingError> {
+/// Checks that each override is a known setting with a valid value.
+pub(super) fn check_each(
+    overrides: &BTreeMap<String, String>,
+    find: fn(&str) -> Option<&'static Definition>,
+    nearest: fn(&str) -> Option<&'static str>,
+) -> Result<(), SettingError> {
     for (name, text) in overrides {
-        let Some(definition) = definitions::topic_setting(name) else {
-            let problem = error::unknown(definitions::nearest_topic_setting(name));
+        let Some(definition) = find(name) else {
+            let problem = error::unknown(nearest(name));
             return Err(SettingError::new(Place::Request, name, None, problem));
         };
         reader::parse(definition, name, text, &Place::Request)?;

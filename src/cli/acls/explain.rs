@@ -13,7 +13,7 @@ use crate::acl::{
 };
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError};
+use crate::cli::{CliError, ReportArgs};
 use crate::types::{CollectTree as _, Principal, Requester};
 
 /// Tell whether a user may perform an operation, and name the rule that decides
@@ -39,11 +39,8 @@ pub(super) struct ExplainArgs {
     /// The client's IP address [default: one that no ACL names]
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 fn resource(text: &str) -> Result<(AclResource, String), String> {
@@ -163,7 +160,7 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), CliError> {
     if args.operation == AclOperation::All || !applies(args.operation, resource) {
         return Err(CliError::Message(operations_of(resource)));
     }
-    let rules = ClusterRules::read(&mut args.bootstrap.cluster()?)?;
+    let rules = ClusterRules::read(&mut args.report.bootstrap.cluster()?)?;
     let decision = rules.has_authorizer.then(|| args.decide(&rules, args.host));
     let is_allowed = decision.is_none_or(AclDecision::is_allowed);
     let notes = decision.map(|it| args.notes(&rules, it)).unwrap_or_default();
@@ -171,7 +168,7 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), CliError> {
         Some(decision) => reason(decision, args.operation),
         None => ("no_authorizer", "the cluster has no authorizer.class.name".to_owned()),
     };
-    let printed = if args.json {
+    let printed = if args.report.json {
         let rule = match decision {
             Some(AclDecision::Rule(acl)) => row(acl),
             _ => Json::Null,

@@ -14,7 +14,7 @@ use self::selection::AclSelection;
 use super::json::Json;
 use super::output::{print, print_rows};
 use super::question::Consent;
-use super::{Bootstrap, CliError, units};
+use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::acl::{Acl, AclEffect};
 use crate::client::{Cluster, acls, features};
 use crate::metadata::{METADATA_VERSION, metadata_level};
@@ -54,11 +54,8 @@ Examples:
     List {
         #[command(flatten)]
         selection: AclSelection,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Delete the ACLs that match the options
     ///
@@ -106,13 +103,17 @@ struct AclChange {
 pub fn run(args: &AclsArgs) -> Result<(), CliError> {
     match &args.action {
         AclsAction::Create(change) => create(change),
-        AclsAction::List { selection, json, bootstrap } => {
-            let acls = existing(&mut bootstrap.cluster()?)?;
+        AclsAction::List { selection, report } => {
+            let acls = existing(&mut report.bootstrap.cluster()?)?;
             let none = match acls.is_empty() {
                 true => "there are no ACLs; `millstream acls create --help` shows how to add one",
                 false => "no ACL matches",
             };
-            print_rows(rows(acls.iter().filter(|acl| selection.matches(acl, true))), *json, none)
+            print_rows(
+                rows(acls.iter().filter(|acl| selection.matches(acl, true))),
+                report.json,
+                none,
+            )
         }
         AclsAction::Delete { all, if_exists, consent, change } => {
             delete(change, *all, *if_exists, *consent)
@@ -124,11 +125,10 @@ pub fn run(args: &AclsArgs) -> Result<(), CliError> {
 
 fn existing(cluster: &mut Cluster) -> Result<BTreeSet<Acl>, CliError> {
     acls::list(cluster).map_err(|error| match error.code() {
-        Some(ErrorCode::SecurityDisabled) => CliError::Message(
+        Some(ErrorCode::SecurityDisabled) => failure!(
             "the cluster has no ACLs, and allows everything: start its nodes with \
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and \
              super.users"
-                .to_owned(),
         ),
         _ => error.into(),
     })
@@ -141,10 +141,10 @@ fn require_ranges(cluster: &mut Cluster) -> Result<(), CliError> {
     if level >= needed {
         return Ok(());
     }
-    Err(CliError::Message(format!(
+    Err(failure!(
         "at {METADATA_VERSION} {level}, ACLs know only single IP addresses: for ranges, run \
          `millstream cluster set-feature {METADATA_VERSION}={needed}`, which shuts out Kafka 4.3"
-    )))
+    ))
 }
 
 fn create(change: &AclChange) -> Result<(), CliError> {
@@ -169,8 +169,7 @@ fn delete(
 ) -> Result<(), CliError> {
     let selection = &change.selection;
     if selection.is_empty() && !all {
-        let problem = "which ACLs? Add --principal, a resource such as --topic, or --all";
-        return Err(CliError::Message(problem.to_owned()));
+        bail!("which ACLs? Add --principal, a resource such as --topic, or --all");
     }
     let cluster = &mut change.bootstrap.cluster()?;
     let matching = existing(cluster)?.into_iter().filter(|acl| selection.matches(acl, false));
@@ -183,9 +182,7 @@ fn delete(
         );
     }
     if doomed.is_empty() && !if_exists {
-        return Err(CliError::Message(
-            "no ACL matches; `millstream acls list` shows all".to_owned(),
-        ));
+        bail!("no ACL matches; `millstream acls list` shows all");
     }
     if !change.dry_run && !doomed.is_empty() {
         let table = Json::List(rows(&doomed)).table().unwrap_or_default();

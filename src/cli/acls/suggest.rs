@@ -17,7 +17,7 @@ use crate::acl::{
 };
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError, units};
+use crate::cli::{CliError, ReportArgs, units};
 use crate::types::{CollectTree as _, Requester};
 
 /// Print the least ACLs that allow what the audit logs show
@@ -47,11 +47,8 @@ pub(super) struct SuggestArgs {
     /// Do not ask a cluster for its ACLs
     #[arg(long)]
     offline: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 pub(super) fn run(args: &SuggestArgs) -> Result<(), CliError> {
@@ -59,8 +56,8 @@ pub(super) fn run(args: &SuggestArgs) -> Result<(), CliError> {
     let is_wanted =
         |it: &LoggedAccess| args.principal.iter().any(|user| user == it.principal.as_str());
     summary.accesses.retain(|access, _| args.principal.is_empty() || is_wanted(access));
-    let mut rules = match !args.offline && args.bootstrap.names_a_cluster()? {
-        true => ClusterRules::read(&mut args.bootstrap.cluster()?)?,
+    let mut rules = match !args.offline && args.report.bootstrap.names_a_cluster()? {
+        true => ClusterRules::read(&mut args.report.bootstrap.cluster()?)?,
         false => ClusterRules::default(),
     };
     // The first ACL of a resource ends this default for it, so no client may rely on it.
@@ -68,7 +65,7 @@ pub(super) fn run(args: &SuggestArgs) -> Result<(), CliError> {
     let mut warnings = warnings(&summary, &rules);
     let acls = least_acls(&summary, &rules, args.hosts, &mut warnings);
     warnings.iter().for_each(|warning| eprintln!("millstream: {warning}"));
-    if args.json {
+    if args.report.json {
         return print_json(&Json::list(acls.iter().map(row)));
     }
     if summary.accesses.is_empty() {

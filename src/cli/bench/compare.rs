@@ -49,14 +49,11 @@ pub(super) fn run(args: &CompareArgs) -> Result<(), CliError> {
 
 fn read(path: &str) -> Result<Report, CliError> {
     let text = text::read_file(Path::new(path))?;
-    let no_result =
-        |error| CliError::Message(format!("{path} is not a result of `bench --json`: {error}"));
+    let no_result = |error| failure!("{path} is not a result of `bench --json`: {error}");
     let report: Report = serde_json::from_str(&text).map_err(no_result)?;
     if report.format != FORMAT {
         let format = report.format;
-        return Err(CliError::Message(format!(
-            "{path} has format {format}, and this version reads format {FORMAT}"
-        )));
+        bail!("{path} has format {format}, and this version reads format {FORMAT}");
     }
     Ok(report)
 }

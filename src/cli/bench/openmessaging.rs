@@ -152,7 +152,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, CliError> {
     // Text copied from a web page may contain non-breaking spaces, which are not YAML whitespace.
     let text = text::read_file(path)?.replace('\u{a0}', " ");
     serde_saphyr::from_str(&with_defaults(&text))
-        .map_err(|error| CliError::Message(format!("{}: {error}", path.display())))
+        .map_err(|error| failure!("{}: {error}", path.display()))
 }
 
 /// Expands `${NAME:-default}` from the environment. Some workload files contain such placeholders

@@ -243,8 +243,7 @@ impl LoadOptions {
         cluster.brokers()?;
         let newest = cluster.transaction_protocol();
         if *self.transaction_version.get_or_insert(newest) > newest {
-            let words = "the cluster's transaction.version is below 2: use --transaction-version 1";
-            return Err(CliError::Message(words.to_owned()));
+            bail!("the cluster's transaction.version is below 2: use --transaction-version 1");
         }
         Ok(())
     }
@@ -291,14 +290,12 @@ impl LoadOptions {
         let groups = self.groups.unwrap_or(1);
         let consumers = self.share_consumers.or(self.consumers).unwrap_or(CONSUMERS);
         if producers == 0 && groups * consumers == 0 {
-            return Err(CliError::Message(
-                "there is nothing to do: --producers and --groups or --consumers are 0".into(),
-            ));
+            bail!("there is nothing to do: --producers and --groups or --consumers are 0");
         }
         // Kafka allows idempotence only with acks=all.
         let idempotent = acks == Acks::All && !self.no_idempotence;
         if self.transaction_records.is_some() && !idempotent {
-            return Err(CliError::Message("transactions need --acks all and idempotence".into()));
+            bail!("transactions need --acks all and idempotence");
         }
         let fetch_bytes = self.fetch_bytes.map(|bytes| bytes as i32);
         let fetch = FetchShape::default();

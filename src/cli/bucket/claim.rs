@@ -44,7 +44,7 @@ fn stamp(text: &str) -> Result<OwnerStamp, &'static str> {
 pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
     let (settings, keys) = (args.access.settings()?.tiering, args.cluster);
     let store = millstream_bucket::open_store(&settings.location).map_err(CliError::Message)?;
-    let failed = |error| CliError::Message(format!("cannot claim {}: {error}", keys.folder()));
+    let failed = |error| failure!("cannot claim {}: {error}", keys.folder());
     let read = || Ok((store.get(&keys.owner())?, store.get(&keys.heartbeat())?));
     let before = read().map_err(failed)?;
     let owner = before.0.as_ref().map(|(bytes, _)| BucketOwner::decode(bytes));
@@ -70,11 +70,10 @@ pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
     eprintln!("watching the bucket for {} s, to see that no cluster uses it", wait.as_secs());
     thread::sleep(wait);
     if read().map_err(failed)? != before {
-        return Err(CliError::Message(
+        bail!(
             "a cluster still writes to this prefix, so nothing was changed. If that is not the \
              rightful owner, stop all its brokers"
-                .to_owned(),
-        ));
+        );
     }
     let unchanged = before.0.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
     store

@@ -39,7 +39,7 @@ pub(super) fn run(args: &ContinueArgs) -> Result<(), CliError> {
     let (current, version) =
         read_manifest(&*store, &args.folder).map_err(CliError::Message)?.unzip();
     let next = Manifest::continued_at(current.as_ref(), at)
-        .ok_or_else(|| CliError::Message(format!("--at: {at} is not an offset")))?;
+        .ok_or_else(|| failure!("--at: {at} is not an offset"))?;
     let effect = match current.map(|it| (at.cmp(&it.end), it.end)) {
         None => {
             "there is no manifest: the leader builds one from the folder's segments, or begins \

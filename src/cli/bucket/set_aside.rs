@@ -4,7 +4,6 @@ use core::cmp::Reverse;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use clap::Args;
 
@@ -16,7 +15,7 @@ use crate::cli::{CliError, timestamp};
 use crate::tier::{
     BucketDone, ChunkedObject, FolderSurvey, ObjectStore, PartitionKeys, RemoteSegment, SegmentMeta,
 };
-use crate::types::{Timestamp, Uuid};
+use crate::types::Uuid;
 
 /// List the uploaded segments that are not served, and bring them back
 ///
@@ -88,8 +87,7 @@ fn visit(
 ) -> Result<Vec<Json>, String> {
     let (folder, missing) = (keys.folder(), format!("the object {} is missing", keys.manifest()));
     let (current, version) = read_manifest(store, keys)?.ok_or(missing)?;
-    let now =
-        Timestamp::new(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64);
+    let now = crate::cli::timestamp::now();
     let survey = FolderSurvey::run(store, keys, &list(store, &folder)?, &current, now);
     let mut segments = survey.map_err(|error| format!("cannot read {folder}: {error}"))?.complete;
     segments.extend_from_slice(&current.set_aside);

@@ -59,10 +59,10 @@ pub fn run(args: &CheckArgs) -> Result<(), CliError> {
         true => None,
         false => Some(disk::measure(&place).map_err(|error| {
             let place = place.display();
-            CliError::Message(format!(
+            failure!(
                 "could not measure the disk under {place}: {error}; choose another directory with \
                  --data DIR, or skip this with --quick"
-            ))
+            )
         })?),
     };
     if let Some(figures) = &figures {

@@ -15,18 +15,16 @@ const SUFFIX: &str = ".properties";
 
 fn profile_directory() -> Result<PathBuf, CliError> {
     let chosen = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
-    let base = chosen.or_else(|| Some(env::home_dir()?.join(".config"))).ok_or_else(|| {
-        CliError::Message("profiles need a directory: set HOME or XDG_CONFIG_HOME".to_owned())
-    })?;
+    let base = chosen
+        .or_else(|| Some(env::home_dir()?.join(".config")))
+        .ok_or_else(|| failure!("profiles need a directory: set HOME or XDG_CONFIG_HOME"))?;
     Ok(base.join("millstream/profiles"))
 }
 
 /// The file of a profile, which need not exist.
 pub(in crate::cli) fn profile_path(name: &str) -> Result<PathBuf, CliError> {
     if name.is_empty() || name.contains('/') {
-        return Err(CliError::Message(format!(
-            "{name:?} is not the name of a profile; --command-config takes the path of a file"
-        )));
+        bail!("{name:?} is not the name of a profile; --command-config takes the path of a file");
     }
     Ok(profile_directory()?.join(format!("{name}{SUFFIX}")))
 }
@@ -54,7 +52,7 @@ pub(super) fn read_profile(option: &str, name: &str) -> Result<Layer, CliError> 
             names => format!("the profiles are {names}"),
         };
         let path = path.display();
-        return Err(CliError::Message(format!("{option} {name}: there is no {path}; {advice}")));
+        bail!("{option} {name}: there is no {path}; {advice}");
     }
     let mut layer = read_file(option, &path)?;
     for (name, property) in &mut layer.properties {

@@ -80,7 +80,7 @@ impl Layer {
             (PROTOCOL, text) => {
                 let protocol = SecurityProtocol::from_name(text).ok_or_else(|| {
                     let expected = "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
-                    CliError::Message(format!("{written}: expected {expected}"))
+                    failure!("{written}: expected {expected}")
                 })?;
                 (self.has_tls, self.has_sasl) =
                     (Some(protocol.has_tls()), Some(protocol.has_sasl()));

@@ -73,7 +73,7 @@ impl ClientSettings {
             }
         }
         if options.has_lone_password() && !merged.has(USER) && !merged.has(JAAS) {
-            return Err(CliError::Message("the password needs its user: add --user NAME".into()));
+            bail!("the password needs its user: add --user NAME");
         }
         Ok(Self { merged, addresses })
     }
@@ -123,12 +123,12 @@ impl ClientSettings {
         if !is_needed || self.merged.has(PASSWORD) || self.merged.has(JAAS) {
             return Ok(());
         }
-        let missing = || CliError::Message("the login needs a user: add --user NAME".to_owned());
+        let missing = || failure!("the login needs a user: add --user NAME");
         let user = self.merged.get(USER).ok_or_else(missing)?.escape_debug().to_string();
         let password = password::prompt(&format!("Password of {user}"))?.ok_or_else(|| {
-            CliError::Message(format!(
+            failure!(
                 "no password for user {user}: add --password-file FILE, or set MILLSTREAM_PASSWORD"
-            ))
+            )
         })?;
         self.merged.set(PASSWORD, password, "the password".to_owned())
     }
@@ -163,9 +163,7 @@ impl ClientSettings {
         let chain = "ssl.keystore.certificate.chain";
         if let Some(key) = key.filter(|_| certificate.is_none() && !self.merged.has(chain)) {
             let option = &key.written;
-            return Err(CliError::Message(format!(
-                "{option} needs its certificate: add --tls-cert"
-            )));
+            bail!("{option} needs its certificate: add --tls-cert");
         }
         options.set("ssl.keystore.type", "PEM");
         for (name, file) in [(chain, certificate), ("ssl.keystore.key", key)] {

@@ -92,7 +92,7 @@ impl ClientOptions {
         let tls = match text("tls").map(|it| it.to_lowercase()).as_deref() {
             None | Some("0" | "false" | "no" | "off") => false,
             Some("1" | "true" | "yes" | "on") => true,
-            Some(_) => return Err(CliError::Message("MILLSTREAM_TLS: write true or false".into())),
+            Some(_) => bail!("MILLSTREAM_TLS: write true or false"),
         };
         Ok(Self {
             profile: text("profile"),
@@ -158,10 +158,10 @@ impl ClientOptions {
             let is_joined = name.contains([':', ' ']);
             if is_joined || !is_used(name) {
                 let name = if is_joined { shown_argument(name) } else { name.clone() };
-                return Err(CliError::Message(format!(
+                bail!(
                     "-X {name}: expected bootstrap.servers, security.protocol, or a name that starts \
                      with ssl. or sasl."
-                )));
+                );
             }
             layer.set(name, value.0.clone(), format!("-X {name}"))?;
         }

@@ -192,12 +192,10 @@ pub(super) fn remove_registration(cluster: &mut Cluster, node: i32) -> Result<()
     let replicas = replicas_on(&cluster.through_failover(all_topics)?, node);
     if replicas > 0 {
         let replicas = units::count(replicas as u64, "replica");
-        return Err(CliError::Message(format!(
-            "broker {node} still has {replicas}: run `millstream cluster drain {node}` first"
-        )));
+        bail!("broker {node} still has {replicas}: run `millstream cluster drain {node}` first");
     }
     if cluster.brokers()?.contains_key(&node) {
-        return Err(CliError::Message(format!("broker {node} is running: stop it first")));
+        bail!("broker {node} is running: stop it first");
     }
     // Clear the cordon and the maintenance mode, or a later node with this id would inherit them.
     // Kafka allows that only while the broker is registered. A refusal is ignored here, because
@@ -247,11 +245,11 @@ pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
     let elected = partitions.len().saturating_sub(failures.len()).min(ready);
     print(format!("elected {}\n", units::count(elected as u64, "leader")))?;
     let Some(first) = failures.first() else { return Ok(()) };
-    Err(CliError::Message(format!(
+    Err(failure!(
         "{} failed, because replicas are down or not in sync yet (see `millstream cluster status`). \
          The first: {first}",
         units::count(failures.len() as u64, "election")
-    )))
+    ))
 }
 
 pub(super) fn replicas_on(topics: &[TopicInfo], node: i32) -> usize {
@@ -262,6 +260,6 @@ pub(super) fn find(cluster: &mut Cluster, node: i32) -> Result<RegisteredBroker,
     let mut brokers = nodes::registered(cluster)?;
     brokers.remove(&node).ok_or_else(|| {
         let known = units::ids(brokers.keys());
-        CliError::Message(format!("there is no broker {node}: the cluster has {known}"))
+        failure!("there is no broker {node}: the cluster has {known}")
     })
 }

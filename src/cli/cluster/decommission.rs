@@ -87,10 +87,10 @@ fn leaving_voters(cluster: &mut Cluster, nodes: &[i32]) -> Result<Vec<i32>, CliE
     }
     let Some(first) = leaving.first() else { return Ok(leaving) };
     if features::describe(cluster)?.get(KRAFT_VERSION).is_none_or(|it| it.finalized == 0) {
-        return Err(CliError::Message(format!(
+        bail!(
             "node {first} is a voter, and this cluster cannot change its voters: it needs \
              {KRAFT_VERSION} 1. `millstream cluster drain {first}` only moves its replicas"
-        )));
+        );
     }
     Ok(leaving)
 }
@@ -111,14 +111,14 @@ fn leaving_brokers(
         }
     }
     if leaving.is_empty() && voters.is_empty() {
-        return Err(CliError::Message(format!(
+        bail!(
             "nothing to remove: the brokers are {}. Kafka before 4.0 lists no stopped brokers: use \
              `millstream cluster unregister` for those",
             units::ids(registered.keys())
-        )));
+        );
     }
     if registered.iter().all(|(node, broker)| broker.is_fenced || leaving.contains(node)) {
-        return Err(CliError::Message("no running broker would be left: add one first".to_owned()));
+        bail!("no running broker would be left: add one first");
     }
     Ok(leaving)
 }

@@ -127,7 +127,7 @@ pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
         match nodes.reap() {
             Some((node, status)) if !is_ready || nodes.0.is_empty() => {
                 let log = last_lines(&args.path(node, ".log"));
-                return Err(CliError::Message(format!("node {node} ended ({status}):\n{log}")));
+                bail!("node {node} ended ({status}):\n{log}");
             }
             Some((node, status)) => eprintln!(
                 "node {node} ended ({status}); start it again with `millstream serve --config {}`",
@@ -177,20 +177,18 @@ impl DevArgs {
 
     fn check(&self) -> Result<(), CliError> {
         if self.path(self.nodes + 1, "").exists() {
-            return Err(CliError::Message(format!(
+            bail!(
                 "{} has the data of more than {}: raise --nodes, or choose another directory with --data",
                 self.data.display(),
                 units::count(self.nodes.into(), "node")
-            )));
+            );
         }
         // Check that the ports are free: another broker there would pass for one of our nodes.
         let ports = [DevPort::Clients, DevPort::Controller].into_iter();
         let ports = ports.chain(self.secure.then_some(DevPort::Internal));
         for address in ports.flat_map(|it| self.addresses(it)) {
             TcpListener::bind(&address).map_err(|error| {
-                CliError::Message(format!(
-                    "cannot listen on {address}: {error}; choose other ports with --port"
-                ))
+                failure!("cannot listen on {address}: {error}; choose other ports with --port")
             })?;
         }
         Ok(())

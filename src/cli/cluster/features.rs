@@ -5,7 +5,7 @@ use clap::Args;
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_rows};
 use crate::cli::question::Consent;
-use crate::cli::{Bootstrap, CliError};
+use crate::cli::{Bootstrap, CliError, ReportArgs};
 use crate::client::features::{self, FeatureLevels};
 use crate::metadata::{METADATA_VERSION, consequence_of_level, metadata_level};
 
@@ -15,11 +15,8 @@ use crate::metadata::{METADATA_VERSION, consequence_of_level, metadata_level};
 Example:
   millstream cluster features --json")]
 pub(super) struct FeaturesArgs {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 /// Change the level of a feature
@@ -62,8 +59,12 @@ pub(super) fn list(args: &FeaturesArgs) -> Result<(), CliError> {
             ("supported_max", levels.supported_max.into()),
         ])
     };
-    let features = features::describe(&mut args.bootstrap.cluster()?)?;
-    print_rows(features.into_iter().map(row).collect(), args.json, "the cluster has no features")
+    let features = features::describe(&mut args.report.bootstrap.cluster()?)?;
+    print_rows(
+        features.into_iter().map(row).collect(),
+        args.report.json,
+        "the cluster has no features",
+    )
 }
 
 pub(super) fn set(args: &SetFeatureArgs) -> Result<(), CliError> {
@@ -75,7 +76,7 @@ pub(super) fn set(args: &SetFeatureArgs) -> Result<(), CliError> {
             true => "a cluster cannot return to a level that lacks some of its metadata",
             false => "add --downgrade for a lower level",
         };
-        return Err(CliError::Message(format!("{name} is at level {present}: {advice}")));
+        bail!("{name} is at level {present}: {advice}");
     }
     if let Some(consequence) = consequence_of_level(name, *level).filter(|_| *level > present) {
         eprintln!("millstream: {consequence}");

@@ -13,7 +13,7 @@ use clap::Args;
 use super::status::partition_counts;
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError, units};
+use crate::cli::{CliError, ReportArgs, units};
 use crate::client::{ClientError, Cluster, nodes, quorum};
 use crate::insight::copy_meter::CopyMeter;
 use crate::insight::doctor::ClusterTiering;
@@ -45,11 +45,8 @@ pub(super) struct HealthArgs {
     #[arg(long, short, value_name = "TIME", value_parser = time_limit)]
     #[allow(clippy::option_option, reason = "an option whose value may be left out")]
     wait: Option<Option<Duration>>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 fn time_limit(text: &str) -> Result<Duration, &'static str> {
@@ -67,10 +64,10 @@ struct Verdict {
 }
 
 pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
-    let timeout = args.bootstrap.timeout.map(Duration::from_secs);
+    let timeout = args.report.bootstrap.timeout.map(Duration::from_secs);
     let limit = args.wait.map_or(Duration::ZERO, |it| it.or(timeout).unwrap_or(Duration::MAX));
     let (begun, mut reported) = (Instant::now(), String::new());
-    let mut cluster = args.bootstrap.cluster()?;
+    let mut cluster = args.report.bootstrap.cluster()?;
     loop {
         let verdict = check(&mut cluster);
         let obstacle = match &verdict {
@@ -81,7 +78,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
             Err(error) => Some(error.cause()),
         };
         let Some(obstacle) = obstacle.filter(|_| begun.elapsed() < limit) else {
-            return report(verdict, args.json);
+            return report(verdict, args.report.json);
         };
         if obstacle != reported {
             eprintln!("waiting: {obstacle}");

@@ -106,10 +106,10 @@ fn check_support(cluster: &mut Cluster) -> Result<(), CliError> {
     let Some((node, _)) = modes(cluster)?.into_iter().find(|it| it.1.is_none()) else {
         return Ok(());
     };
-    Err(CliError::Message(format!(
+    Err(failure!(
         "node {node} runs Kafka or an older Millstream, which has no maintenance mode. A broker that \
          is stopped with SIGTERM hands its leaderships over anyway"
-    )))
+    ))
 }
 
 /// The replica that the controller prefers as the leader while some brokers are in
@@ -149,9 +149,7 @@ fn move_leaderships(
         if patience.left().is_none() {
             let unknown = "it may run Kafka or an older Millstream, which has no maintenance mode";
             let reason = failures.first().map_or(unknown.to_owned(), ToString::to_string);
-            return Err(CliError::Message(format!(
-                "the controller has not moved the leadership of {topic}-{index}: {reason}"
-            )));
+            bail!("the controller has not moved the leadership of {topic}-{index}: {reason}");
         }
         thread::sleep(PAUSE);
     }

@@ -53,36 +53,34 @@ pub(super) fn add(args: &AddVoterArgs) -> Result<(), CliError> {
         (Some(voter), Some(observer))
             if voter.directory != observer.directory && !voter.is_running() =>
         {
-            return Err(CliError::Message(format!(
+            bail!(
                 "node {node} is still a voter with its previous disk: run `millstream cluster \
                  remove-voter {node}` first"
-            )));
+            );
         }
         (Some(_), _) => return print(format!("node {node} is a voter already\n")),
         (None, None) => {
-            return Err(CliError::Message(format!(
+            bail!(
                 "node {node} does not fetch the metadata log: start it first, with `millstream serve \
                  --node-id {node} --join HOST:PORT`"
-            )));
+            );
         }
     };
     let Some((name, leader)) = quorum.listeners.get(&quorum.leader) else {
-        return Err(CliError::Message(
-            "this cluster cannot change its voters: it needs kraft.version 1".into(),
-        ));
+        bail!("this cluster cannot change its voters: it needs kraft.version 1");
     };
     let address = match &args.address {
         Some(address) => Some(address.clone()),
         None => quorum::controller_address(cluster, leader, node).map_err(|error| {
             let cause = error.cause();
-            CliError::Message(format!("{cause}: name the listener of node {node} with --address"))
+            failure!("{cause}: name the listener of node {node} with --address")
         })?,
     };
     let Some(address) = address else {
-        return Err(CliError::Message(format!(
+        bail!(
             "node {node} is not a controller: restart it with controller in process.roles and a {name} \
              listener"
-        )));
+        );
     };
     quorum::add_voter(cluster, observer, (name, &address))?;
     print(format!("added voter {node}; {}\n", tolerance(quorum.voters.len() + 1)))
@@ -104,19 +102,17 @@ pub(super) fn removable(quorum: &QuorumInfo, node: i32) -> Result<&QuorumReplica
     let down: Vec<i32> = others.iter().filter(|it| !it.is_running()).map(|it| it.node).collect();
     let Some(voter) = quorum.voter(node) else {
         let voters = units::ids(others.iter().map(|voter| &voter.node));
-        return Err(CliError::Message(format!(
-            "node {node} is not a voter: the voters are {voters}"
-        )));
+        bail!("node {node} is not a voter: the voters are {voters}");
     };
     if others.is_empty() {
-        return Err(CliError::Message(format!("node {node} is the only voter: add another first")));
+        bail!("node {node} is the only voter: add another first");
     }
     if 2 * down.len() >= others.len() {
-        return Err(CliError::Message(format!(
+        bail!(
             "without node {node} the quorum would lose its majority: first start or remove the voters \
              that are down ({})",
             units::ids(&down)
-        )));
+        );
     }
     Ok(voter)
 }

@@ -13,6 +13,7 @@ use super::isolation::IsolationArg;
 use super::json::Json;
 use super::names::{TopicsArg, complete_group, nearest_group};
 use super::signals::Signals;
+use super::topics::check_partitions;
 use super::{Bootstrap, CliError};
 use crate::client::{
     ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Patience, Progress, Span, TopicInfo,
@@ -204,11 +205,7 @@ fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>
 pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut cluster = args.isolation.apply(args.bootstrap.patient_cluster()?);
     let timeout = cluster.timeout();
-    if args.topics.names().next().is_none() {
-        let words = "which topic? `millstream topics list` shows those that exist";
-        return Err(CliError::Message(words.to_owned()));
-    }
-    let mut topics = args.topics.resolve(&mut cluster, |cluster, name| {
+    let mut topics = args.topics.required()?.resolve(&mut cluster, |cluster, name| {
         let patience = cluster.patience();
         Ok(cluster.await_topic(name, false, patience)?)
     })?;
@@ -234,7 +231,7 @@ pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     let is_new = name_new_group(&mut cluster, group);
     // If this lookup fails, joining reports the cause.
     if !is_new && share_groups::exists(&mut cluster, group).unwrap_or(false) {
-        return Err(CliError::Message(format!("{group} is a share group: use --share-group")));
+        bail!("{group} is a share group: use --share-group");
     }
     let signals = Signals::register()?;
     let mut member = Member::new(group, cluster, topics, spans, timeout);
@@ -300,18 +297,9 @@ fn spans_of(
     at: usize,
     topic: &mut TopicInfo,
 ) -> Result<Vec<Span>, CliError> {
-    let all: Vec<i32> = topic.partitions.iter().map(|info| info.index).collect();
-    let partitions = match args.partition {
-        Some(partition) if !all.contains(&partition) => {
-            return Err(CliError::Message(format!(
-                "{} has no partition {partition}, only 0 to {}",
-                topic.name,
-                all.len() - 1
-            )));
-        }
-        Some(partition) => vec![partition],
-        None => all,
-    };
+    check_partitions(&topic.name, topic.partitions.len(), args.partition.as_slice())?;
+    let all = || topic.partitions.iter().map(|info| info.index).collect();
+    let partitions = args.partition.map_or_else(all, |partition| vec![partition]);
     let mut find = |place| {
         let patience = cluster.patience();
         offsets(cluster, topic, &partitions, place, patience)

@@ -12,7 +12,7 @@ use super::json::Json;
 use super::names::GroupsArg;
 use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
-use super::{Bootstrap, CliError};
+use super::{Bootstrap, CliError, ReportArgs};
 use crate::client::groups::{NamedPartition, delete, list};
 use crate::client::{ClientError, Cluster, visibility};
 use crate::insight::positions;
@@ -50,11 +50,8 @@ Examples:
         lag: bool,
         #[command(flatten)]
         isolation: IsolationArg,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Show the committed offset, lag and consumer of each partition of a group
     ///
@@ -110,9 +107,9 @@ Example:
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
-        GroupsAction::List { lag, isolation, json, bootstrap } => {
-            let leaders = lag.then(|| Leaders::new(bootstrap, None));
-            show_all(&mut isolation.apply(bootstrap.cluster()?), leaders, *json)
+        GroupsAction::List { lag, isolation, report } => {
+            let leaders = lag.then(|| Leaders::new(&report.bootstrap, None));
+            show_all(&mut isolation.apply(report.bootstrap.cluster()?), leaders, report.json)
         }
         GroupsAction::Describe {
             groups,
@@ -156,17 +153,17 @@ pub(super) fn with_remedy(group: &str, error: ClientError) -> CliError {
     let remedy = match error.code() {
         Some(ErrorCode::GroupIdNotFound) => "; `millstream groups list` shows those that exist",
         Some(ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId) => {
-            return CliError::Message(format!(
+            return failure!(
                 "{error}; stop its consumers first: `millstream groups describe {group} --members` \
                  shows them"
-            ));
+            );
         }
         Some(ErrorCode::CoordinatorNotAvailable) => {
             "; is a broker down, or are there fewer than offsets.topic.replication.factor?"
         }
         _ => "",
     };
-    CliError::Message(format!("{error}{remedy}"))
+    failure!("{error}{remedy}")
 }
 
 /// Returns the start and end offsets of the partitions. Deleted and leaderless partitions are
@@ -277,13 +274,11 @@ fn show_all(
 fn member_row(member: &crate::client::groups::Member) -> Vec<(String, Json)> {
     let partitions: Vec<String> =
         member.partitions.iter().map(|(topic, index)| format!("{topic}:{index}")).collect();
-    [
+    Json::fields([
         ("member", Json::text(&member.id)),
         ("instance", member.instance_id.as_ref().map_or(Json::Null, Json::text)),
         ("client_id", Json::text(&member.client_id)),
         ("host", Json::text(&member.host)),
         ("partitions", Json::text(partitions.join(" "))),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .into()
+    ])
 }

@@ -100,7 +100,7 @@ impl Queue {
         let members = group.members.iter().filter(|it| it.partitions.contains(&self.partition));
         let in_flight = self.live.as_ref().map(|live| live.in_flight);
         let waiting = |lag: i64| lag.unsigned_abs().saturating_sub(in_flight.unwrap_or(0));
-        [
+        Json::fields([
             ("topic", Json::text(&self.partition.0)),
             ("partition", self.partition.1.into()),
             ("start_offset", self.start().map(|start| start.get()).into()),
@@ -111,9 +111,7 @@ impl Queue {
             ("redelivered", self.live.as_ref().map(|live| live.redelivered).into()),
             ("lag_seconds", self.age_nanos.map_or(Json::Null, Json::Nanos)),
             ("members", (members.count() as u64).into()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value))
-        .into()
+        ])
     }
 }
 

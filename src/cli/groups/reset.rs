@@ -14,9 +14,9 @@ use crate::cli::from::{self, From};
 use crate::cli::json::Json;
 use crate::cli::names::{GroupArg, complete_topic};
 use crate::cli::output::{print, print_rows};
-use crate::cli::{Bootstrap, CliError, text, timestamp};
+use crate::cli::{CliError, ReportArgs, text, timestamp};
 use crate::client::groups::{NamedPartition, commit, committed, describe};
-use crate::client::{ClientError, Cluster, OffsetAt, offsets, share_groups, visibility};
+use crate::client::{ClientError, Cluster, OffsetAt, grouped, offsets, share_groups, visibility};
 use crate::protocol::ErrorCode;
 use crate::types::{CollectTree as _, Offset, Timestamp};
 
@@ -57,11 +57,8 @@ pub(super) struct ResetArgs {
     /// Print lines of TOPIC,PARTITION,OFFSET, which --file reads
     #[arg(long, conflicts_with = "json")]
     csv: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 #[derive(Debug, Args)]
@@ -115,7 +112,7 @@ struct Move {
 
 /// Prints the new offsets, and commits them with `--execute`.
 pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
-    let mut cluster = args.bootstrap.cluster()?;
+    let mut cluster = args.report.bootstrap.cluster()?;
     let id = args.group.name();
     let failed = |error| with_remedy(id, error);
     let is_share = args.share || share_groups::exists(&mut cluster, id).map_err(failed)?;
@@ -125,7 +122,7 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     let extents = extents(&mut cluster, wanted.keys().cloned())?;
     let moves = moves(&wanted, &before, &extents)?;
     if let Some(mistake) = mistake(&args.target, &wanted, &extents) {
-        return Err(CliError::Message(format!("nothing was changed: {mistake}")));
+        bail!("nothing was changed: {mistake}");
     }
     warn_of_surprises(&args.target, &moves);
     if known.is_empty() {
@@ -145,7 +142,7 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
         print(moves.iter().map(line).collect::<String>())?;
     } else {
         let rows = moves.iter().map(|it| row(it, is_share));
-        print_rows(rows.collect(), args.json, "there are no offsets to move")?;
+        print_rows(rows.collect(), args.report.json, "there are no offsets to move")?;
     }
     if !args.execute {
         eprintln!("nothing was changed: add --execute to commit these offsets");
@@ -215,11 +212,11 @@ fn warn_of_surprises(target: &TargetArgs, moves: &[Move]) {
 fn check_rest(cluster: &mut Cluster, id: &str) -> Result<(), CliError> {
     match describe(cluster, id) {
         Ok(group) if group.is_at_rest() => Ok(()),
-        Ok(group) => Err(CliError::Message(format!(
+        Ok(group) => Err(failure!(
             "group {id} is {}: stop its consumers first; `millstream groups describe {id} \
              --members` shows them",
             group.state
-        ))),
+        )),
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
         Err(error) => Err(with_remedy(id, error)),
     }
@@ -256,9 +253,9 @@ fn wanted(
                 None => {
                     let (topic, index) = partition;
                     let words = "use --to instead of --shift";
-                    Err(CliError::Message(format!(
+                    Err(failure!(
                         "{topic} partition {index} has no committed offset to shift: {words}"
-                    )))
+                    ))
                 }
             })
             .collect();
@@ -280,12 +277,8 @@ fn wanted(
             OffsetAt::Time(Timestamp::new(i64::try_from(then).unwrap_or(i64::MAX)))
         }
     };
-    let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(topic).or_default().push(index);
-    }
     let mut wanted = BTreeMap::new();
-    for (name, indexes) in topics {
+    for (name, indexes) in grouped(partitions) {
         let mut topic = cluster.topic(&name, false)?;
         let patience = cluster.patience();
         let found = offsets(cluster, &mut topic, &indexes, at, patience)?;
@@ -306,31 +299,26 @@ fn partitions(
         return Ok(before.keys().cloned().collect());
     }
     if args.topic.is_empty() {
-        let words = "which topics? Add --topic NAME or --all-topics";
-        return Err(CliError::Message(words.to_owned()));
+        bail!("which topics? Add --topic NAME or --all-topics");
     }
     let mut partitions = Vec::new();
     for (name, indexes) in &args.topic {
-        let topic = cluster.topic(name, false).map_err(|error| {
-            CliError::Message(format!("{error}; `millstream topics list` shows those that exist"))
-        })?;
+        let topic = crate::cli::offsets::topic(cluster, name)?;
         let all = topic.partitions.iter().map(|info| info.index);
         let chosen = all.filter(|index| indexes.is_empty() || indexes.contains(index));
         partitions.extend(chosen.map(|index| (name.clone(), index)));
         let count = topic.partitions.len();
         if let Some(index) = indexes.iter().find(|it| !(0..count as i64).contains(&i64::from(**it)))
         {
-            let words = format!("{name} has no partition {index}: it has {count}");
-            return Err(CliError::Message(words));
+            bail!("{name} has no partition {index}: it has {count}");
         }
     }
     Ok(partitions)
 }
 
 fn read_file(path: &Path) -> Result<BTreeMap<NamedPartition, i64>, CliError> {
-    parse_lines(&text::read_file(path)?).map_err(|(line, problem)| {
-        CliError::Message(format!("{}:{line}: {problem}", path.display()))
-    })
+    parse_lines(&text::read_file(path)?)
+        .map_err(|(line, problem)| failure!("{}:{line}: {problem}", path.display()))
 }
 
 /// Parses an offsets file with lines of `TOPIC,PARTITION,OFFSET`. On failure, returns the number of
@@ -381,9 +369,7 @@ fn moves(
             let Some((start, end)) = extents.get(partition) else {
                 let (topic, index) = partition;
                 let words = "`millstream topics list` shows what exists";
-                return Err(CliError::Message(format!(
-                    "there is no {topic} partition {index} with a leader; {words}"
-                )));
+                bail!("there is no {topic} partition {index} with a leader; {words}");
             };
             let after = Offset::new((*offset).clamp(start.get(), end.get()));
             let before = before.get(partition).copied();

@@ -40,7 +40,7 @@ impl Standing {
         let committed = committed(cluster, id).map_err(|error| with_remedy(id, error))?;
         if group.state == "Dead" && committed.is_empty() {
             let words = "`millstream groups list` shows those that exist";
-            return Err(CliError::Message(format!("there is no group {id}; {words}")));
+            bail!("there is no group {id}; {words}");
         }
         let mut progress = Progress::new();
         let mut show = |done, all| progress.show("reading topics", done, all);
@@ -66,7 +66,7 @@ impl Standing {
                 let owner =
                     self.group.members.iter().find(|member| member.partitions.contains(partition));
                 let offset = |offset: Option<Offset>| Json::from(offset.map(|offset| offset.get()));
-                [
+                Json::fields([
                     ("topic", Json::text(&partition.0)),
                     ("partition", partition.1.into()),
                     ("committed", offset(position.committed)),
@@ -75,9 +75,7 @@ impl Standing {
                     ("lag_seconds", position.age_nanos.map_or(Json::Null, Json::Nanos)),
                     ("member", owner.map_or(Json::Null, |member| Json::text(&member.id))),
                     ("host", owner.map_or(Json::Null, |member| Json::text(&member.host))),
-                ]
-                .map(|(name, value)| (name.to_owned(), value))
-                .into()
+                ])
             },
         ))
     }

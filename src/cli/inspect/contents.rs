@@ -54,19 +54,17 @@ pub(super) struct Contents {
 
 impl Contents {
     pub(super) fn read(root: &FileName) -> Result<Self, CliError> {
-        let unreadable = |error: DiskError| CliError::Message(format!("{root}: {error}"));
+        let unreadable = |error: DiskError| failure!("{root}: {error}");
         let entries = files::list(root).map_err(unreadable)?;
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
         if !has(META_PROPERTIES) {
-            return Err(CliError::Message(format!(
-                "{root} has no {META_PROPERTIES}: it is not the data directory of a broker"
-            )));
+            bail!("{root} has no {META_PROPERTIES}: it is not the data directory of a broker");
         }
         for path in ["wal", "metadata"].map(|name| root.join(name)) {
             if matches!(files::list(&path), Err(DiskError::Permission)) {
-                return Err(CliError::Message(format!(
+                bail!(
                     "{path} is readable only by the broker's user: run this command as that user"
-                )));
+                );
             }
         }
         let properties = files::read_file(&root.join(META_PROPERTIES), SMALL_FILE_BYTES_MAX);
@@ -307,7 +305,7 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
     let bytes: usize = log.entries.iter().map(|entry| entry.payload.len()).sum();
     let last = log.entries.last().map_or(0, |entry| entry.lsn.get());
     let checkpoint = log.slot.as_ref().map_or(Json::Null, |slot| slot.number.into());
-    [
+    Json::fields([
         ("checkpoint", checkpoint),
         ("entries", log.entries.len().into()),
         ("last_entry", last.into()),
@@ -320,9 +318,7 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
         ("fences", count(LogEntryKind::Fence).into()),
         ("states", count(LogEntryKind::State).into()),
         ("torn", Json::Bool(log.torn)),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .into()
+    ])
 }
 
 /// Checks one partition's files as startup would.

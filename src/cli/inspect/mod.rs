@@ -10,18 +10,18 @@ mod transactions;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use self::contents::Contents;
 use self::plan::Plan;
-use self::segments::{RecordListing, Scan};
-use self::share_states::share_states;
-use self::transactions::{TransactionScan, snapshots, states};
+use self::segments::{DECOMPRESSED_BYTES_MAX, RecordListing, Scan};
+use self::transactions::{TransactionScan, snapshots};
 use super::CliError;
 use super::json::Json;
+use super::output::{print, print_json};
 use crate::consensus::METADATA_TOPIC;
 use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
@@ -78,9 +78,10 @@ fn split_name(name: &str) -> Option<(&str, i32)> {
 ///
 /// Fails if the path is not a data directory or cannot be read.
 pub fn run(args: &InspectArgs) -> Result<(), CliError> {
-    let root = args.directory.to_str().ok_or_else(|| {
-        CliError::Message(format!("{}: the path is not UTF-8", args.directory.display()))
-    })?;
+    let root = args
+        .directory
+        .to_str()
+        .ok_or_else(|| failure!("{}: the path is not UTF-8", args.directory.display()))?;
     let contents = Contents::read(&FileName::new(root))?;
     for warning in &contents.warnings {
         eprintln!("millstream: {warning}");
@@ -92,7 +93,7 @@ pub fn run(args: &InspectArgs) -> Result<(), CliError> {
         }
     }
     if partitions.is_empty() && (args.topic.is_some() || args.partition.is_some()) {
-        return Err(CliError::Message(format!("{root} has no such topic or partition")));
+        bail!("{root} has no such topic or partition");
     }
     let report = Json::object([
         ("directory", Json::text(root)),
@@ -103,14 +104,7 @@ pub fn run(args: &InspectArgs) -> Result<(), CliError> {
         ("write_ahead_logs", contents.write_ahead_logs()),
         ("partitions", Json::List(partitions)),
     ]);
-    let mut out = Vec::new();
-    if args.json {
-        report.write(&mut out);
-        out.push(b'\n');
-    } else {
-        out.extend_from_slice(report.outline().as_bytes());
-    }
-    io::stdout().lock().write_all(&out).map_err(|error| CliError::output(&error))
+    if args.json { print_json(&report) } else { print(report.outline()) }
 }
 
 /// A partition found on disk or in the metadata.
@@ -163,7 +157,7 @@ fn partition(
     let (decoder, mut decoded) = (state_decoder(name).filter(|_| args.records), Vec::new());
     let mut visit = |batch: &Batch<'_>| {
         transactions.take(batch);
-        decoded.extend(decoder.iter().flat_map(|(_, decode)| decode(batch)));
+        decoded.extend(decoder.iter().flat_map(|(_, decode)| decode_states(batch, *decode)));
     };
     let listing = match split_name(name) {
         _ if !args.records => RecordListing::Off,
@@ -201,14 +195,27 @@ fn partition(
     Ok(Json::Object(fields))
 }
 
-type DecodeStates = fn(&Batch<'_>) -> Vec<Json>;
+type DecodeState = fn(&[u8], Option<&[u8]>) -> Option<Vec<(String, Json)>>;
+
+/// Returns one row for each record of a coordinator's batch.
+fn decode_states(batch: &Batch<'_>, decode: DecodeState) -> Vec<Json> {
+    let mut scratch = Vec::new();
+    let records = batch.records(DECOMPRESSED_BYTES_MAX, &mut scratch).into_iter().flatten();
+    let fault = || Json::fields([("fault", Json::text("damaged, or of an unknown type"))]);
+    let rows = records.map_while(Result::ok).map(|record| {
+        let mut row = Json::fields([("offset", record.offset.get().into())]);
+        row.extend(decode(record.key.unwrap_or_default(), record.value).unwrap_or_else(fault));
+        Json::Object(row)
+    });
+    rows.collect()
+}
 
 /// For a partition that holds a coordinator's state, returns the name of the field for its decoded
 /// records, and the decoder.
-fn state_decoder(name: &str) -> Option<(&'static str, DecodeStates)> {
+fn state_decoder(name: &str) -> Option<(&'static str, DecodeState)> {
     match split_name(name)?.0 {
-        TRANSACTIONS_TOPIC => Some(("transaction_states", states)),
-        SHARE_STATE_TOPIC => Some(("share_states", share_states)),
+        TRANSACTIONS_TOPIC => Some(("transaction_states", transactions::state)),
+        SHARE_STATE_TOPIC => Some(("share_states", share_states::state)),
         _ => None,
     }
 }

@@ -82,7 +82,6 @@ impl Plan {
     /// Walks the write-ahead log entries as recovery does, counting replays and checking for gaps.
     fn follow(&mut self, entries: &[&ReplayedEntry], record: Option<&PartitionRecord>) {
         let mut sequence = record.map_or(PartitionSequence::new(0), |record| record.sequence);
-        let mut newest = self.believed.segment_base_offset;
         for entry in entries {
             let meta = &entry.meta;
             let end = meta.position.plus(entry.payload.len() as u64);
@@ -90,7 +89,6 @@ impl Plan {
             if place > (self.believed.segment_base_offset, self.believed.position) {
                 self.replayed += 1;
                 self.replayed_bytes += entry.payload.len() as u64;
-                newest = newest.max(meta.segment_base_offset);
             } else {
                 self.already_in_segments += 1;
             }

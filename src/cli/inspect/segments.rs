@@ -168,38 +168,25 @@ impl Scan {
     /// Verifies that each offset index entry holds the position and last offset of a batch.
     /// Trailing zeros are preallocated space.
     fn check_offsets(&self, bytes: &[u8]) -> String {
-        let mut entries = (0, 0);
-        for entry in bytes.chunks_exact(OFFSET_ENTRY_BYTES) {
-            if entries.0 + entries.1 > 0 && entry == [0; OFFSET_ENTRY_BYTES] {
-                break;
-            }
+        check_entries(bytes, OFFSET_ENTRY_BYTES, |entry| {
             let (relative, position) = (word(&entry[..4]), u64::from(word(&entry[4..])));
             let found = self.batches.binary_search_by_key(&position, |known| known.position);
-            let holds = found
-                .is_ok_and(|at| self.relative(self.batches[at].last_offset) == i64::from(relative));
-            entries = if holds { (entries.0 + 1, entries.1) } else { (entries.0, entries.1 + 1) };
-        }
-        verdict(entries)
+            found.is_ok_and(|at| self.relative(self.batches[at].last_offset) == i64::from(relative))
+        })
     }
 
     /// Verifies that each time index entry points into a batch with that maximum timestamp.
     fn check_times(&self, bytes: &[u8]) -> String {
-        let mut entries = (0, 0);
-        for entry in bytes.chunks_exact(TIME_ENTRY_BYTES) {
-            if entries.0 + entries.1 > 0 && entry == [0; TIME_ENTRY_BYTES] {
-                break;
-            }
+        check_entries(bytes, TIME_ENTRY_BYTES, |entry| {
             let time = i64::from(word(&entry[..4])) << 32 | i64::from(word(&entry[4..8]));
             let relative = i64::from(word(&entry[8..]));
             let behind =
                 self.batches.partition_point(|known| self.relative(known.base_offset) <= relative);
             let known = behind.checked_sub(1).map(|at| self.batches[at]);
-            let holds = known.is_some_and(|known| {
+            known.is_some_and(|known| {
                 known.max_timestamp.get() == time && self.relative(known.last_offset) >= relative
-            });
-            entries = if holds { (entries.0 + 1, entries.1) } else { (entries.0, entries.1 + 1) };
-        }
-        verdict(entries)
+            })
+        })
     }
 
     fn relative(&self, offset: Offset) -> i64 {
@@ -258,4 +245,13 @@ pub(super) fn verdict((good, bad): (usize, usize)) -> String {
         0 => format!("{good} verified"),
         _ => format!("{good} verified, {bad} that do not match the batches"),
     }
+}
+
+/// Counts the index entries that hold. An entry of zeros after the first one is padding, and ends
+/// the index.
+fn check_entries(bytes: &[u8], entry_bytes: usize, holds: impl Fn(&[u8]) -> bool) -> String {
+    let entries = bytes.chunks_exact(entry_bytes).enumerate();
+    let used = entries.take_while(|(at, entry)| *at == 0 || entry.iter().any(|byte| *byte != 0));
+    let good = used.clone().filter(|(_, entry)| holds(entry)).count();
+    verdict((good, used.count() - good))
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use super::FileLengths;
-use super::segments::{DECOMPRESSED_BYTES_MAX, verdict};
+use super::segments::verdict;
 use crate::cli::json::Json;
 use crate::coordinator::transaction::TransactionMetadata;
 use crate::log::{AbortedTransaction, FileKind, file_name};
@@ -170,29 +170,18 @@ pub(super) fn snapshots(directory: &Path, files: &FileLengths) -> Json {
     Json::List(rows)
 }
 
-/// Decodes the records of a `__transaction_state` batch as the coordinator does.
-pub(super) fn states(batch: &Batch<'_>) -> Vec<Json> {
-    let mut scratch = Vec::new();
-    let records = batch.records(DECOMPRESSED_BYTES_MAX, &mut scratch).into_iter().flatten();
-    let rows = records.map_while(Result::ok).map(|record| {
-        let offset = ("offset", record.offset.get().into());
-        let Ok(Some((id, it))) =
-            TransactionMetadata::decode(record.key.unwrap_or_default(), record.value)
-        else {
-            return Json::object([offset, ("fault", Json::text("damaged, or of an unknown type"))]);
-        };
-        let mut partitions = Vec::new();
-        for (topic, indexes) in it.partitions.by_topic() {
-            partitions.extend(indexes.iter().map(|index| format!("{topic}:{index}")));
-        }
-        Json::object([
-            offset,
-            ("transactional_id", Json::text(id)),
-            ("state", Json::text(it.status.name())),
-            ("producer_id", it.producer.id.get().into()),
-            ("epoch", i32::from(it.producer.epoch.get()).into()),
-            ("partitions", Json::Text(partitions.join(" "))),
-        ])
-    });
-    rows.collect()
+/// Decodes a record of `__transaction_state` as the coordinator does.
+pub(super) fn state(key: &[u8], value: Option<&[u8]>) -> Option<Vec<(String, Json)>> {
+    let (id, it) = TransactionMetadata::decode(key, value).ok()??;
+    let mut partitions = Vec::new();
+    for (topic, indexes) in it.partitions.by_topic() {
+        partitions.extend(indexes.iter().map(|index| format!("{topic}:{index}")));
+    }
+    Some(Json::fields([
+        ("transactional_id", Json::text(id)),
+        ("state", Json::text(it.status.name())),
+        ("producer_id", it.producer.id.get().into()),
+        ("epoch", i32::from(it.producer.epoch.get()).into()),
+        ("partitions", Json::Text(partitions.join(" "))),
+    ]))
 }

@@ -62,13 +62,9 @@ pub(super) fn plan(
 pub(super) fn run(args: &ExportArgs) -> Result<(), CliError> {
     let refused = |obstacles: Vec<Obstacle>| {
         let list = list_obstacles(&obstacles);
-        CliError::Message(format!(
-            "the node cannot be exported. Nothing was changed.\n{}",
-            list.trim_end()
-        ))
+        failure!("the node cannot be exported. Nothing was changed.\n{}", list.trim_end())
     };
-    let interrupted =
-        |obstacle| CliError::Message(format!("{obstacle}, and run this command again"));
+    let interrupted = |obstacle| failure!("{obstacle}, and run this command again");
     let settings = args.node.settings()?;
     let node = settings.lock()?.map_err(|obstacle| refused(obstacle.into()))?;
     let StoppedDirectories { directories, home, occupant, files, .. } = &node;

@@ -6,7 +6,7 @@ use super::Product;
 use super::fleet::{Fleet, FleetNode};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError, units};
+use crate::cli::{CliError, ReportArgs, units};
 use crate::client::visibility;
 
 const FILE: &str = "server.properties";
@@ -29,11 +29,8 @@ pub(super) struct PlanArgs {
     /// How the nodes are exchanged
     #[arg(long, value_name = "METHOD", default_value = "swap")]
     by: MigrationMethod,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -63,10 +60,10 @@ impl PlanStep {
 }
 
 pub(super) fn run(args: &PlanArgs) -> Result<(), CliError> {
-    let fleet = &Fleet::gather(&mut args.bootstrap.cluster()?, args.to)?;
+    let fleet = &Fleet::gather(&mut args.report.bootstrap.cluster()?, args.to)?;
     visibility::require_complete(fleet.overview.gap)?;
     let steps = steps(fleet, args.by)?;
-    if args.json {
+    if args.report.json {
         let steps = steps.iter().map(|PlanStep { text, node, commands }| {
             let commands = Json::list(commands.iter().map(Json::text));
             Json::object([
@@ -105,18 +102,13 @@ fn steps(fleet: &Fleet, method: MigrationMethod) -> Result<Vec<PlanStep>, CliErr
     match method {
         MigrationMethod::Swap => steps.extend(left.iter().flat_map(|node| swap(fleet, node, ""))),
         MigrationMethod::Reassignment if fleet.overview.status.quorum.is_none() => {
-            return Err(CliError::Message(
-                "no other broker can join this one, since it has no KRaft quorum: use --by swap"
-                    .to_owned(),
-            ));
+            bail!("no other broker can join this one, since it has no KRaft quorum: use --by swap");
         }
         MigrationMethod::Reassignment => {
             if let Some(FleetNode { id, software: Err(error), .. }) =
                 left.iter().find(|node| node.is_broker && node.product().is_none())
             {
-                return Err(CliError::Message(format!(
-                    "broker {id} may be an old or a new one, since it cannot be asked: {error}"
-                )));
+                bail!("broker {id} may be an old or a new one, since it cannot be asked: {error}");
             }
             steps.extend(reassignment(fleet, &left));
         }

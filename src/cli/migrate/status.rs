@@ -7,7 +7,7 @@ use super::fleet::{Fleet, FleetNode};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::table::Table;
-use crate::cli::{Bootstrap, CliError, stalls, units};
+use crate::cli::{CliError, ReportArgs, stalls, units};
 use crate::client::visibility;
 
 /// Show which node runs which program, and what is left to move
@@ -20,21 +20,18 @@ pub(super) struct MigrationStatusArgs {
     /// The program that all nodes are to run
     #[arg(long, value_name = "PROGRAM", default_value = "millstream")]
     to: Product,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 pub(super) fn run(args: &MigrationStatusArgs) -> Result<(), CliError> {
-    let cluster = &mut args.bootstrap.cluster()?;
+    let cluster = &mut args.report.bootstrap.cluster()?;
     let mut fleet = Fleet::gather(cluster, args.to)?;
     visibility::require_complete(fleet.overview.gap)?;
     fleet.overview.measure_again(cluster);
     let (overview, left) = (&fleet.overview, Vec::from_iter(fleet.left().map(|node| node.id)));
     let replicas: usize = fleet.left().map(|node| node.replicas).sum();
-    if args.json {
+    if args.report.json {
         return print_json(&Json::object([
             ("to", args.to.json()),
             ("nodes", Json::list(fleet.nodes.iter().map(FleetNode::json))),

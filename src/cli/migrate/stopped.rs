@@ -9,6 +9,7 @@ use crate::cli::files::Files;
 use crate::cli::metadata_home::{MetadataHome, stored_node};
 use crate::cli::node_layout::KAFKA_DEFAULT_DIRECTORY;
 use crate::cli::serve::surroundings::Process;
+use crate::cli::text::{property_in, read_properties};
 use crate::cli::{CliError, node_layout, serve};
 use crate::config::{BrokerSettings, Endpoint, Machine, Properties, SettingError, Sources};
 use crate::migration::{
@@ -62,22 +63,13 @@ impl NodeArgs {
 
     pub(super) fn settings(&self) -> Result<NodeSettings, CliError> {
         let (file, data) = self.paths();
-        let file = file.map(|path| {
-            let bytes =
-                std::fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
-            let parsed = Properties::parse_bytes(&path.to_string_lossy(), &bytes);
-            parsed.map_err(|error| CliError::Message(error.to_string()))
-        });
-        let file = file.transpose()?;
-        let value = |name: &str| {
-            let found = file.as_ref()?.counting().find(|it| it.name == name)?;
-            Some(found.value.trim().to_owned()).filter(|value| !value.is_empty())
-        };
+        let file = file.map(read_properties).transpose()?;
+        let value = |name| property_in(file.as_ref()?, name).filter(|value| !value.is_empty());
         if data.is_none() && value("log.dirs").or(value("log.dir")).is_none() {
-            return Err(CliError::Message(format!(
+            bail!(
                 "the file sets no log.dirs, so Kafka uses {KAFKA_DEFAULT_DIRECTORY} and Millstream \
                  ./millstream-data: set log.dirs to the node's directory"
-            )));
+            );
         }
         let data = data.map(|path| format!("log.dirs={}", path.display()));
         let overrides: Vec<&str> = data.iter().map(String::as_str).collect();
@@ -90,11 +82,11 @@ impl NodeArgs {
         };
         let for_metadata = match &resolved {
             Some(settings) => settings.metadata_log_directory().map(str::to_owned),
-            None => value("metadata.log.dir"),
+            None => value("metadata.log.dir").map(str::to_owned),
         };
         let log_directories = sources.log_directories(&Process);
         if log_directories.is_empty() {
-            return Err(CliError::Message("log.dirs names no directory".to_owned()));
+            bail!("log.dirs names no directory");
         }
         Ok(NodeSettings { file, resolved, errors, log_directories, for_metadata })
     }
@@ -130,9 +122,9 @@ impl NodeSettings {
         let owner = |directory: &str| stored_node(&node_layout::absolute(directory));
         let stored = self.log_directories.iter().chain(&for_metadata).find_map(|path| owner(path));
         let stored = stored.ok_or_else(|| {
-            CliError::Message(format!(
+            failure!(
                 "{root} has no {META_PROPERTIES}: it is not a log directory of Kafka or Millstream"
-            ))
+            )
         })?;
         let sets_id = self
             .file

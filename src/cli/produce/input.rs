@@ -123,11 +123,11 @@ impl Input {
                 start.drain(..signs.mark_bytes);
             }
             (None, Encoding::Utf16Le | Encoding::Utf16Be) => {
-                return Err(CliError::Message(format!(
+                bail!(
                     "{} is UTF-16, whose characters would be cut in half: nothing was sent; add \
                      --read-as text to convert it to UTF-8, or --read-as bytes to send it as it is",
                     self.name
-                )));
+                );
             }
             (None, Encoding::Utf8) => self.warn(signs.mark_bytes > 0, &start),
             (Some(ReadAs::Bytes), _) => {}
@@ -206,7 +206,7 @@ impl Input {
     }
 
     fn damaged(&self) -> CliError {
-        CliError::Message(format!("{} is damaged UTF-16", self.name))
+        failure!("{} is damaged UTF-16", self.name)
     }
 
     /// Warns once that a byte order mark or Windows line endings will remain in the records.

@@ -169,7 +169,7 @@ pub fn run(args: &ProduceArgs) -> Result<(), CliError> {
 fn failed(error: &CliError, sent: Sent) -> CliError {
     let Sent { records, bytes } = sent;
     let (records, bytes) = (units::count(records, "record"), units::count(bytes, "byte"));
-    CliError::Message(format!("{error} (acknowledged before that: {records}, {bytes})"))
+    failure!("{error} (acknowledged before that: {records}, {bytes})")
 }
 
 fn produce(
@@ -192,8 +192,7 @@ fn produce(
             // Files often end in empty lines, which have neither a key nor a value.
             Err(_) if record.trim_ascii().is_empty() => return Ok(()),
             Err(what) => {
-                let problem = format!("record {number} of the input has no {what}");
-                return Err(CliError::Message(problem));
+                bail!("record {number} of the input has no {what}");
             }
         };
         let timestamp = timestamp::now();
@@ -211,7 +210,7 @@ fn produce(
         let piece = input.next()?;
         // Ctrl-C also kills the process that feeds stdin. That EOF must not commit the transaction.
         if signals.as_ref().is_some_and(Signals::asked_to_end) {
-            return Err(CliError::Message("interrupted".to_owned()));
+            bail!("interrupted");
         }
         match piece {
             Piece::Bytes(bytes) => splitter.push(&bytes),
@@ -222,9 +221,7 @@ fn produce(
             append(record, producer)?;
         }
         if splitter.rest().len() > RECORD_BYTES_MAX {
-            return Err(CliError::Message(
-                "a record is larger than 1 GiB: is --separator right?".to_owned(),
-            ));
+            bail!("a record is larger than 1 GiB: is --separator right?");
         }
     }
     if !splitter.rest().is_empty() {

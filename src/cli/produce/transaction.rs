@@ -57,5 +57,5 @@ pub(super) fn abort(producer: Producer, id: &str, error: &CliError) -> CliError 
         }
         .to_owned()
     };
-    CliError::Message(format!("{error}; {outcome} (committed before that: {committed})"))
+    failure!("{error}; {outcome} (committed before that: {committed})")
 }

@@ -31,7 +31,7 @@ pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), 
     let Some(port) = lines.by_ref().map_while(Result::ok).find_map(|it| it.parse::<u16>().ok())
     else {
         let status = broker.wait().map_err(failed)?;
-        return Err(CliError::Message(format!("the restored broker ended with {status}")));
+        bail!("the restored broker ended with {status}");
     };
     let filled = fill(plan, &format!("127.0.0.1:{port}"));
     kill_process(Pid::from_child(&broker), Signal::TERM).map_err(|error| failed(error.into()))?;
@@ -39,7 +39,7 @@ pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), 
     filled?;
     match status.success() {
         true => Ok(()),
-        false => Err(CliError::Message(format!("the restored broker ended with {status}"))),
+        false => Err(failure!("the restored broker ended with {status}")),
     }
 }
 
@@ -64,11 +64,11 @@ fn fill(plan: &RestorePlan, address: &str) -> Result<(), CliError> {
         let ends = offsets(&mut cluster, &mut topic, &all, OffsetAt::End, patience)?;
         for ((index, end), partition) in ends.iter().zip(&restored.partitions) {
             if partition.end() > *end {
-                return Err(CliError::Message(format!(
+                bail!(
                     "partition {index} of {} ends at {end} instead of {}",
                     restored.name,
                     partition.end()
-                )));
+                );
             }
         }
     }

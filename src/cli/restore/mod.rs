@@ -6,7 +6,6 @@ mod report;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 use std::{fs, io, thread};
 
 use clap::{Args, ValueEnum};
@@ -21,7 +20,7 @@ use crate::migration::{
 };
 use crate::runtime::create_directory;
 use crate::tier::silence_of_stopped;
-use crate::types::{ClusterId, Timestamp};
+use crate::types::ClusterId;
 
 /// Build a broker from the bucket of a lost cluster
 ///
@@ -77,19 +76,17 @@ fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
 impl RestoreArgs {
     fn check_empty(&self) -> Result<(), CliError> {
         if self.data.to_string_lossy().contains(',') {
-            return Err(CliError::Message(
-                "--data: expected one directory, without a comma".into(),
-            ));
+            bail!("--data: expected one directory, without a comma");
         }
         match fs::read_dir(&self.data) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(CliError::io(self.data.display(), &error)),
             Ok(entries) => match entries.flatten().all(|it| it.file_name() == "lost+found") {
                 true => Ok(()),
-                false => Err(CliError::Message(format!(
+                false => Err(failure!(
                     "{} is not empty: restore into an empty directory",
                     self.data.display()
-                ))),
+                )),
             },
         }
     }
@@ -113,10 +110,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
         offsets,
         is_read_only: args.read_only,
     };
-    let read = || {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        RestorePlan::read(&*store, options, Timestamp::new(now as i64))
-    };
+    let read = || RestorePlan::read(&*store, options, super::timestamp::now());
     let plan = read().map_err(CliError::Message)?;
     if !args.execute {
         return report::show(&plan, args);
@@ -136,10 +130,10 @@ pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
         plan.extend_manifests(&*store).map_err(CliError::Message)?;
     }
     restore(&plan, role, &settings, &path.to_string_lossy()).map_err(|error| {
-        CliError::Message(format!(
+        failure!(
             "{error}\nThe restore is incomplete: empty {}, and run this command again",
             path.display()
-        ))
+        )
     })?;
     if let RestoredRole::Owner(stamps) = role {
         plan.release_prefix(&*store, stamps).map_err(CliError::Message)?;
@@ -159,11 +153,11 @@ fn watch_lost_cluster(
     thread::sleep(wait);
     let plan = read().map_err(CliError::Message)?;
     if plan.has_changed_since(earlier) {
-        return Err(CliError::Message(format!(
+        bail!(
             "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers, \
              or make a copy with --read-only",
             plan.cluster_id
-        )));
+        );
     }
     Ok(plan)
 }

@@ -36,11 +36,11 @@ impl SecureDirectory {
     /// Creates an authority and a password in `path`, which must be missing or empty.
     pub(super) fn create(path: &Path) -> Result<Self, CliError> {
         if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
-            return Err(CliError::Message(format!(
+            bail!(
                 "{} is not empty, and nothing is overwritten: choose another directory, or use \
                  `millstream secure add-node`, `issue` or `renew`",
                 path.display()
-            )));
+            );
         }
         // Trust stores tell authorities apart by name, so each one gets its own.
         let name = format!("Millstream authority {}", random_text::<6>()?);
@@ -55,7 +55,7 @@ impl SecureDirectory {
     pub(in crate::cli) fn open(path: &Path) -> Result<Self, CliError> {
         let (key, certificate) = (read(path, AUTHORITY_KEY)?, read(path, AUTHORITY_CERTIFICATE)?);
         let authority = Authority::load(Issued { key, certificate })
-            .map_err(|error| CliError::Message(format!("{}: {error}", path.display())))?;
+            .map_err(|error| failure!("{}: {error}", path.display()))?;
         let admin_password = Secret(read(path, ADMIN_PASSWORD)?.trim().to_owned());
         Ok(Self { root: absolute(path)?, authority, admin_password })
     }
@@ -79,10 +79,10 @@ impl SecureDirectory {
             validity.until = validity.until.min(UNIX_EPOCH + Duration::from_millis(millis));
         }
         if validity.until < SystemTime::now() {
-            return Err(CliError::Message(format!(
+            bail!(
                 "the authority in {} has expired: create a new one with `millstream secure init`",
                 self.root.display()
-            )));
+            );
         }
         Ok(self.authority.issue(name, hosts, validity).map_err(failed)?.key_store())
     }
@@ -104,16 +104,14 @@ pub(super) fn read(directory: &Path, name: &str) -> Result<String, CliError> {
     let path = directory.join(name);
     fs::read_to_string(&path).map_err(|error| {
         let path = path.display();
-        CliError::Message(format!(
-            "{path}: {error}; is this the directory that `millstream secure init` wrote?"
-        ))
+        failure!("{path}: {error}; is this the directory that `millstream secure init` wrote?")
     })
 }
 
 fn random_text<const BYTES: usize>() -> Result<String, CliError> {
     let mut bytes = [0; BYTES];
     let filled = default_provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| CliError::Message("the system provides no randomness".to_owned()))?;
+    filled.map_err(|_| failure!("the system provides no randomness"))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 

@@ -78,11 +78,11 @@ pub(super) fn run(args: &InitArgs) -> Result<(), CliError> {
     // A second run in the same directory gets the message about that directory.
     let is_repeated = args.issuing.dir.join(AUTHORITY_KEY).exists();
     if let Some(path) = profile.as_ref().filter(|path| path.exists() && !is_repeated) {
-        return Err(CliError::Message(format!(
+        bail!(
             "the profile {} exists, and nothing is overwritten: choose another name with --profile, \
              or add --no-profile",
             path.display()
-        )));
+        );
     }
     let directory = SecureDirectory::create(&args.issuing.dir)?;
     let root = &directory.root;

@@ -33,8 +33,7 @@ pub(super) struct InspectStoreArgs {
 }
 
 pub(super) fn run(args: &InspectStoreArgs) -> Result<(), CliError> {
-    let rules = MappingRules::parse(&args.rules)
-        .map_err(|error| CliError::Message(format!("--rules: {error}")))?;
+    let rules = MappingRules::parse(&args.rules).map_err(|error| failure!("--rules: {error}"))?;
     let read = |path: &PathBuf| {
         fs::read_to_string(path).map_err(|error| CliError::io(path.display(), &error))
     };
@@ -44,9 +43,9 @@ pub(super) fn run(args: &InspectStoreArgs) -> Result<(), CliError> {
     let file = args.file.display();
     let contents = store::read_file(&args.file)
         .and_then(|bytes| store::parse(&bytes, &Passwords { store, key: store }, false))
-        .map_err(|error| CliError::Message(format!("{file}: {error}")))?;
+        .map_err(|error| failure!("{file}: {error}"))?;
     if contents.certificates.is_empty() {
-        return Err(CliError::Message(format!("{file}: there is no certificate")));
+        bail!("{file}: there is no certificate");
     }
     let all = contents.certificates.iter().map(|it| {
         let principal = rules.apply(&it.facts.subject).map(|name| format!("User:{name}"));

@@ -71,10 +71,10 @@ pub(super) fn run(IssueArgs { name, issuing }: &IssueArgs) -> Result<(), CliErro
     let plan = ClusterPlan::read(&directory.root)?;
     let [store, properties] = ["pem", "properties"].map(|it| client_file(&directory, name, it));
     if store.exists() {
-        return Err(CliError::Message(format!(
+        bail!(
             "{} exists: replace it with `millstream secure renew --client {name}`",
             store.display()
-        )));
+        );
     }
     create_secret(&store, &directory.issue(name, &[], issuing.days)?)?;
     let [bootstrap, admin] = [NodePort::Internal, NodePort::Admin].map(|it| plan.addresses(it));
@@ -92,10 +92,10 @@ pub(super) fn renew(RenewArgs { client, issuing }: &RenewArgs) -> Result<(), Cli
     for name in client {
         let store = client_file(&directory, name, "pem");
         if !store.exists() {
-            return Err(CliError::Message(format!(
+            bail!(
                 "there is no {}: create it with `millstream secure issue {name}`",
                 store.display()
-            )));
+            );
         }
         replace_secret(&store, &directory.issue(name, &[], issuing.days)?)?;
         print(format!("Renewed {}.\n", store.display()))?;

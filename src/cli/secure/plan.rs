@@ -103,14 +103,13 @@ pub(super) struct ClusterPlan {
 
 impl ClusterPlan {
     pub(super) fn read(root: &Path) -> Result<Self, CliError> {
-        serde_json::from_str(&directory::read(root, PLAN)?).map_err(|error| {
-            CliError::Message(format!("{} is damaged: {error}", root.join(PLAN).display()))
-        })
+        serde_json::from_str(&directory::read(root, PLAN)?)
+            .map_err(|error| failure!("{} is damaged: {error}", root.join(PLAN).display()))
     }
 
     pub(super) fn write(&self, root: &Path) -> Result<(), CliError> {
-        let text = serde_json::to_string_pretty(self)
-            .map_err(|error| CliError::Message(format!("{PLAN}: {error}")))?;
+        let text =
+            serde_json::to_string_pretty(self).map_err(|error| failure!("{PLAN}: {error}"))?;
         replace_secret(&root.join(PLAN), &text)
     }
 
@@ -118,10 +117,10 @@ impl ClusterPlan {
     pub(super) fn add(&mut self, hosts: &[String]) -> Result<(), CliError> {
         for text in hosts {
             let (host, chosen) = split(text.trim()).ok_or_else(|| {
-                CliError::Message(format!(
+                failure!(
                     "{text:?} is not HOST or HOST:PORT, with the name or address by which clients \
                      and other nodes reach the node"
-                ))
+                )
             })?;
             let is_free = |port: &u16| {
                 let neighbours = self.nodes.iter().filter(|node| node.host == host);
@@ -133,7 +132,7 @@ impl ClusterPlan {
             };
             let port = port.ok_or_else(|| {
                 let problem = "another node has these ports; each needs its own and the next three";
-                CliError::Message(format!("{text}: {problem}"))
+                failure!("{text}: {problem}")
             })?;
             self.nodes.push(PlannedNode { id: self.nodes.len() + 1, host, port });
         }

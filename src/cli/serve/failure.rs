@@ -1,62 +1,34 @@
 //! The error type of `millstream serve`.
 
-use core::fmt;
 use std::io;
 
 use crate::config::{PropertiesError, SettingErrors};
 use crate::runtime::StartError;
 
 /// The reason why a broker failed to start or to keep running.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The configuration file could not be read.
+    #[error("--config {0}: {1}")]
     File(String, io::Error),
     /// The configuration file could not be parsed.
-    Properties(PropertiesError),
+    #[error(transparent)]
+    Properties(#[from] PropertiesError),
     /// One or more settings are invalid.
-    Settings(SettingErrors),
+    #[error(transparent)]
+    Settings(#[from] SettingErrors),
     /// The options cannot be honored. The message includes the remedy.
+    #[error("{0}")]
     Request(String),
     /// Signal handlers could not be installed.
+    #[error("signals cannot be waited for: {0}")]
     Signals(io::Error),
     /// The broker itself failed.
-    Broker(StartError),
+    #[error(transparent)]
+    Broker(#[from] StartError),
     /// The error has already been logged.
+    #[error("the log says why")]
     Logged,
-}
-
-impl fmt::Display for ServeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path, error) => write!(f, "--config {path}: {error}"),
-            Self::Properties(error) => write!(f, "{error}"),
-            Self::Settings(errors) => write!(f, "{errors}"),
-            Self::Request(what) => f.write_str(what),
-            Self::Signals(error) => write!(f, "signals cannot be waited for: {error}"),
-            Self::Broker(error) => write!(f, "{error}"),
-            Self::Logged => f.write_str("the log says why"),
-        }
-    }
-}
-
-impl core::error::Error for ServeError {}
-
-impl From<PropertiesError> for ServeError {
-    fn from(error: PropertiesError) -> Self {
-        Self::Properties(error)
-    }
-}
-
-impl From<SettingErrors> for ServeError {
-    fn from(errors: SettingErrors) -> Self {
-        Self::Settings(errors)
-    }
-}
-
-impl From<StartError> for ServeError {
-    fn from(error: StartError) -> Self {
-        Self::Broker(error)
-    }
 }
 
 impl From<ServeError> for crate::cli::CliError {

@@ -2,10 +2,12 @@
 //! node coordinates.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::client::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets, timestamps};
+use crate::client::{
+    ClientError, Cluster, OffsetAt, Patience, TopicInfo, grouped, offsets, timestamps,
+};
 use crate::config::{BrokerSettings, SecurityOptions};
 use crate::runtime::{RemoteLogs, RemoteQuestion};
 use crate::security::connector::Connector;
@@ -52,10 +54,8 @@ pub(super) fn ask(own: &Address, question: &RemoteQuestion<'_>, limit: Duration)
             }
             Err(_) => continue,
         };
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for index in committed.iter().map(|(index, _)| index.get()).collect::<BTreeSet<_>>() {
-            by_leader.entry(topic.leader(index)).or_default().push(index);
-        }
+        let indexes: BTreeSet<_> = committed.iter().map(|(index, _)| index.get()).collect();
+        let mut by_leader = grouped(indexes.into_iter().map(|index| (topic.leader(index), index)));
         by_leader.retain(|leader, _| !silent.contains(leader));
         for (leader, indexes) in by_leader {
             let mut at =

@@ -56,10 +56,7 @@ impl PreparedDirectories {
 
 fn refused(obstacles: impl Into<Vec<Obstacle>>) -> CliError {
     let list = list_obstacles(&obstacles.into());
-    CliError::Message(format!(
-        "the directories cannot be opened. Nothing was changed.\n{}",
-        list.trim_end()
-    ))
+    failure!("the directories cannot be opened. Nothing was changed.\n{}", list.trim_end())
 }
 
 /// Fails if root would lock the node's user out. Call it before the lock file is created.
@@ -93,12 +90,12 @@ fn open(start: &mut Start, voice: Voice) -> Result<PreparedDirectories, CliError
     let is_kafkas = occupant == Occupant::Kafka;
     let Some(cluster) = &settings.cluster else {
         if is_kafkas {
-            return Err(CliError::Message(format!(
+            bail!(
                 "{} belongs to a node of Apache Kafka, which has a controller: start it with that \
                  node's settings, as in `millstream serve --config server.properties`. Nothing was \
                  changed",
                 directories.root
-            )));
+            );
         }
         finish(files, &directories)?;
         return Ok(PreparedDirectories { directories, held: None, files, bars_kafka: false });
@@ -171,7 +168,7 @@ fn finish(files: Files, directories: &NodeDirectories) -> Result<(), CliError> {
 }
 
 fn interrupted(obstacle: Obstacle) -> CliError {
-    CliError::Message(format!("{obstacle}. The next start goes on from here"))
+    failure!("{obstacle}. The next start goes on from here")
 }
 
 fn report(summary: ImportSummary, begun: Instant) {

@@ -68,11 +68,7 @@ pub(super) fn describe(
     wanted: &TopicsArg,
     json: bool,
 ) -> Result<(), CliError> {
-    if wanted.names().next().is_none() {
-        let words = "which topic? `millstream topics list` shows those that exist";
-        return Err(CliError::Message(words.to_owned()));
-    }
-    let topics = wanted.resolve(cluster, |cluster, name| {
+    let topics = wanted.required()?.resolve(cluster, |cluster, name| {
         cluster.topic(name, false).map_err(|error| with_remedy(name, error))
     })?;
     for (at, topic) in topics.into_iter().enumerate() {
@@ -143,9 +139,7 @@ fn description(topic: &TopicInfo, settings: &[(String, String)], extent: &Extent
         let offsets = extent.bounds(info.index).into_iter().chain(extent.tier_bounds(info.index));
         let names = ["start_offset", "end_offset", "local_start_offset", "last_uploaded_offset"];
         let offsets = names.into_iter().zip(offsets.map(|it| it.map_or(Json::Null, Json::from)));
-        Json::Object(
-            replicas.into_iter().chain(offsets).map(|(name, it)| (name.to_owned(), it)).collect(),
-        )
+        Json::Object(Json::fields(replicas.into_iter().chain(offsets)))
     });
     Json::object([
         ("name", Json::text(&topic.name)),

@@ -11,7 +11,7 @@ use super::names::{TopicsArg, complete_topic, complete_topic_setting};
 use super::output::{print, print_json};
 use super::question::Consent;
 use super::table::Table;
-use super::{Bootstrap, CliError, moves, units};
+use super::{Bootstrap, CliError, ReportArgs, moves, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::{ClientError, Cluster, TopicInfo};
 use crate::metadata::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -90,11 +90,8 @@ Examples:
         /// Include internal topics such as __consumer_offsets
         #[arg(long)]
         internal: bool,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     /// Show the partitions and settings of topics
     #[command(after_help = "\
@@ -105,11 +102,8 @@ Examples:
     Describe {
         #[command(flatten)]
         topics: TopicsArg,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        report: ReportArgs,
     },
     Alter(alter::AlterArgs),
     Reassign(reassign::ReassignArgs),
@@ -157,14 +151,14 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
                 create(&mut cluster, &new, *if_not_exists)
             })
         }
-        TopicsAction::List { internal, json, bootstrap } => {
-            let mut topics = bootstrap.cluster()?.topics()?;
+        TopicsAction::List { internal, report } => {
+            let mut topics = report.bootstrap.cluster()?.topics()?;
             topics.retain(|topic| *internal || !topic.is_internal);
-            list(&topics, *json)
+            list(&topics, report.json)
         }
-        TopicsAction::Describe { topics, json, bootstrap } => {
-            let mut cluster = bootstrap.cluster()?;
-            describe::describe(&mut cluster, topics, *json)
+        TopicsAction::Describe { topics, report } => {
+            let mut cluster = report.bootstrap.cluster()?;
+            describe::describe(&mut cluster, topics, report.json)
         }
         TopicsAction::Alter(args) => alter::run(args),
         TopicsAction::Reassign(args) => reassign::run(args),
@@ -226,9 +220,9 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
                     running - usable
                 );
             }
-            Err(CliError::Message(format!(
+            Err(failure!(
                 "could not create topic {name}: this needs {replicas}, and the cluster has {brokers}"
-            )))
+            ))
         }
         created => {
             created.map_err(|error| with_remedy(name, error))?;
@@ -249,9 +243,7 @@ fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
         SHARE_STATE_TOPIC => "every share group would lose its progress",
         _ => "the brokers would lose what they store in it",
     };
-    Err(CliError::Message(format!(
-        "{name} is an internal topic: {lost}; add --internal to delete it anyway"
-    )))
+    Err(failure!("{name} is an internal topic: {lost}; add --internal to delete it anyway"))
 }
 
 pub(super) fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Result<(), CliError> {
@@ -259,7 +251,7 @@ pub(super) fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Resu
     let Some(index) = named.iter().find(|index| !(0..=last).contains(*index)) else {
         return Ok(());
     };
-    Err(CliError::Message(format!("{topic} has no partition {index}, only 0 to {last}")))
+    Err(failure!("{topic} has no partition {index}, only 0 to {last}"))
 }
 
 /// Appends a suggested remedy to the errors that have one.
@@ -278,7 +270,7 @@ fn with_remedy(topic: &str, error: ClientError) -> CliError {
         }
         _ => String::new(),
     };
-    CliError::Message(format!("{error}{remedy}"))
+    failure!("{error}{remedy}")
 }
 
 fn replication_factor(topic: &TopicInfo) -> usize {

@@ -9,7 +9,7 @@ use crate::cli::from::{self, From};
 use crate::cli::json::Json;
 use crate::cli::names::TopicArg;
 use crate::cli::output::print_rows;
-use crate::cli::{Bootstrap, CliError, timestamp};
+use crate::cli::{CliError, ReportArgs, timestamp};
 use crate::client::admin::delete_records;
 use crate::client::{OffsetAt, offsets};
 use crate::types::Offset;
@@ -36,16 +36,13 @@ pub(super) struct TrimArgs {
     /// Delete the records; this cannot be undone
     #[arg(long)]
     execute: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     let name = args.topic.name();
-    let mut cluster = args.bootstrap.cluster()?;
+    let mut cluster = args.report.bootstrap.cluster()?;
     let mut topic = cluster.topic(name, false).map_err(|error| with_remedy(name, error))?;
     check_partitions(name, topic.partitions.len(), &args.partition)?;
     let all = topic.partitions.iter().map(|info| info.index);
@@ -68,7 +65,7 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     };
     from::warn_of_seconds("--before", args.before);
     if let Some(mistake) = mistake(args, &places, &ends) {
-        return Err(CliError::Message(format!("nothing was deleted: {mistake}")));
+        bail!("nothing was deleted: {mistake}");
     }
     let within = |(index, place): (i32, Offset)| {
         let place = place.clamp(starts[&index], ends[&index]);
@@ -88,8 +85,8 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
             ("deleted", (place.get() - start).into()),
         ])
     });
-    print_rows(rows.collect(), args.json, "no records are older than that")?;
-    if !args.execute && !args.json && !places.is_empty() {
+    print_rows(rows.collect(), args.report.json, "no records are older than that")?;
+    if !args.execute && !args.report.json && !places.is_empty() {
         eprintln!("nothing was deleted: add --execute to delete these records for good");
     }
     Ok(())

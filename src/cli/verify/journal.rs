@@ -59,7 +59,7 @@ impl Journal {
             fs::read_to_string(path).map_err(|error| CliError::io(path.display(), &error))?;
         serde_json::from_str(&text).map_err(|error| {
             let path = path.display();
-            CliError::Message(format!("{path} was not written by `verify --journal`: {error}"))
+            failure!("{path} was not written by `verify --journal`: {error}")
         })
     }
 }

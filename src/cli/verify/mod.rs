@@ -24,7 +24,7 @@ use super::json::Json;
 use super::output::{print, print_json};
 use super::produce::{codec, codecs};
 use super::signals::Signals;
-use super::{Bootstrap, CliError, units};
+use super::{CliError, ReportArgs, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic, exists_despite};
 use crate::client::transactions::fence;
 use crate::client::{ClientError, Cluster, Patience, TopicInfo};
@@ -103,11 +103,8 @@ pub struct VerifyArgs {
     /// Write nothing, and check the records of the run that saved this file with --journal
     #[arg(long, value_name = "FILE")]
     again: Option<PathBuf>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 /// The result of one reader.
@@ -125,7 +122,7 @@ struct Verdict {
 ///
 /// Fails if the check finds an error or a broker does not respond within the timeout.
 pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
-    let mut cluster = args.bootstrap.patient_cluster()?;
+    let mut cluster = args.report.bootstrap.patient_cluster()?;
     let timeout = cluster.timeout();
     cluster.set_read_committed(args.transactions);
     let mut verdicts = Vec::new();
@@ -166,9 +163,7 @@ fn write(
         // device such as /dev/null, which root could replace by accident.
         if path.exists() {
             let path = path.display();
-            return Err(CliError::Message(format!(
-                "{path} exists already: check its records with --again, or name another file"
-            )));
+            bail!("{path} exists already: check its records with --again, or name another file");
         }
         // Write an empty journal now, to fail early if the file is not writable.
         Journal { topic: String::new(), run, producers: BTreeMap::new() }.write(path)?;
@@ -244,7 +239,7 @@ fn tell(
     verdicts: &[Verdict],
 ) -> Result<(), CliError> {
     let acknowledged = journal.acknowledged();
-    if args.json {
+    if args.report.json {
         let verdicts = verdicts.iter().map(|verdict| {
             Json::object([
                 ("reading", Json::text(verdict.reading)),

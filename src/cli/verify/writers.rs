@@ -70,7 +70,7 @@ impl Progress {
     ) -> Result<Self, CliError> {
         let count = topic.partitions.len();
         if count == 0 {
-            return Err(CliError::Message(format!("topic {} has no partitions", topic.name)));
+            bail!("topic {} has no partitions", topic.name);
         }
         // A producer's `end` is unknown until it finishes, so it starts at `u64::MAX`.
         let lane = |producer: u32| {

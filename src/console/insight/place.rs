@@ -2,7 +2,6 @@
 
 use core::str::FromStr;
 
-use super::timestamp;
 use crate::types::{Offset, Timestamp};
 
 /// A position that applies to every partition of a topic.
@@ -21,7 +20,7 @@ impl FromStr for Place {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let unknown = || {
-            if timestamp::parse(&format!("{text}Z")).is_some() {
+            if Timestamp::from_rfc3339(&format!("{text}Z")).is_some() {
                 return format!(
                     "a time needs its zone: {text}Z for UTC, or an offset such as {text}+02:00"
                 );
@@ -48,7 +47,7 @@ impl FromStr for Place {
                     return Ok(Self::Time(Timestamp::new(millis)));
                 }
                 let number = offset(text).map(|number| Self::Offset(Offset::new(number)));
-                let time = || timestamp::parse(text).map(Self::Time);
+                let time = || Timestamp::from_rfc3339(text).map(Self::Time);
                 number.or_else(time).ok_or_else(unknown)
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::client::groups::{Group, NamedPartition};
-use crate::client::{ClientError, Cluster, OffsetAt, offsets, timestamps};
+use crate::client::{ClientError, Cluster, OffsetAt, grouped, offsets, timestamps};
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
 
@@ -139,10 +139,7 @@ pub fn ages(
     cluster: &mut Cluster,
     records: impl Iterator<Item = (NamedPartition, Offset)>,
 ) -> Result<BTreeMap<NamedPartition, u64>, ClientError> {
-    let mut topics: BTreeMap<String, Vec<(i32, Offset)>> = BTreeMap::new();
-    for ((topic, index), offset) in records {
-        topics.entry(topic).or_default().push((index, offset));
-    }
+    let topics = grouped(records.into_iter().map(|((topic, index), at)| (topic, (index, at))));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let mut ages = BTreeMap::new();
     for (name, positions) in topics {

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::admin::{outcome, persist};
+use super::admin::{change, outcome};
 use super::{ClientError, Cluster};
 use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
 use crate::protocol::Array;
-use crate::protocol::messages::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
-use crate::protocol::messages::delete_acls::{
-    DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse,
-};
+use crate::protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use crate::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use crate::protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 
 /// The code that matches every value in a filter.
@@ -70,13 +68,9 @@ pub fn create(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
         });
         let creations: Vec<_> = creations.collect();
         let request = CreateAclsRequest { creations: Array::new(&creations) };
-        persist(cluster, |cluster| {
-            let answer = cluster.ask_controller(&request)?;
-            let response: CreateAclsResponse<'_> = answer.decode()?;
-            response.results.iter().try_for_each(|it| {
-                let what = "could not create the ACLs".to_owned();
-                outcome(cluster, &answer, what, it.error_code, it.error_message)
-            })
+        change(cluster, &request, |answer, response| {
+            let results = response.results.iter().map(|it| (it.error_code, it.error_message));
+            answer.check_all(results, || "could not create the ACLs".to_owned())
         })?;
     }
     cluster.await_everywhere(|broker| {
@@ -103,16 +97,12 @@ pub fn delete(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
         });
         let filters: Vec<_> = filters.collect();
         let request = DeleteAclsRequest { filters: Array::new(&filters) };
-        persist(cluster, |cluster| {
-            let answer = cluster.ask_controller(&request)?;
-            let response: DeleteAclsResponse<'_> = answer.decode()?;
-            let mut results = response.filter_results.iter().flat_map(|filter| {
+        change(cluster, &request, |answer, response| {
+            let results = response.filter_results.iter().flat_map(|filter| {
                 let each = filter.matching_acls.iter().map(|it| (it.error_code, it.error_message));
                 [(filter.error_code, filter.error_message)].into_iter().chain(each)
             });
-            results.try_for_each(|(code, message)| {
-                outcome(cluster, &answer, "could not delete the ACLs".to_owned(), code, message)
-            })
+            answer.check_all(results, || "could not delete the ACLs".to_owned())
         })?;
     }
     cluster.await_everywhere(|broker| {

@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 
 use super::{Answer, ClientError, Cluster, TopicInfo};
 use crate::protocol::messages::create_partitions::{
-    CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
+    CreatePartitionsRequest, CreatePartitionsTopic,
 };
 use crate::protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use crate::protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
-use crate::protocol::messages::delete_topics::{
-    DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
-};
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use crate::protocol::{Array, ErrorCode, Request};
 use crate::types::{Offset, Uuid};
 
 const UNDECIDED: &str = "the change may still be made; `millstream cluster status` shows whether the \
@@ -56,12 +54,10 @@ pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic<'_>) -> Result<(), C
         timeout_ms: timeout_ms(cluster),
         validate_only: false,
     };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: CreateTopicsResponse<'_> = answer.decode()?;
+    change(cluster, &request, |answer, response| {
         let result = response.topics.iter().find(|result| result.name == topic.name);
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, &answer, format!("could not create topic {}", topic.name), code, message)
+        let what = format!("could not create topic {}", topic.name);
+        answer.sole(result, |it| (it.error_code, it.error_message), &what).map(drop)
     })?;
     cluster.await_spread(topic.name);
     Ok(())
@@ -87,12 +83,10 @@ pub fn delete_topic(cluster: &mut Cluster, name: &str) -> Result<(), ClientError
         topic_names: Array::new(&names),
         timeout_ms: timeout_ms(cluster),
     };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: DeleteTopicsResponse<'_> = answer.decode()?;
+    change(cluster, &request, |answer, response| {
         let result = response.responses.iter().find(|result| result.name == Some(name));
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, &answer, format!("could not delete topic {name}"), code, message)
+        let what = format!("could not delete topic {name}");
+        answer.sole(result, |it| (it.error_code, it.error_message), &what).map(drop)
     })
 }
 
@@ -108,18 +102,9 @@ pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<(
         timeout_ms: timeout_ms(cluster),
         validate_only: false,
     };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: CreatePartitionsResponse<'_> = answer.decode()?;
-        let result = response.results.iter().next();
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(
-            cluster,
-            &answer,
-            format!("could not add partitions to topic {name}"),
-            code,
-            message,
-        )
+    change(cluster, &request, |answer, response| {
+        let what = format!("could not add partitions to topic {name}");
+        answer.sole(response.results, |it| (it.error_code, it.error_message), &what).map(drop)
     })
 }
 
@@ -169,6 +154,22 @@ pub(super) fn outcome(
         cluster.forget_controller();
     }
     Err(answer.refused(what, code, message))
+}
+
+/// Asks the controller for a change, with the retries of [`persist`]. `check` judges the response.
+pub(super) fn change<'a, R: Request<'a>>(
+    cluster: &mut Cluster,
+    request: &R,
+    check: impl Fn(&Answer, R::Response<'_>) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    persist(cluster, |cluster| {
+        let answer = cluster.ask_controller(request)?;
+        check(&answer, answer.decode()?).inspect_err(|error| {
+            if error.code() == Some(ErrorCode::NotController) {
+                cluster.forget_controller();
+            }
+        })
+    })
 }
 
 /// Runs `attempt`, retrying while the controller is changing. A request whose connection was lost

@@ -7,7 +7,7 @@ use std::time::Instant;
 use std::{io, thread};
 
 use super::connection::{ConnectionSetup, plaintext};
-use super::{Answer, ClientError, Connection, Patience};
+use super::{Answer, ClientError, Connection, Patience, grouped};
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
@@ -669,10 +669,7 @@ pub const OWN_ADDRESS: &str = "give each broker its own address in advertised.li
 
 /// Returns a warning for each address that more than one broker advertises.
 pub fn shared_addresses(brokers: &BTreeMap<i32, String>) -> Vec<String> {
-    let mut by_address: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (node, address) in brokers {
-        by_address.entry(address).or_default().push(node.to_string());
-    }
+    let by_address = grouped(brokers.iter().map(|(node, address)| (&**address, node.to_string())));
     let shared = by_address.into_iter().filter(|(_, nodes)| nodes.len() > 1);
     let message = |(address, nodes): (&str, Vec<String>)| {
         format!(

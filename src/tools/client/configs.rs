@@ -140,10 +140,8 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
     let response: DescribeConfigsResponse<'_> = answer.decode()?;
     let mut settings = Vec::new();
     for result in response.results {
-        if result.error_code != 0 {
-            let what = format!("could not read the settings of {resource}");
-            return Err(answer.refused(what, result.error_code, result.error_message));
-        }
+        let what = || format!("could not read the settings of {resource}");
+        answer.check_all([(result.error_code, result.error_message)], what)?;
         settings.extend(result.configs.iter().map(|config| Setting {
             name: config.name.to_owned(),
             value: config.value.map(str::to_owned),
@@ -298,12 +296,7 @@ pub fn alter(
         let response: IncrementalAlterConfigsResponse<'_> = answer.decode()?;
         let result = response.responses.iter().next();
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(
-            cluster,
-            &answer,
-            format!("could not change the settings of {resource}"),
-            code,
-            message,
-        )
+        let failure = format!("could not change the settings of {resource}");
+        outcome(cluster, &answer, failure, code, message)
     })
 }

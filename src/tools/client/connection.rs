@@ -61,7 +61,30 @@ impl Answer {
     ///
     /// Fails unless the code is 0.
     pub fn check(&self, code: i16, what: impl FnOnce() -> String) -> Result<(), ClientError> {
-        if code == 0 { Ok(()) } else { Err(self.refused(what(), code, None)) }
+        self.check_all([(code, None)], what)
+    }
+
+    /// Fails with the first of these error codes and messages whose code is not 0.
+    pub(super) fn check_all<'a>(
+        &self,
+        results: impl IntoIterator<Item = (i16, Option<&'a str>)>,
+        what: impl FnOnce() -> String,
+    ) -> Result<(), ClientError> {
+        let first = results.into_iter().find(|(code, _)| *code != 0);
+        first.map_or(Ok(()), |(code, message)| Err(self.refused(what(), code, message)))
+    }
+
+    /// Returns the first of `results`, for a request about one resource. Fails if it is missing, or
+    /// if `error` finds an error code in it.
+    pub(super) fn sole<T>(
+        &self,
+        results: impl IntoIterator<Item = T>,
+        error: fn(&T) -> (i16, Option<&str>),
+        what: &str,
+    ) -> Result<T, ClientError> {
+        let result = results.into_iter().next().ok_or_else(|| self.refused(what, -1, None))?;
+        self.check_all([error(&result)], || what.to_owned())?;
+        Ok(result)
     }
 }
 

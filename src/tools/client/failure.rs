@@ -1,47 +1,35 @@
 //! The client's error type. Its messages suggest a remedy where possible.
 
-use core::fmt;
 use std::io;
 
 use super::denial;
 use crate::protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
 use crate::security::connector::ConnectError;
 
-/// The reason why a cluster operation failed.
-#[derive(Debug)]
+/// The reason why a cluster operation failed. An `address` is the broker's `host:port`.
+#[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection could not be established.
-    Unreachable {
-        /// The broker's `host:port`.
-        address: String,
-        error: io::Error,
-    },
+    #[error("{}", unreachable(address, error))]
+    Unreachable { address: String, error: io::Error },
     /// The connection was closed or timed out.
-    Disconnected {
-        /// The broker's `host:port`.
-        address: String,
-        error: io::Error,
-    },
+    #[error("lost the connection to {address}: {}", reason(error))]
+    Disconnected { address: String, error: io::Error },
     /// The TLS handshake or the login failed, or the listener has another security protocol.
-    Rejected {
-        /// The broker's `host:port`.
-        address: String,
-        reason: String,
-    },
+    #[error("could not connect to {address}: {reason}")]
+    Rejected { address: String, reason: String },
     /// The peer's response is not valid Kafka protocol.
+    #[error("{address} is not a Kafka broker, or its response is damaged: {reason}")]
     Malformed {
-        /// The broker's `host:port`.
         address: String,
         /// Description of the protocol violation.
         reason: String,
     },
     /// The broker supports no version of the API that this client knows.
-    Unsupported {
-        /// The broker's `host:port`.
-        address: String,
-        api: ApiKey,
-    },
+    #[error("the broker at {address} does not support {api}, or only in unknown versions")]
+    Unsupported { address: String, api: ApiKey },
     /// The broker responded with an error code.
+    #[error("{what}: {}", refusal(*code, detail))]
     Refused {
         /// Description of the failed operation.
         what: String,
@@ -51,6 +39,7 @@ pub enum ClientError {
         detail: String,
     },
     /// Retries did not succeed within the time limit.
+    #[error("gave up after {seconds} s: {last}")]
     TimedOut {
         /// The time limit.
         seconds: u64,
@@ -58,6 +47,7 @@ pub enum ClientError {
         last: Box<ClientError>,
     },
     /// The request or the data is invalid, so a retry cannot help.
+    #[error("{0}")]
     Invalid(String),
 }
 
@@ -158,53 +148,6 @@ impl From<EncodeError> for ClientError {
     }
 }
 
-impl fmt::Display for ClientError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable { address, error }
-                if error.kind() == io::ErrorKind::ConnectionRefused =>
-            {
-                write!(
-                    f,
-                    "nothing listens on {address}: is a broker running? Start one with \
-                     `millstream serve`, or name another with --bootstrap HOST:PORT"
-                )
-            }
-            Self::Unreachable { address, error } => {
-                write!(f, "could not connect to {address}: {}", reason(error))
-            }
-            Self::Disconnected { address, error } => {
-                write!(f, "lost the connection to {address}: {}", reason(error))
-            }
-            Self::Rejected { address, reason } => {
-                write!(f, "could not connect to {address}: {reason}")
-            }
-            Self::Malformed { address, reason } => {
-                write!(f, "{address} is not a Kafka broker, or its response is damaged: {reason}")
-            }
-            Self::Unsupported { address, api } => {
-                write!(
-                    f,
-                    "the broker at {address} does not support {api}, or only in unknown versions"
-                )
-            }
-            Self::Refused { what, code, detail } => match code {
-                Some(code) if detail.parse() == Ok(code.code()) => {
-                    write!(f, "{what}: {} ({code})", code.meaning().trim_end_matches('.'))
-                }
-                Some(code) => write!(f, "{what}: {} ({code})", detail.trim_end_matches('.')),
-                None => write!(f, "{what}: the broker answered error {detail}"),
-            },
-            Self::TimedOut { seconds, last } => {
-                write!(f, "gave up after {seconds} s: {last}")
-            }
-            Self::Invalid(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl core::error::Error for ClientError {}
-
 /// Describes an I/O error, replacing the system's misleading messages for timeouts and EOF.
 fn reason(error: &io::Error) -> String {
     match error.kind() {
@@ -212,4 +155,20 @@ fn reason(error: &io::Error) -> String {
         io::ErrorKind::UnexpectedEof => "the other side closed it".to_owned(),
         _ => error.to_string(),
     }
+}
+
+fn unreachable(address: &str, error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused => format!(
+            "nothing listens on {address}: is a broker running? Start one with `millstream serve`, \
+             or name another with --bootstrap HOST:PORT"
+        ),
+        _ => format!("could not connect to {address}: {}", reason(error)),
+    }
+}
+
+fn refusal(code: Option<ErrorCode>, detail: &str) -> String {
+    let Some(code) = code else { return format!("the broker answered error {detail}") };
+    let text = if detail.parse() == Ok(code.code()) { code.meaning() } else { detail };
+    format!("{} ({code})", text.trim_end_matches('.'))
 }

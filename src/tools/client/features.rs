@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::admin::{outcome, persist};
+use super::admin::change;
 use super::{ClientError, Cluster};
 use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::protocol::messages::update_features::{
-    FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse,
-};
+use crate::protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -64,14 +62,10 @@ pub fn set(
     }];
     let request =
         UpdateFeaturesRequest { feature_updates: Array::new(&updates), ..Default::default() };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: UpdateFeaturesResponse<'_> = answer.decode()?;
+    change(cluster, &request, |answer, response| {
         // Before version 2, a broker may report the error only in the feature's result.
-        let own = response.results.iter().find(|it| it.error_code != 0);
-        let (code, message) = own.map_or((response.error_code, response.error_message), |it| {
-            (it.error_code, it.error_message)
-        });
-        outcome(cluster, &answer, format!("could not set {feature} to {level}"), code, message)
+        let own = response.results.iter().map(|it| (it.error_code, it.error_message));
+        let results = own.chain([(response.error_code, response.error_message)]);
+        answer.check_all(results, || format!("could not set {feature} to {level}"))
     })
 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::connection::Pending;
-use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
+use super::{Answer, ClientError, Cluster, OffsetAt, Patience, TopicInfo, grouped, offsets};
 use crate::load::AbortedFilter;
 use crate::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
@@ -147,11 +147,8 @@ impl Fetcher {
         wait: Duration,
         mut take: impl FnMut(&Span, &Record<'_>) -> Flow,
     ) -> Result<Progress, ClientError> {
-        let mut by_leader: BTreeMap<i32, Vec<Span>> = BTreeMap::new();
-        for span in self.spans.iter().filter(|span| !span.is_done()) {
-            let leader = self.topics[span.topic].leader(span.partition);
-            by_leader.entry(leader).or_default().push(*span);
-        }
+        let open = self.spans.iter().filter(|span| !span.is_done());
+        let by_leader = grouped(open.map(|it| (self.topics[it.topic].leader(it.partition), *it)));
         if by_leader.is_empty() {
             return Ok(Progress::Done);
         }
@@ -205,10 +202,8 @@ impl Fetcher {
     ) -> Result<(), ClientError> {
         let answer = self.cluster.node(leader)?.receive(pending)?;
         let response: FetchResponse<'_> = answer.decode()?;
-        if response.error_code != 0 {
-            let what = format!("could not fetch from broker {leader}");
-            return Err(answer.refused(what, response.error_code, None));
-        }
+        let what = || format!("could not fetch from broker {leader}");
+        answer.check(response.error_code, what)?;
         let mut failure = None;
         let topics = response.responses.iter();
         for (of, partition) in topics.flat_map(|of| of.partitions.iter().map(move |it| (of, it))) {
@@ -355,17 +350,7 @@ pub fn old_format(
     partition: i32,
     position: Offset,
 ) -> Result<Option<u8>, ClientError> {
-    let (leader, span) =
-        (topic.leader(partition), Span { topic: 0, partition, position, end: None });
-    let pending = send(
-        cluster,
-        core::slice::from_ref(topic),
-        leader,
-        &[span],
-        Duration::ZERO,
-        FetchLimits::of_response(1),
-    )?;
-    let answer = cluster.node(leader)?.receive(pending)?;
+    let answer = fetch_now(cluster, topic, Span { topic: 0, partition, position, end: None }, 1)?;
     let response: FetchResponse<'_> = answer.decode()?;
     let Some(data) = response.responses.iter().flat_map(|topic| topic.partitions).next() else {
         return Ok(None);
@@ -386,18 +371,9 @@ fn first_timestamp(
     mut span: Span,
     includes_open: bool,
 ) -> Result<Option<Timestamp>, ClientError> {
-    let (leader, mut skipped) = (topic.leader(span.partition), None);
+    let mut skipped = None;
     for bytes_max in SEARCH_FETCH_BYTES {
-        let topics = core::slice::from_ref(topic);
-        let pending = send(
-            cluster,
-            topics,
-            leader,
-            &[span],
-            Duration::ZERO,
-            FetchLimits::of_response(bytes_max),
-        )?;
-        let answer = cluster.node(leader)?.receive(pending)?;
+        let answer = fetch_now(cluster, topic, span, bytes_max)?;
         let response: FetchResponse<'_> = answer.decode()?;
         let data = response.responses.iter().flat_map(|topic| topic.partitions).next();
         let Some(data) = data.filter(|data| data.error_code == 0) else { return Ok(None) };
@@ -507,4 +483,17 @@ pub(super) fn damaged(topic: &str, partition: i32, offset: Offset) -> ClientErro
     ClientError::Invalid(format!(
         "{topic} partition {partition}: the batch at offset {offset} is damaged"
     ))
+}
+
+/// Fetches from one partition without waiting for new records.
+fn fetch_now(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    span: Span,
+    bytes_max: i32,
+) -> Result<Answer, ClientError> {
+    let (leader, limits) = (topic.leader(span.partition), FetchLimits::of_response(bytes_max));
+    let topics = core::slice::from_ref(topic);
+    let pending = send(cluster, topics, leader, &[span], Duration::ZERO, limits)?;
+    cluster.node(leader)?.receive(pending)
 }

@@ -3,24 +3,19 @@
 use std::collections::BTreeMap;
 
 use super::coordinator::{Coordinated, find_coordinator};
-use super::{ClientError, Cluster, consumer_groups, share_groups, streams_groups};
-use crate::protocol::ErrorCode::{GroupIdNotFound, UnstableOffsetCommit, UnsupportedVersion};
-use crate::protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
-use crate::protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
-use crate::protocol::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+pub use super::group_description::describe;
+use super::{ClientError, Cluster, grouped};
+use crate::protocol::ErrorCode::UnstableOffsetCommit;
+use crate::protocol::messages::delete_groups::DeleteGroupsRequest;
 use crate::protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use crate::protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetCommitResponse,
 };
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-    OffsetDeleteResponse,
 };
-use crate::protocol::messages::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
-};
-use crate::protocol::{Array, Message as _, Request};
+use crate::protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use crate::protocol::{Array, Request};
 use crate::types::Offset;
 
 /// Last version of the group APIs that identifies topics by name rather than by id.
@@ -28,6 +23,19 @@ const NAMES_UNTIL: i16 = 9;
 
 /// A topic name and a partition index.
 pub type NamedPartition = (String, i32);
+
+/// Lists the partitions of `topics` in order. `parts` returns a topic's name and indexes.
+pub(super) fn named<'a, T>(
+    topics: impl IntoIterator<Item = T>,
+    parts: impl Fn(T) -> (&'a str, Array<'a, i32>),
+) -> Vec<NamedPartition> {
+    let mut partitions = Vec::new();
+    for (name, indexes) in topics.into_iter().map(parts) {
+        partitions.extend(indexes.iter().map(|index| (name.to_owned(), index)));
+    }
+    partitions.sort();
+    partitions
+}
 
 /// A member's identity within its group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,75 +123,13 @@ pub(super) fn ask<'a, R: Request<'a>, T>(
     cluster: &mut Cluster,
     group: &str,
     request: &R,
-    read: impl Fn(&super::Answer) -> Result<T, ClientError>,
+    read: impl Fn(&super::Answer, R::Response<'_>) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     cluster.through_failover(|cluster| {
         let (_, address) = find_coordinator(cluster, Coordinated::Group(group))?;
-        read(&cluster.ask_at_most(&address, NAMES_UNTIL, request)?)
+        let answer = cluster.ask_at_most(&address, NAMES_UNTIL, request)?;
+        read(&answer, answer.decode()?)
     })
-}
-
-/// Returns the state and members of a group of any type.
-///
-/// # Errors
-///
-/// Fails if the coordinator rejects the request or does not respond.
-pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    for describe in [consumer_groups::describe, streams_groups::describe, share_groups::describe] {
-        match describe(cluster, id) {
-            Err(error) if is_of_other_type(&error) => {}
-            described => return described,
-        }
-    }
-    let ids = [id];
-    let request =
-        DescribeGroupsRequest { groups: Array::new(&ids), include_authorized_operations: false };
-    ask(cluster, id, &request, |answer| {
-        let response: DescribeGroupsResponse<'_> = answer.decode()?;
-        let refused = |code, message| answer.refused(format!("group {id}"), code, message);
-        let group = response.groups.iter().next().ok_or_else(|| refused(-1, None))?;
-        if group.error_code != 0 {
-            return Err(refused(group.error_code, group.error_message));
-        }
-        let members = group.members.iter().map(|member| Member {
-            id: member.member_id.to_owned(),
-            instance_id: member.group_instance_id.map(str::to_owned),
-            client_id: member.client_id.to_owned(),
-            host: member.client_host.to_owned(),
-            partitions: assigned(member.member_assignment),
-        });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            assignor: group.protocol_data.to_owned(),
-            members: members.collect(),
-            is_share: false,
-        })
-    })
-}
-
-/// Returns true if a request for one type of group failed because the group has another type, or
-/// the broker does not support that type.
-pub(super) fn is_of_other_type(error: &ClientError) -> bool {
-    matches!(error, ClientError::Unsupported { .. })
-        || matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion))
-}
-
-/// Decodes a member's assignment. Returns no partitions if the bytes are not in the consumer
-/// format.
-pub(super) fn assigned(bytes: &[u8]) -> Vec<NamedPartition> {
-    let Some((version, body)) = bytes.split_first_chunk() else { return Vec::new() };
-    let newest = *ConsumerProtocolAssignment::VERSIONS.end();
-    let version = i16::from_be_bytes(*version).clamp(0, newest);
-    let Ok(assignment) = ConsumerProtocolAssignment::decode(body, version) else {
-        return Vec::new();
-    };
-    let mut partitions: Vec<NamedPartition> = assignment
-        .assigned_partitions
-        .iter()
-        .flat_map(|of| of.partitions.iter().map(move |index| (of.topic.to_owned(), index)))
-        .collect();
-    partitions.sort();
-    partitions
 }
 
 /// Returns the group's committed offsets.
@@ -212,8 +158,7 @@ pub(super) fn fetch_offsets(
         groups: Array::new(&groups),
         require_stable,
     };
-    ask(cluster, id, &request, |answer| {
-        let response: OffsetFetchResponse<'_> = answer.decode()?;
+    ask(cluster, id, &request, |answer, response| {
         let group = response.groups.iter().next();
         let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
         let what = || format!("could not read the offsets of group {id}");
@@ -239,16 +184,6 @@ pub(super) fn fetch_offsets(
     })
 }
 
-pub(super) fn by_topic<T>(
-    items: impl IntoIterator<Item = (NamedPartition, T)>,
-) -> BTreeMap<String, Vec<(i32, T)>> {
-    let mut topics: BTreeMap<String, Vec<(i32, T)>> = BTreeMap::new();
-    for ((topic, index), item) in items {
-        topics.entry(topic).or_default().push((index, item));
-    }
-    topics
-}
-
 /// Commits offsets for group `id` on behalf of the member `by`. Pass `None` to commit for a group
 /// that has no members.
 ///
@@ -262,20 +197,15 @@ pub fn commit(
     by: Option<&Membership>,
     offsets: &BTreeMap<NamedPartition, Offset>,
 ) -> Result<(), ClientError> {
-    let offsets = offsets.iter().map(|(partition, offset)| (partition.clone(), *offset));
-    let topics: Vec<(String, Vec<OffsetCommitRequestPartition<'_>>)> = by_topic(offsets)
-        .into_iter()
-        .map(|(topic, partitions)| {
-            let partitions =
-                partitions.into_iter().map(|(index, offset)| OffsetCommitRequestPartition {
-                    partition_index: index,
-                    committed_offset: offset.get(),
-                    committed_leader_epoch: -1,
-                    committed_metadata: Some(""),
-                });
-            (topic, partitions.collect())
-        })
-        .collect();
+    let topics = grouped(offsets.iter().map(|((topic, index), offset)| {
+        let partition = OffsetCommitRequestPartition {
+            partition_index: *index,
+            committed_offset: offset.get(),
+            committed_leader_epoch: -1,
+            committed_metadata: Some(""),
+        };
+        (topic, partition)
+    }));
     let topics: Vec<OffsetCommitRequestTopic<'_>> = topics
         .iter()
         .map(|(name, partitions)| OffsetCommitRequestTopic {
@@ -292,17 +222,13 @@ pub fn commit(
         topics: Array::new(&topics),
         ..Default::default()
     };
-    ask(cluster, id, &request, |answer| {
-        let response: OffsetCommitResponse<'_> = answer.decode()?;
-        let topics = response.topics.iter();
-        let mut partitions =
-            topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic.name, it)));
-        if let Some((name, partition)) = partitions.find(|(_, it)| it.error_code != 0) {
-            let what = format!(
-                "could not commit {name} partition {} for group {id}",
-                partition.partition_index
-            );
-            return Err(answer.refused(what, partition.error_code, None));
+    ask(cluster, id, &request, |answer, response| {
+        for topic in response.topics {
+            for it in topic.partitions {
+                let (name, index) = (topic.name, it.partition_index);
+                let what = || format!("could not commit {name} partition {index} for group {id}");
+                answer.check(it.error_code, what)?;
+            }
         }
         Ok(())
     })
@@ -316,14 +242,9 @@ pub fn commit(
 pub fn delete(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
     let ids = [id];
     let request = DeleteGroupsRequest { groups_names: Array::new(&ids) };
-    ask(cluster, id, &request, |answer| {
-        let response: DeleteGroupsResponse<'_> = answer.decode()?;
-        let result = response.results.iter().next();
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        match code {
-            0 => Ok(()),
-            _ => Err(answer.refused(format!("could not delete group {id}"), code, message)),
-        }
+    ask(cluster, id, &request, |answer, response| {
+        let what = format!("could not delete group {id}");
+        answer.sole(response.results, |it| (it.error_code, it.error_message), &what).map(drop)
     })
 }
 
@@ -337,15 +258,8 @@ pub fn delete_offsets(
     id: &str,
     partitions: &[NamedPartition],
 ) -> Result<(), ClientError> {
-    let partitions = partitions.iter().map(|partition| (partition.clone(), ()));
-    let topics: Vec<(String, Vec<OffsetDeleteRequestPartition>)> = by_topic(partitions)
-        .into_iter()
-        .map(|(topic, partitions)| {
-            let partitions = partitions.into_iter();
-            let of = |(partition_index, ())| OffsetDeleteRequestPartition { partition_index };
-            (topic, partitions.map(of).collect())
-        })
-        .collect();
+    let partition = |partition_index| OffsetDeleteRequestPartition { partition_index };
+    let topics = grouped(partitions.iter().map(|(topic, index)| (topic, partition(*index))));
     let topics: Vec<OffsetDeleteRequestTopic<'_>> = topics
         .iter()
         .map(|(name, partitions)| OffsetDeleteRequestTopic {
@@ -354,16 +268,10 @@ pub fn delete_offsets(
         })
         .collect();
     let request = OffsetDeleteRequest { group_id: id, topics: Array::new(&topics) };
-    ask(cluster, id, &request, |answer| {
-        let response: OffsetDeleteResponse<'_> = answer.decode()?;
+    ask(cluster, id, &request, |answer, response| {
         let partitions = response.topics.iter().flat_map(|topic| topic.partitions);
         let codes = partitions.map(|partition| partition.error_code);
-        match [response.error_code].into_iter().chain(codes).find(|code| *code != 0) {
-            None => Ok(()),
-            Some(code) => {
-                let what = format!("could not delete offsets of group {id}");
-                Err(answer.refused(what, code, None))
-            }
-        }
+        let results = [response.error_code].into_iter().chain(codes).map(|code| (code, None));
+        answer.check_all(results, || format!("could not delete offsets of group {id}"))
     })
 }

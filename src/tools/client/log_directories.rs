@@ -160,11 +160,7 @@ pub fn begin_move(
     let answer = cluster.node(node)?.call(&request)?;
     let response: AlterReplicaLogDirsResponse<'_> = answer.decode()?;
     let mut results = response.results.iter().flat_map(|topic| topic.partitions);
-    match results.find(|result| result.error_code != 0) {
-        None => Ok(()),
-        Some(refused) => {
-            let what = format!("moving {topic}-{} to {path}", refused.partition_index);
-            Err(answer.refused(what, refused.error_code, None))
-        }
-    }
+    results.try_for_each(|it| {
+        answer.check(it.error_code, || format!("moving {topic}-{} to {path}", it.partition_index))
+    })
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClientError, Cluster, Patience, TopicInfo};
+use super::{ClientError, Cluster, Patience, TopicInfo, grouped};
+use crate::protocol::Array;
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use crate::protocol::{ApiKey, Array};
 use crate::types::{Offset, Timestamp};
 
 /// The offset to look up.
@@ -51,10 +51,8 @@ pub fn offsets(
 ) -> Result<BTreeMap<i32, Offset>, ClientError> {
     let mut found = BTreeMap::new();
     loop {
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in partitions.iter().filter(|partition| !found.contains_key(*partition)) {
-            by_leader.entry(topic.leader(*partition)).or_default().push(*partition);
-        }
+        let missing = partitions.iter().filter(|partition| !found.contains_key(*partition));
+        let by_leader = grouped(missing.map(|partition| (topic.leader(*partition), *partition)));
         let mut failure = None;
         for (leader, partitions) in by_leader {
             let asked = ask(cluster, leader, &topic.name, &partitions, at, &mut found);
@@ -100,10 +98,7 @@ fn ask(
         topics: Array::new(&topics),
         timeout_ms: 30_000,
     };
-    let connection = cluster.node(leader)?;
-    let version = connection.version(ApiKey::ListOffsets, i16::MAX)?;
-    let pending = connection.send(version, &request)?;
-    let answer = connection.receive(pending)?;
+    let answer = cluster.node(leader)?.call(&request)?;
     let response: ListOffsetsResponse<'_> = answer.decode()?;
     let mut failure = None;
     for partition in response.topics.iter().flat_map(|topic| topic.partitions) {

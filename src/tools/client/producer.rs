@@ -389,14 +389,12 @@ impl Producer {
                 }
             }
         }
-        for (leader, pending, batches) in under_way {
-            match self.receive(leader, pending, batches, waiting, &mut failures) {
-                Ok(()) => {}
-                Err((error, batches)) => {
-                    self.cluster.disconnect(leader);
-                    failures.push(error);
-                    waiting.extend(batches);
-                }
+        for (leader, pending, mut batches) in under_way {
+            if let Err(error) = self.receive(leader, pending, &mut batches, waiting, &mut failures)
+            {
+                self.cluster.disconnect(leader);
+                failures.push(error);
+                waiting.extend(batches);
             }
         }
         waiting.extend(later);
@@ -437,30 +435,22 @@ impl Producer {
     }
 
     /// Receives and handles the response to one Produce request. If no valid response arrives,
-    /// returns the error together with the batches, so that the caller can resend them.
+    /// fails and leaves `batches` unchanged, so that the caller can resend them.
     fn receive(
         &mut self,
         leader: i32,
         pending: Option<Pending>,
-        batches: Vec<Sealed>,
+        batches: &mut Vec<Sealed>,
         waiting: &mut Vec<Sealed>,
         failures: &mut Vec<ClientError>,
-    ) -> Result<(), (ClientError, Vec<Sealed>)> {
+    ) -> Result<(), ClientError> {
         let Some(pending) = pending else {
-            for batch in batches {
-                self.count(&batch);
-            }
+            batches.drain(..).for_each(|batch| self.count(&batch));
             return Ok(());
         };
-        let answer = match self.cluster.node(leader).and_then(|node| node.receive(pending)) {
-            Ok(answer) => answer,
-            Err(error) => return Err((error, batches)),
-        };
-        let response: ProduceResponse<'_> = match answer.decode() {
-            Ok(response) => response,
-            Err(error) => return Err((error, batches)),
-        };
-        for batch in batches {
+        let answer = self.cluster.node(leader)?.receive(pending)?;
+        let response: ProduceResponse<'_> = answer.decode()?;
+        for batch in batches.drain(..) {
             let topics = response.responses.iter();
             let found = topics
                 .flat_map(|topic| topic.partition_responses)
@@ -584,10 +574,8 @@ pub(super) fn obtain_identity(
     loop {
         let answered = cluster.ask_any(&request).and_then(|answer| {
             let response: InitProducerIdResponse = answer.decode()?;
-            if response.error_code != 0 {
-                let what = "could not get a producer id";
-                return Err(answer.refused(what, response.error_code, None));
-            }
+            let what = || "could not get a producer id".to_owned();
+            answer.check(response.error_code, what)?;
             let epoch = ProducerEpoch::new(response.producer_epoch);
             Ok((ProducerId::new(response.producer_id), epoch))
         });

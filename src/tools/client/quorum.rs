@@ -3,21 +3,17 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::admin::{outcome, persist, timeout_ms};
+use super::admin::{change, timeout_ms};
 use super::{ClientError, Cluster};
 use crate::protocol::Array;
-use crate::protocol::messages::add_raft_voter::{
-    AddRaftVoterRequest, AddRaftVoterResponse, Listener,
-};
+use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, Listener};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, ReplicaState, TopicData,
 };
-use crate::protocol::messages::remove_raft_voter::{
-    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-};
+use crate::protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use crate::types::{Address, CollectTree as _, Uuid};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -164,11 +160,9 @@ pub fn add_voter(
         listeners: Array::new(&listeners),
         ack_when_committed: true,
     };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: AddRaftVoterResponse<'_> = answer.decode()?;
-        let what = format!("could not add voter {}", observer.node);
-        outcome(cluster, &answer, what, response.error_code, response.error_message)
+    change(cluster, &request, |answer, response| {
+        let what = || format!("could not add voter {}", observer.node);
+        answer.check_all([(response.error_code, response.error_message)], what)
     })
 }
 
@@ -180,10 +174,8 @@ pub fn add_voter(
 pub fn remove_voter(cluster: &mut Cluster, voter: &QuorumReplica) -> Result<(), ClientError> {
     let (voter_id, voter_directory_id) = (voter.node, voter.directory);
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: RemoveRaftVoterResponse<'_> = answer.decode()?;
-        let what = format!("could not remove voter {voter_id}");
-        outcome(cluster, &answer, what, response.error_code, response.error_message)
+    change(cluster, &request, |answer, response| {
+        let what = || format!("could not remove voter {voter_id}");
+        answer.check_all([(response.error_code, response.error_message)], what)
     })
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::admin::{outcome, persist};
+use super::admin::change;
 use super::{ClientError, Cluster};
 use crate::protocol::Array;
 use crate::protocol::messages::alter_client_quotas::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, EntityData, EntryData, OpData,
+    AlterClientQuotasRequest, EntityData, EntryData, OpData,
 };
 use crate::protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
@@ -49,10 +49,8 @@ pub fn describe(cluster: &mut Cluster, filter: &Entity) -> Result<Vec<Quotas>, C
         DescribeClientQuotasRequest { components: Array::new(&components), strict: false };
     let answer = cluster.ask_any(&request)?;
     let response: DescribeClientQuotasResponse<'_> = answer.decode()?;
-    if response.error_code != 0 {
-        let what = "could not read the quotas".to_owned();
-        return Err(answer.refused(what, response.error_code, response.error_message));
-    }
+    let what = || "could not read the quotas".to_owned();
+    answer.check_all([(response.error_code, response.error_message)], what)?;
     let entries = response.entries.into_iter().flatten();
     Ok(entries
         .map(|entry| Quotas {
@@ -86,11 +84,8 @@ pub fn alter(
         .collect();
     let entries = [EntryData { entity: Array::new(&parts), ops: Array::new(&ops) }];
     let request = AlterClientQuotasRequest { entries: Array::new(&entries), validate_only: false };
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
-        let response: AlterClientQuotasResponse<'_> = answer.decode()?;
-        let result = response.entries.iter().next();
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, &answer, "could not change the quotas".to_owned(), code, message)
+    change(cluster, &request, |answer, response| {
+        let what = "could not change the quotas";
+        answer.sole(response.entries, |it| (it.error_code, it.error_message), what).map(drop)
     })
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::admin::{outcome, timeout_ms};
 use super::configs::{self, Resource};
-use super::groups::{NamedPartition, by_topic};
-use super::{ClientError, Cluster, log_directories};
+use super::groups::NamedPartition;
+use super::{ClientError, Cluster, grouped, log_directories};
 use crate::protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
@@ -109,13 +109,8 @@ fn alter(cluster: &mut Cluster, moves: &[ReplicaMove], cancels: bool) -> Result<
     cluster.through_failover(|cluster| {
         let answer = cluster.ask_controller(&request)?;
         let response: AlterPartitionReassignmentsResponse<'_> = answer.decode()?;
-        outcome(
-            cluster,
-            &answer,
-            format!("{what} partitions"),
-            response.error_code,
-            response.error_message,
-        )?;
+        let failure = format!("{what} partitions");
+        outcome(cluster, &answer, failure, response.error_code, response.error_message)?;
         for topic in response.responses {
             let over = ErrorCode::NoReassignmentInProgress.code();
             for it in topic.partitions.iter().filter(|it| it.error_code != over) {
@@ -167,7 +162,7 @@ pub fn throttle(
     bytes_per_second: u64,
 ) -> Result<(), ClientError> {
     set_rates(cluster, Some(bytes_per_second))?;
-    for (topic, moves) in by_topic(moves.iter().map(|it| (it.partition.clone(), it))) {
+    for (topic, moves) in grouped(moves.iter().map(|it| (&it.partition.0, (it.partition.1, it)))) {
         let (mut sources, mut targets) = (Vec::new(), Vec::new());
         for (index, it) in moves {
             sources.extend(it.from.iter().map(|node| format!("{index}:{node}")));
@@ -175,7 +170,7 @@ pub fn throttle(
         }
         let changes = [(THROTTLED[0], sources), (THROTTLED[1], targets)];
         let changes = changes.map(|(name, replicas)| (name.to_owned(), Some(replicas.join(","))));
-        let topic = Resource::Topic(topic);
+        let topic = Resource::Topic(topic.clone());
         cluster.through_failover(|cluster| configs::alter(cluster, &topic, &changes, false))?;
     }
     Ok(())
@@ -244,13 +239,8 @@ pub fn elect_leaders(
         cluster.through_failover(|cluster| {
             let answer = cluster.ask_controller(&request)?;
             let response: ElectLeadersResponse<'_> = answer.decode()?;
-            outcome(
-                cluster,
-                &answer,
-                "could not elect leaders".to_owned(),
-                response.error_code,
-                None,
-            )?;
+            let failure = "could not elect leaders".to_owned();
+            outcome(cluster, &answer, failure, response.error_code, None)?;
             let results =
                 response.replica_election_results.iter().flat_map(|it| it.partition_result);
             for it in results.filter(|it| it.error_code != ErrorCode::ElectionNotNeeded.code()) {

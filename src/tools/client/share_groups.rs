@@ -1,24 +1,20 @@
-//! Describes share groups (KIP-932), and reads, sets and deletes their start offsets.
+//! Reads, sets and deletes the start offsets of share groups (KIP-932).
 
 use std::collections::BTreeMap;
 
 use super::configs::{self, Resource};
-use super::groups::{Group, Member, NamedPartition, ask, by_topic, is_of_other_type};
-use super::{Answer, ClientError, Cluster};
+use super::group_description::{is_of_other_type, share_group};
+use super::groups::{NamedPartition, ask};
+use super::{ClientError, Cluster, grouped};
 use crate::protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
-    AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
+    AlterShareGroupOffsetsRequestTopic,
 };
 use crate::protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
-    DeleteShareGroupOffsetsResponse,
 };
 use crate::protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-    DescribeShareGroupOffsetsResponse,
-};
-use crate::protocol::messages::share_group_describe::{
-    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::types::{Offset, Uuid};
@@ -38,52 +34,13 @@ pub struct ShareProgress {
     pub has_failed: bool,
 }
 
-/// Returns a group's state and members.
-///
-/// # Errors
-///
-/// Fails if the coordinator rejects the request or the group is not of this type.
-pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    let ids = [id];
-    let group_ids = Array::new(&ids);
-    let request = ShareGroupDescribeRequest { group_ids, include_authorized_operations: false };
-    ask(cluster, id, &request, |answer| {
-        let response: ShareGroupDescribeResponse<'_> = answer.decode()?;
-        let refused = |code, message| answer.refused(format!("group {id}"), code, message);
-        let group = response.groups.iter().next().ok_or_else(|| refused(-1, None))?;
-        if group.error_code != 0 {
-            return Err(refused(group.error_code, group.error_message));
-        }
-        let members = group.members.iter().map(|member| {
-            let mut partitions: Vec<NamedPartition> = Vec::new();
-            for of in member.assignment.topic_partitions {
-                partitions.extend(of.partitions.iter().map(|it| (of.topic_name.to_owned(), it)));
-            }
-            partitions.sort();
-            Member {
-                id: member.member_id.to_owned(),
-                instance_id: None,
-                client_id: member.client_id.to_owned(),
-                host: member.client_host.to_owned(),
-                partitions,
-            }
-        });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            assignor: group.assignor_name.to_owned(),
-            members: members.collect(),
-            is_share: true,
-        })
-    })
-}
-
 /// Returns true if `id` names a share group.
 ///
 /// # Errors
 ///
 /// Fails if the coordinator rejects the request or does not respond.
 pub fn exists(cluster: &mut Cluster, id: &str) -> Result<bool, ClientError> {
-    match describe(cluster, id) {
+    match share_group(cluster, id) {
         Err(error) if is_of_other_type(&error) => Ok(false),
         described => described.map(|group| group.state != "Dead"),
     }
@@ -101,13 +58,12 @@ pub fn progress(
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     let groups = [DescribeShareGroupOffsetsRequestGroup { group_id: id, topics: None }];
     let request = DescribeShareGroupOffsetsRequest { groups: Array::new(&groups) };
-    ask(cluster, id, &request, |answer| {
-        let response: DescribeShareGroupOffsetsResponse<'_> = answer.decode()?;
+    ask(cluster, id, &request, |answer, response| {
         let what = || format!("could not read the offsets of share group {id}");
         let mut found = BTreeMap::new();
         for group in response.groups {
             if group.error_code != ErrorCode::GroupIdNotFound.code() {
-                first_error(answer, what, [(group.error_code, group.error_message)])?;
+                answer.check_all([(group.error_code, group.error_message)], what)?;
             }
             for topic in group.topics {
                 for it in topic.partitions {
@@ -141,30 +97,23 @@ pub fn set_starts(
     id: &str,
     starts: &BTreeMap<NamedPartition, Offset>,
 ) -> Result<(), ClientError> {
-    let topics = by_topic(starts.iter().map(|(partition, start)| {
-        let (partition_index, start_offset) = (partition.1, start.get());
-        (
-            partition.clone(),
-            AlterShareGroupOffsetsRequestPartition { partition_index, start_offset },
-        )
+    let topics = grouped(starts.iter().map(|((topic, index), start)| {
+        let (partition_index, start_offset) = (*index, start.get());
+        (topic, AlterShareGroupOffsetsRequestPartition { partition_index, start_offset })
     }));
-    let partitions: Vec<Vec<_>> =
-        topics.values().map(|of| of.iter().map(|(_, partition)| *partition).collect()).collect();
     let topics: Vec<_> = topics
-        .keys()
-        .zip(&partitions)
+        .iter()
         .map(|(topic_name, partitions)| AlterShareGroupOffsetsRequestTopic {
             topic_name,
             partitions: Array::new(partitions),
         })
         .collect();
     let request = AlterShareGroupOffsetsRequest { group_id: id, topics: Array::new(&topics) };
-    ask(cluster, id, &request, |answer| {
-        let response: AlterShareGroupOffsetsResponse<'_> = answer.decode()?;
+    ask(cluster, id, &request, |answer, response| {
         let partitions = response.responses.iter().flat_map(|topic| topic.partitions);
         let errors = partitions.map(|it| (it.error_code, it.error_message));
         let errors = [(response.error_code, response.error_message)].into_iter().chain(errors);
-        first_error(answer, || format!("could not set the offsets of share group {id}"), errors)
+        answer.check_all(errors, || format!("could not set the offsets of share group {id}"))
     })
 }
 
@@ -177,13 +126,12 @@ pub fn delete_offsets(cluster: &mut Cluster, id: &str, topic: &str) -> Result<()
     let topics = [DeleteShareGroupOffsetsRequestTopic { topic_name: topic }];
     let request = DeleteShareGroupOffsetsRequest { group_id: id, topics: Array::new(&topics) };
     let what = || format!("could not delete the offsets of share group {id} for {topic}");
-    ask(cluster, id, &request, |answer| {
-        let response: DeleteShareGroupOffsetsResponse<'_> = answer.decode()?;
-        first_error(answer, what, [(response.error_code, response.error_message)])?;
+    ask(cluster, id, &request, |answer, response| {
+        answer.check_all([(response.error_code, response.error_message)], what)?;
         // UNKNOWN_TOPIC_OR_PARTITION means here that the group has no state for the topic, so it
         // must not be retried.
         let errors = response.responses.iter().map(|it| (it.error_code, it.error_message));
-        match first_error(answer, what, errors) {
+        match answer.check_all(errors, what) {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 Ok(Err(error))
             }
@@ -237,13 +185,4 @@ pub(super) fn explain_disabled(error: ClientError) -> ClientError {
     ClientError::Invalid(format!(
         "{error}; share groups need the feature share.version at 1 or more"
     ))
-}
-
-fn first_error<'a>(
-    answer: &Answer,
-    what: impl FnOnce() -> String,
-    errors: impl IntoIterator<Item = (i16, Option<&'a str>)>,
-) -> Result<(), ClientError> {
-    let first = errors.into_iter().find(|(code, _)| *code != 0);
-    first.map_or(Ok(()), |(code, message)| Err(answer.refused(what(), code, message)))
 }

@@ -30,7 +30,7 @@ impl TlsSession {
     /// # Errors
     ///
     /// Fails if `host` is neither a host name nor an IP address.
-    pub fn begin(client: &TlsClient, host: &str) -> io::Result<Self> {
+    pub(super) fn begin(client: &TlsClient, host: &str) -> io::Result<Self> {
         Ok(Self::new(Box::new(client.connect(host).map_err(io::Error::other)?)))
     }
 
@@ -86,7 +86,11 @@ impl TlsSession {
     /// # Errors
     ///
     /// Fails if the socket does.
-    pub fn write_all(&mut self, socket: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn write_all(
+        &mut self,
+        socket: &mut impl Write,
+        mut bytes: &[u8],
+    ) -> io::Result<()> {
         while !bytes.is_empty() {
             let taken = self.encrypt(&[IoSlice::new(bytes)])?;
             if taken == 0 && !self.has_unsent() {
@@ -104,7 +108,7 @@ impl TlsSession {
     /// # Errors
     ///
     /// Fails if the socket does, or if one side rejects the other; see [`tls_failure`].
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         socket: &mut (impl Read + Write),
         plain: &mut Vec<u8>,

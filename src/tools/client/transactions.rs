@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::coordinator::{Coordinated, find_coordinator};
-use super::groups::NamedPartition;
+use super::groups::{NamedPartition, named};
 use super::transactor::Transactor;
-use super::{ClientError, Cluster, TopicInfo, TransactionOptions, visibility};
+use super::{ClientError, Cluster, TopicInfo, TransactionOptions, grouped, visibility};
 use crate::acl::AclResource;
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
@@ -190,11 +190,7 @@ fn describe_at(
             let (id, state) = (it.transactional_id, it.transaction_state);
             let what = || format!("could not describe transactional id {id}");
             answer.check(it.error_code, what)?;
-            let mut partitions = Vec::new();
-            for of in it.topics {
-                partitions.extend(of.partitions.iter().map(|index| (of.topic.to_owned(), index)));
-            }
-            partitions.sort();
+            let partitions = named(it.topics, |of| (of.topic, of.partitions));
             let is_open = state == "Ongoing" || state.starts_with("Prepare");
             let start = it.transaction_start_time_ms;
             found.push(TransactionInfo {
@@ -227,10 +223,7 @@ pub fn open_in(
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
             topic => topic?.partitions,
         };
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for info in partitions {
-            by_leader.entry(info.leader).or_default().push(info.index);
-        }
+        let by_leader = grouped(partitions.iter().map(|info| (info.leader, info.index)));
         let mut open = Vec::new();
         for (leader, indexes) in by_leader {
             let topics = [TopicRequest { name, partition_indexes: Array::new(&indexes) }];

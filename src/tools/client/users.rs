@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::admin::{outcome, persist};
+use super::admin::{change, outcome};
 use super::{ClientError, Cluster};
 use crate::protocol::messages::alter_user_scram_credentials::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialDeletion,
-    ScramCredentialUpsertion,
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use crate::protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, UserName,
@@ -100,11 +99,7 @@ fn alter(
     request: &AlterUserScramCredentialsRequest<'_>,
     what: &str,
 ) -> Result<(), ClientError> {
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(request)?;
-        let response: AlterUserScramCredentialsResponse<'_> = answer.decode()?;
-        let result = response.results.iter().next();
-        let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
-        outcome(cluster, &answer, what.to_owned(), code, message)
+    change(cluster, request, |answer, response| {
+        answer.sole(response.results, |it| (it.error_code, it.error_message), what).map(drop)
     })
 }

@@ -25,6 +25,8 @@ mod topology;
 pub mod transaction_protocol;
 mod workload;
 
+use std::collections::BTreeMap;
+
 pub use aborted::AbortedFilter;
 pub use amount::{PerSecond, bytes};
 pub use arrivals::{Arrivals, Pace, Rate, Spacing};
@@ -47,6 +49,15 @@ pub use workload::{FetchShape, TransactionShape, Workload};
 
 /// The `client.id` of all generated requests.
 const CLIENT_ID: &str = "millstream-bench";
+
+/// Groups values by their keys, such as partitions by topic or by leader, and keeps their order.
+pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+    for (key, value) in pairs {
+        groups.entry(key).or_default().push(value);
+    }
+    groups
+}
 
 #[cfg(test)]
 mod tests;

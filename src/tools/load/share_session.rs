@@ -5,6 +5,7 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::grouped;
 use crate::protocol::messages::share_acknowledge::{
     self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
 };
@@ -142,9 +143,9 @@ impl ShareSession {
         }
         // An acknowledgement adds its partition to the session, even one that is no longer wanted.
         self.partitions.extend(batches.keys());
-        let forgotten = by_topic(self.partitions.difference(wanted).map(|it| (it.0, it.1)));
+        let forgotten = grouped(self.partitions.difference(wanted).map(|it| (it.0, it.1)));
         self.partitions.retain(|partition| wanted.contains(partition));
-        let partitions = by_topic(batches.iter().map(|(&(topic, partition_index), batches)| {
+        let partitions = grouped(batches.iter().map(|(&(topic, partition_index), batches)| {
             let acknowledgement_batches = Array::new(batches);
             (topic, FetchPartition { partition_index, acknowledgement_batches })
         }));
@@ -189,7 +190,7 @@ impl ShareSession {
                 acknowledge_types,
             }
         });
-        let partitions = by_topic(batches.iter().map(|(&(topic, partition_index), batches)| {
+        let partitions = grouped(batches.iter().map(|(&(topic, partition_index), batches)| {
             let acknowledgement_batches = Array::new(batches);
             (topic, AcknowledgePartition { partition_index, acknowledgement_batches })
         }));
@@ -252,12 +253,6 @@ impl ShareSession {
         let ranges = self.sent.drain(..).chain(self.unsent.drain(..));
         ranges.map(|range| AcknowledgeOutcome { range, code }).collect()
     }
-}
-
-fn by_topic<T>(items: impl Iterator<Item = (Uuid, T)>) -> BTreeMap<Uuid, Vec<T>> {
-    let mut topics: BTreeMap<Uuid, Vec<T>> = BTreeMap::new();
-    items.for_each(|(topic, item)| topics.entry(topic).or_default().push(item));
-    topics
 }
 
 #[cfg(test)]

@@ -1,6 +1,11 @@
 use core::time::Duration;
 
+use chrono::{DateTime, Datelike as _};
+
 use super::number;
+
+/// The Gregorian calendar repeats every 400 years.
+const CYCLE_MILLIS: i64 = 146_097 * 86_400_000;
 
 number! {
     /// Milliseconds since the Unix epoch, as in record timestamps. -1 means "none".
@@ -17,18 +22,19 @@ impl Timestamp {
 
     /// Formats the time in UTC, such as `2026-01-31T12:00:00.000Z`.
     pub fn to_rfc3339(self) -> String {
-        let (days, millis) = (self.get().div_euclid(86_400_000), self.get().rem_euclid(86_400_000));
-        // Count from 1 March of the year 0, so that a leap day is the last day of its year.
-        let (era, day) =
-            ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
-        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let (day, month) = (day - (153 * month + 2) / 5 + 1, (month + 2) % 12 + 1);
-        let year = era * 400 + year + i64::from(month <= 2);
-        let (hour, minute) = (millis / 3_600_000, millis / 60_000 % 60);
-        let (second, millis) = (millis / 1000 % 60, millis % 1000);
-        format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+        // A record may have any timestamp, but chrono's years end at 262,142.
+        let time = DateTime::from_timestamp_millis(self.get().rem_euclid(CYCLE_MILLIS));
+        let time = time.expect("a time between 1970 and 2370");
+        let year = i64::from(time.year()) + 400 * self.get().div_euclid(CYCLE_MILLIS);
+        format!("{year:04}{}", time.format("-%m-%dT%H:%M:%S%.3fZ"))
+    }
+
+    /// Parses a time such as `2026-01-31T12:00:00Z`, optionally with fractional seconds or an offset
+    /// such as `+02:00`. A date alone means midnight UTC.
+    pub fn from_rfc3339(text: &str) -> Option<Self> {
+        let time = DateTime::parse_from_rfc3339(text)
+            .or_else(|_| DateTime::parse_from_rfc3339(&format!("{text}T00:00:00Z")));
+        Some(Self::new(time.ok()?.timestamp_millis()))
     }
 }
 
@@ -187,5 +193,57 @@ mod tests {
         assert_eq!(trusted(3_610, 12_606), (4_100, None));
         assert_eq!(trusted(3_611, 12_607), (12_607, None));
         assert_eq!(trusted(3_612, 12_608), (12_608, None));
+    }
+
+    #[test]
+    fn reads_and_writes_rfc_3339() {
+        for (text, millis) in [
+            ("1970-01-01T00:00:00Z", 0),
+            ("2000-02-29T23:59:59.999Z", 951_868_799_999),
+            ("2026-11-21T03:09:00+01:00", 1_795_226_940_000),
+            ("2026-11-21t03:09:00.5-01:30", 1_795_235_940_500),
+            ("2016-12-31 23:59:60z", 1_483_228_800_000),
+            ("2026-11-21", 1_795_219_200_000),
+            ("1969-12-31T23:59:59.123456Z", -877),
+        ] {
+            assert_eq!(Timestamp::from_rfc3339(text), Some(Timestamp::new(millis)), "{text}");
+            let again = Timestamp::from_rfc3339(&Timestamp::new(millis).to_rfc3339());
+            assert_eq!(again, Some(Timestamp::new(millis)), "{text}");
+        }
+    }
+
+    #[test]
+    fn refuses_what_is_no_time() {
+        for text in [
+            "",
+            "2026",
+            "2026-13-01",
+            "2026-02-29",
+            "2026-1-1",
+            "2026-11-21T03:09Z",
+            "2026-11-21T03:09:00",
+            "2026-11-21T24:00:00Z",
+            "2026-11-21T03:09:00.Z",
+            "2026-11-21T03:09:00+0100",
+            "2026-11-21T03:09:00Zulu",
+            "+026-11-21",
+            "2026-11-21T03:09:00+24:00",
+        ] {
+            assert_eq!(Timestamp::from_rfc3339(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_timestamp_has_a_date() {
+        for (millis, text) in [
+            (951_868_799_999, "2000-02-29T23:59:59.999Z"),
+            (-1, "1969-12-31T23:59:59.999Z"),
+            (-62_167_219_200_001, "-001-12-31T23:59:59.999Z"),
+            (253_402_300_800_000, "10000-01-01T00:00:00.000Z"),
+            (i64::MAX, "292278994-08-17T07:12:55.807Z"),
+            (i64::MIN, "-292275055-05-16T16:47:04.192Z"),
+        ] {
+            assert_eq!(Timestamp::new(millis).to_rfc3339(), text);
+        }
     }
 }

@@ -1,13 +1,13 @@
 //! Access to the log directory of a stopped node. The directory is locked so that the node cannot
 //! start meanwhile.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use crate::cli::CliError;
 use crate::cli::files::Files;
 use crate::cli::metadata_home::{MetadataHome, stored_node};
-use crate::config::Properties;
+use crate::cli::text::{property_in, read_properties};
 use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{DiskOp, DiskResult, FileName};
 use crate::migration::BlockingFiles as _;
@@ -27,21 +27,11 @@ pub(super) struct StoppedNode {
     _locks: Vec<File>,
 }
 
-fn properties_in(file: &Path) -> Result<Properties, CliError> {
-    let bytes = fs::read(file).map_err(|error| CliError::io(file.display(), &error))?;
-    Properties::parse_bytes(&file.to_string_lossy(), &bytes)
-        .map_err(|error| CliError::Message(error.to_string()))
-}
-
-fn value<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
-    properties.counting().find(|it| it.name == name).map(|it| it.value.trim())
-}
-
 /// Returns the directory in the configuration file's `log.dirs` that holds the metadata log, or
 /// else the first one with a `meta.properties`.
 pub(super) fn named_in(file: &Path) -> Result<PathBuf, CliError> {
-    let properties = properties_in(file)?;
-    let listed = value(&properties, "log.dirs").or(value(&properties, "log.dir"));
+    let properties = read_properties(file)?;
+    let listed = property_in(&properties, "log.dirs").or(property_in(&properties, "log.dir"));
     let mut paths = listed.unwrap_or_default().split(',').map(|path| Path::new(path.trim()));
     let first = paths.clone().find(|path| path.join(META_PROPERTIES).exists());
     let has_log = |path: &Path| {
@@ -49,37 +39,33 @@ pub(super) fn named_in(file: &Path) -> Result<PathBuf, CliError> {
     };
     let found = paths.find(|path| listed.is_some() && has_log(path));
     found.or(first.filter(|_| listed.is_some())).map(Path::to_owned).ok_or_else(|| {
-        CliError::Message(format!(
+        failure!(
             "log.dirs in {} names no data directory of a node: give the directory with --data",
             file.display()
-        ))
+        )
     })
 }
 
 impl StoppedNode {
     pub(super) fn lock(path: &Path) -> Result<Self, CliError> {
-        let root = FileName::new(path.to_str().ok_or_else(|| {
-            CliError::Message(format!("{}: the path is not UTF-8", path.display()))
-        })?);
+        let root = FileName::new(
+            path.to_str().ok_or_else(|| failure!("{}: the path is not UTF-8", path.display()))?,
+        );
         let files = Files::like(&root)?;
         let file = path.join(META_PROPERTIES);
         if !file.try_exists().map_err(|error| CliError::io(file.display(), &error))? {
-            return Err(CliError::Message(format!(
+            bail!(
                 "{root} has no {META_PROPERTIES}: it is not the data directory of a node that has \
                  been in a cluster"
-            )));
+            );
         }
         let home = MetadataHome::last_used(&root);
         let locked = std::iter::once(&root).chain(home.iter().map(|home| &home.path));
         let locks = locked.map(|path| files.lock(path)).collect::<Result<_, _>>()?;
-        let properties = properties_in(&file)?;
-        let text = |name| value(&properties, name).unwrap_or_default();
-        let invalid = |name: &str| {
-            CliError::Message(format!(
-                "{} has no valid {name}: restore it from a copy",
-                file.display()
-            ))
-        };
+        let properties = read_properties(&file)?;
+        let text = |name| property_in(&properties, name).unwrap_or_default();
+        let invalid =
+            |name: &str| failure!("{} has no valid {name}: restore it from a copy", file.display());
         Ok(Self {
             id: stored_node(&root).ok_or_else(|| invalid("node.id"))?,
             cluster_id: ClusterId::parse(text("cluster.id"))

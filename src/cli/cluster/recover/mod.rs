@@ -111,27 +111,26 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
     }
     if outcome == RecoveryOutcome::Recovered {
         let records = image.recovery_records(node.id);
-        log.recover(records, timestamp::now(), disk).map_err(|reason| {
-            CliError::Message(format!("{reason}. Remove the cause, and run the command again"))
-        })?;
+        log.recover(records, timestamp::now(), disk)
+            .map_err(|reason| failure!("{reason}. Remove the cause, and run the command again"))?;
     }
     if args.json { print_json(&report.json()) } else { print(report.conclusion()) }
 }
 
 fn image_of(node: &StoppedNode, log: &SurvivingLog) -> Result<Image, CliError> {
     let (mut loader, root) = (Loader::new(node.cluster_id), &node.root);
-    loader.apply(log.end(), log.epoch(), &log.records()).map_err(|reason| {
-        CliError::Message(format!("could not read the metadata log in {root}: {reason}"))
-    })?;
+    loader
+        .apply(log.end(), log.epoch(), &log.records())
+        .map_err(|reason| failure!("could not read the metadata log in {root}: {reason}"))?;
     if loader.image().feature_level(METADATA_VERSION) == 0 {
         let cause = log.damage().map_or_else(
             || "it is of a standalone broker, or of a node that was emptied".to_owned(),
             |damage| format!("its metadata log is damaged: {damage}"),
         );
-        return Err(CliError::Message(format!(
+        bail!(
             "{root} has no metadata of a cluster, since {cause}. Run the command on a node that \
              has kept its metadata log"
-        )));
+        );
     }
     Ok(Image::clone(loader.image()))
 }
@@ -157,20 +156,20 @@ fn refuse_working_quorum(
     for address in addresses.iter().map(Address::to_string) {
         let leader = match leader_at(&address, &cluster_id, &connector) {
             Err(error) if error.is_denial() => {
-                return Err(CliError::Message(format!(
+                bail!(
                     "a controller runs at {address} and may be part of a working quorum, so nothing \
                      was changed. Stop it, or let this command ask it: {error}"
-                )));
+                );
             }
             leader => leader.ok().flatten(),
         };
         if let Some(leader) = leader {
-            return Err(CliError::Message(format!(
+            bail!(
                 "the quorum works: the controller at {address} says that node {leader} leads it. A \
                  recovery would make a second cluster, so nothing was changed. Start node {}; if \
                  another node was recovered, run this command with --rejoin first",
                 node.id
-            )));
+            );
         }
     }
     Ok(())

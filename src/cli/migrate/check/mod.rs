@@ -11,7 +11,7 @@ use super::stopped::NodeArgs;
 use super::{Product, list_obstacles, obstacles_json};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
-use crate::cli::{Bootstrap, CliError, units};
+use crate::cli::{CliError, ReportArgs, units};
 use crate::migration::Obstacle;
 
 /// Say what stands in the way of a move, and the command that cures it
@@ -31,11 +31,8 @@ pub(super) struct MigrationCheckArgs {
     /// The program that the cluster is to run [default: millstream; kafka for Millstream's directories]
     #[arg(long, value_name = "PROGRAM")]
     to: Option<Product>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    report: ReportArgs,
 }
 
 struct CheckReport {
@@ -50,11 +47,12 @@ struct CheckReport {
 pub(super) fn run(args: &MigrationCheckArgs) -> Result<(), CliError> {
     let CheckReport { target, subject, obstacles, warnings } = match args.node.is_given() {
         true => node::check(&args.node, args.to)?,
-        false => {
-            cluster::check(&mut args.bootstrap.cluster()?, args.to.unwrap_or(Product::Millstream))?
-        }
+        false => cluster::check(
+            &mut args.report.bootstrap.cluster()?,
+            args.to.unwrap_or(Product::Millstream),
+        )?,
     };
-    if args.json {
+    if args.report.json {
         print_json(&Json::object([
             ("to", target.json()),
             ("checked", Json::text(subject)),

@@ -132,13 +132,13 @@ fn plan(
     let down: Vec<i32> = named.iter().copied().filter(|node| !running.contains_key(node)).collect();
     if let Some(node) = down.iter().find(|node| !may_keep(args, &topics, **node)) {
         let running = units::ids(running.keys());
-        return Err(CliError::Message(format!(
+        bail!(
             "broker {node} is unknown or down, so it can keep replicas but not get any: choose from \
              {running}"
-        )));
+        );
     }
     if BTreeSet::from_iter(&named).len() < named.len() {
-        return Err(CliError::Message(format!("{}: name each broker once", units::ids(&named))));
+        bail!("{}: name each broker once", units::ids(&named));
     }
     for node in &down {
         eprintln!("millstream: broker {node} is down: it keeps replicas, and gets no new ones");
@@ -183,7 +183,7 @@ fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, 
         cluster.topic(name, false).map_err(|error| with_remedy(name, error))
     })?;
     if topics.is_empty() {
-        return Err(CliError::Message("which topics? Name them, or add --all".to_owned()));
+        bail!("which topics? Name them, or add --all");
     }
     for TopicInfo { name, partitions, .. } in &mut topics {
         check_partitions(name, partitions.len(), &args.partition)?;

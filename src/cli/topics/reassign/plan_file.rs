@@ -32,8 +32,7 @@ struct PlanEntry {
 }
 
 pub(super) fn read(path: &Path) -> Result<WantedReplicas, CliError> {
-    parse(&text::read_file(path)?)
-        .map_err(|problem| CliError::Message(format!("{}: {problem}", path.display())))
+    parse(&text::read_file(path)?).map_err(|problem| failure!("{}: {problem}", path.display()))
 }
 
 fn parse(text: &str) -> Result<WantedReplicas, String> {
@@ -83,9 +82,7 @@ pub(super) fn save_rollback(path: &Path, moves: &[ReplicaMove]) -> Result<(), Cl
         Ok(())
     } else {
         let path = path.display();
-        Err(CliError::Message(format!(
-            "{path} undoes other moves: remove it, or name another file"
-        )))
+        Err(failure!("{path} undoes other moves: remove it, or name another file"))
     }
 }
 
@@ -114,10 +111,9 @@ pub(super) fn select(
     let found = moves::by_name(topics.clone());
     match wanted.keys().find(|partition| !found.contains_key(partition)) {
         None => Ok(topics),
-        Some((topic, index)) => Err(CliError::Message(format!(
-            "the plan names {}-{index}, which does not exist",
-            topic.escape_debug()
-        ))),
+        Some((topic, index)) => {
+            Err(failure!("the plan names {}-{index}, which does not exist", topic.escape_debug()))
+        }
     }
 }
 
@@ -138,10 +134,10 @@ pub(super) fn moves(
     for it in &planned {
         if let Some(node) = it.adding().find(|node| !running.contains_key(node)) {
             let ((topic, index), running) = (&it.partition, units::ids(running.keys()));
-            return Err(CliError::Message(format!(
+            bail!(
                 "the plan copies {topic}-{index} to broker {node}, which is unknown or down: choose \
                  from {running}"
-            )));
+            );
         }
     }
     Ok(planned)

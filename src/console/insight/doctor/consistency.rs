@@ -1,11 +1,12 @@
 //! Findings about releases, listeners and settings that differ between brokers, and about
 //! certificates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence, some_of};
 use crate::client::configs::Setting;
+use crate::client::grouped;
 use crate::client::reassignments::RATES;
 use crate::config::{MAINTENANCE, VERSION};
 use crate::insight::{timestamp, units};
@@ -53,8 +54,7 @@ fn value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
 
 /// Lists each value with its nodes, or returns `None` if all nodes agree.
 fn disagreement(values: impl Iterator<Item = (i32, String)>) -> Option<String> {
-    let mut nodes: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    values.for_each(|(node, value)| nodes.entry(value).or_default().push(node));
+    let nodes = grouped(values.map(|(node, value)| (value, node)));
     let listed =
         nodes.iter().map(|(value, nodes)| format!("{value} on node {}", units::ids(nodes)));
     (nodes.len() > 1).then(|| listed.collect::<Vec<_>>().join("; "))
@@ -136,11 +136,7 @@ fn settings(evidence: &Evidence) -> Vec<Diagnosis> {
 }
 
 fn certificates(evidence: &Evidence) -> Vec<Diagnosis> {
-    let mut by_end: BTreeMap<_, Vec<&String>> = BTreeMap::new();
-    evidence
-        .certificates
-        .iter()
-        .for_each(|(place, end)| by_end.entry(*end).or_default().push(place));
+    let by_end = grouped(evidence.certificates.iter().map(|(place, end)| (*end, &**place)));
     let diagnoses = by_end.into_iter().filter_map(|(end, places)| {
         let days = end.get().saturating_sub(evidence.now.get()).div_euclid(DAY_MILLIS);
         let severity = if days < CERTIFICATE_PROBLEM_DAYS { Problem } else { Warning };

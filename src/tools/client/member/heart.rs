@@ -9,7 +9,7 @@ use std::thread;
 
 use crate::client::Cluster;
 use crate::client::groups::{Membership, ask};
-use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use crate::protocol::messages::heartbeat::HeartbeatRequest;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,12 +47,8 @@ fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<(
         ..Default::default()
     };
     while end.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let beat = ask(&mut cluster, group, &request, |answer| {
-            let response: HeartbeatResponse = answer.decode()?;
-            match response.error_code {
-                0 => Ok(()),
-                code => Err(answer.refused("heartbeat", code, None)),
-            }
+        let beat = ask(&mut cluster, group, &request, |answer, response| {
+            answer.check(response.error_code, || "heartbeat".to_owned())
         });
         // Keep sending after a retriable error: a coordinator that comes back still knows the
         // member.

@@ -11,20 +11,15 @@ use std::time::Instant;
 
 use self::assignment::{ASSIGNORS, assign};
 use self::heart::Heart;
-use super::groups::{self, Membership, NamedPartition, ask, assigned};
-use super::{ClientError, Cluster, Fetcher, Flow, Patience, Progress, Span, TopicInfo};
+use super::group_description::assigned;
+use super::groups::{self, Membership, NamedPartition, ask};
+use super::{ClientError, Cluster, Fetcher, Flow, Patience, Progress, Span, TopicInfo, grouped};
 use crate::protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
 };
-use crate::protocol::messages::join_group::{
-    JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse,
-};
-use crate::protocol::messages::leave_group::{
-    LeaveGroupRequest, LeaveGroupResponse, MemberIdentity,
-};
-use crate::protocol::messages::sync_group::{
-    SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
-};
+use crate::protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
+use crate::protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
+use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use crate::protocol::{Array, ErrorCode, Message, Writer};
 use crate::record::Record;
 use crate::types::{CollectTree as _, Offset};
@@ -252,22 +247,21 @@ impl Member {
                 ..Default::default()
             };
             let what = format!("could not join group {}", self.group);
-            let (membership, joined) = ask(&mut self.cluster, &self.group, &request, |answer| {
-                let response: JoinGroupResponse<'_> = answer.decode()?;
-                let id = response.member_id.to_owned();
-                let membership = Membership { id, generation: response.generation_id };
-                match ErrorCode::from_code(response.error_code) {
-                    Some(ErrorCode::None) => {}
-                    Some(ErrorCode::MemberIdRequired) => return Ok((membership, None)),
-                    _ => return Err(answer.refused(&what, response.error_code, None)),
-                }
-                let members = response
-                    .members
-                    .iter()
-                    .map(|member| (member.member_id.to_owned(), topics_wanted(member.metadata)));
-                let assignor = response.protocol_name.unwrap_or_default().to_owned();
-                Ok((membership, Some((assignor, members.collect_tree()))))
-            })?;
+            let (membership, joined) =
+                ask(&mut self.cluster, &self.group, &request, |answer, response| {
+                    let id = response.member_id.to_owned();
+                    let membership = Membership { id, generation: response.generation_id };
+                    match ErrorCode::from_code(response.error_code) {
+                        Some(ErrorCode::None) => {}
+                        Some(ErrorCode::MemberIdRequired) => return Ok((membership, None)),
+                        _ => return Err(answer.refused(&what, response.error_code, None)),
+                    }
+                    let members = response.members.iter().map(|member| {
+                        (member.member_id.to_owned(), topics_wanted(member.metadata))
+                    });
+                    let assignor = response.protocol_name.unwrap_or_default().to_owned();
+                    Ok((membership, Some((assignor, members.collect_tree()))))
+                })?;
             self.membership = membership;
             if let Some(joined) = joined {
                 return Ok(joined);
@@ -310,13 +304,9 @@ impl Member {
             assignments: Array::new(&assignments),
             ..Default::default()
         };
-        let what = format!("no assignment from group {}", self.group);
-        ask(&mut self.cluster, &self.group, &request, |answer| {
-            let response: SyncGroupResponse<'_> = answer.decode()?;
-            match response.error_code {
-                0 => Ok(assigned(response.assignment)),
-                code => Err(answer.refused(&what, code, None)),
-            }
+        let what = || format!("no assignment from group {}", self.group);
+        ask(&mut self.cluster, &self.group, &request, |answer, response| {
+            answer.check(response.error_code, what).map(|()| assigned(response.assignment))
         })
     }
 }
@@ -335,9 +325,7 @@ impl Drop for Member {
         let request = LeaveGroupRequest { group_id: &self.group, member_id, members };
         self.cluster.set_timeout(LEAVE_TIMEOUT);
         // Ignore errors: the session timeout removes the member anyway.
-        let _ = ask(&mut self.cluster, &self.group, &request, |answer| {
-            answer.decode::<LeaveGroupResponse<'_>>().map(drop)
-        });
+        let _ = ask(&mut self.cluster, &self.group, &request, |_, _| Ok(()));
     }
 }
 
@@ -360,8 +348,7 @@ fn topics_wanted(metadata: &[u8]) -> Vec<String> {
 }
 
 fn encode_share(share: &[NamedPartition]) -> Result<Vec<u8>, ClientError> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    share.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
+    let topics = grouped(share.iter().map(|(topic, index)| (topic, *index)));
     let partitions: Vec<TopicPartition<'_>> = topics
         .iter()
         .map(|(topic, partitions)| TopicPartition { topic, partitions: Array::new(partitions) })

@@ -10,9 +10,7 @@ use crate::client::groups::ask;
 use crate::client::share_groups::explain_disabled;
 use crate::client::{ClientError, Cluster};
 use crate::load::SharedPartition;
-use crate::protocol::messages::share_group_heartbeat::{
-    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
-};
+use crate::protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use crate::protocol::{Array, ErrorCode};
 
 const JOINING_EPOCH: i32 = 0;
@@ -119,12 +117,9 @@ impl ShareMembership {
             rack_id: None,
             subscribed_topic_names: (self.epoch != LEAVING_EPOCH).then(|| Array::new(&topics)),
         };
-        let (epoch, beaten) = ask(&mut self.cluster, &self.group, &request, |answer| {
-            let response: ShareGroupHeartbeatResponse<'_> = answer.decode()?;
-            if response.error_code != 0 {
-                let what = format!("could not join share group {}", self.group);
-                return Err(answer.refused(what, response.error_code, response.error_message));
-            }
+        let (epoch, beaten) = ask(&mut self.cluster, &self.group, &request, |answer, response| {
+            let what = || format!("could not join share group {}", self.group);
+            answer.check_all([(response.error_code, response.error_message)], what)?;
             let assignment = response.assignment.map(|assignment| {
                 let mut partitions = BTreeSet::new();
                 for of in assignment.topic_partitions {
