@@ -5,6 +5,7 @@ use std::hint::black_box;
 use criterion::{Criterion, criterion_group};
 use millstream::connection::Outbox;
 use millstream::metrics::{Mark, Metrics, Times};
+use millstream::protocol::ApiKey;
 use millstream::types::Instant;
 
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
@@ -43,10 +44,10 @@ fn requests(criterion: &mut Criterion) {
             nanos += 1_000;
             let now = Instant::new(nanos);
             metrics.received_bytes += 1;
-            metrics.answered(0, black_box(&times));
+            metrics.answered(ApiKey::Produce, black_box(&times));
             metrics.failed(black_box(&[]));
             outbox.write(|own| own.push(0));
-            outbox.mark(Mark { api: 0, ready: now });
+            outbox.mark(Mark { api: ApiKey::Produce, ready: now });
             outbox.sent(1);
             metrics.sent_bytes += 1;
             while let Some(mark) = outbox.take_sent_mark() {

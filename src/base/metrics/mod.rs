@@ -15,11 +15,6 @@ pub use self::times::{Stall, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ClientFault, Instant};
 
-#[inline]
-fn ordinal(key: i16) -> usize {
-    ApiKey::from_key(key).expect("only known APIs are counted").ordinal()
-}
-
 /// Request metrics for one API.
 #[derive(Clone, Debug, Default)]
 pub struct ApiMetrics {
@@ -37,8 +32,7 @@ pub struct ApiMetrics {
 /// Tags an outgoing response with its API and the time it became ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Mark {
-    /// The API key.
-    pub api: i16,
+    pub api: ApiKey,
     pub ready: Instant,
 }
 
@@ -125,14 +119,14 @@ pub struct Metrics {
 
 impl Metrics {
     /// Records a request that completed without waiting in any stage.
-    pub fn answered_at_once(&mut self, api: i16, nanos: u64) {
+    pub fn answered_at_once(&mut self, api: ApiKey, nanos: u64) {
         let api = self.api(api);
         api.requests += 1;
         api.total.record(nanos);
     }
 
     /// Records a completed request and its time per stage.
-    pub fn answered(&mut self, api: i16, times: &Times) {
+    pub fn answered(&mut self, api: ApiKey, times: &Times) {
         let api = self.api(api);
         api.requests += 1;
         api.total.record(times.total());
@@ -190,7 +184,8 @@ impl Metrics {
         self.dead_letters += other.dead_letters;
         self.dead_letters_dropped += other.dead_letters_dropped;
         self.dead_letter_failures += other.dead_letter_failures;
-        for (key, api) in other.apis() {
+        for (key, api) in ApiKey::all().zip(&other.apis) {
+            let Some(api) = api else { continue };
             let sum = self.api(key);
             sum.requests += api.requests;
             sum.total.add(&api.total);
@@ -204,8 +199,8 @@ impl Metrics {
         }
     }
 
-    fn api(&mut self, key: i16) -> &mut ApiMetrics {
-        let at = ordinal(key);
+    fn api(&mut self, key: ApiKey) -> &mut ApiMetrics {
+        let at = key.ordinal();
         if self.apis.len() <= at {
             self.apis.resize(at + 1, None);
         }
@@ -220,10 +215,10 @@ mod tests {
     #[test]
     fn shards_add_up() {
         let mut one = Metrics { received_bytes: 3, ..Metrics::default() };
-        one.answered(18, &Times { commit: 5_000, ..Times::default() });
+        one.answered(ApiKey::ApiVersions, &Times { commit: 5_000, ..Times::default() });
         one.failed(&[3, 3, 6]);
         let mut sum = Metrics::default();
-        sum.answered_at_once(0, 1);
+        sum.answered_at_once(ApiKey::Produce, 1);
         sum.add(&one);
         sum.add(&one);
         assert_eq!(sum.received_bytes, 6);

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::{Stall, Times};
+use crate::protocol::ApiKey;
 use crate::types::{Instant, Timestamp};
 
 /// Number of entries kept per API.
@@ -77,11 +78,11 @@ pub struct SlowRequests {
 
 impl SlowRequests {
     /// Whether a request that took `nanos` ranks among its API's slowest in the current period.
-    pub fn is_slow(&self, api: i16, nanos: u64, now: Instant) -> bool {
+    pub fn is_slow(&self, api: ApiKey, nanos: u64, now: Instant) -> bool {
         if now >= self.next {
             return true;
         }
-        let slowest = self.by_api.get(super::ordinal(api)).and_then(|api| api.now.get(KEPT - 1));
+        let slowest = self.by_api.get(api.ordinal()).and_then(|api| api.now.get(KEPT - 1));
         slowest.is_none_or(|last| nanos > last.times.own())
     }
 
@@ -93,7 +94,7 @@ impl SlowRequests {
                 api.before = std::mem::take(&mut api.now);
             }
         }
-        let at = super::ordinal(request.api);
+        let at = ApiKey::from_key(request.api).expect("the API was served").ordinal();
         if self.by_api.len() <= at {
             self.by_api.resize(at + 1, Slowest::default());
         }
@@ -139,7 +140,7 @@ mod tests {
         let mut add = |slow: &mut SlowRequests, api, nanos, second: u64| {
             at += 1;
             let now = Instant::new(second * 1_000_000_000);
-            if slow.is_slow(api, nanos, now) {
+            if slow.is_slow(ApiKey::from_key(api).unwrap(), nanos, now) {
                 slow.add(request(api, at, nanos), now);
             }
         };

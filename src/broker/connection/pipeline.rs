@@ -163,7 +163,7 @@ mod tests {
     use super::*;
     use crate::types::Instant;
 
-    const MARK: Mark = Mark { api: 1, ready: Instant::new(7) };
+    const MARK: Mark = Mark { api: crate::protocol::ApiKey::Fetch, ready: Instant::new(7) };
 
     fn response(text: &str) -> Option<Response> {
         let bytes = text.as_bytes().to_vec();

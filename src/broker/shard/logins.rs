@@ -353,11 +353,7 @@ impl LoginHost<'_> {
 }
 
 fn encoded(now: Now, api: ApiKey, bytes: Vec<u8>) -> Response {
-    Response {
-        mark: Mark { api: api.key(), ready: now.instant },
-        bytes,
-        inserted: Default::default(),
-    }
+    Response { mark: Mark { api, ready: now.instant }, bytes, inserted: Default::default() }
 }
 
 impl TokenRequest {

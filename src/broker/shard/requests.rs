@@ -460,7 +460,7 @@ impl Shard {
         // consumers' Fetch metrics.
         let api =
             if open.session.party == Party::ControllerClient { ApiKey::Envelope } else { api };
-        let mark = Mark { api: api.key(), ready: now.instant };
+        let mark = Mark { api, ready: now.instant };
         let response = Response { mark, bytes, inserted: Default::default() };
         open.pipeline.respond(turn, Some(response), &mut open.outbox);
         self.flush(connection);
@@ -529,7 +529,7 @@ impl Shard {
         }
         let responder = &mut self.request_state.responder;
         self.metrics.failed(responder.error_codes());
-        let mark = Mark { api: api.key(), ready: now.instant };
+        let mark = Mark { api, ready: now.instant };
         let Some(open) = self.connections.get_mut(connection) else { return };
         let inserted = responder.take_parts();
         if open.pipeline.is_next(turn) {

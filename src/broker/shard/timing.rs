@@ -44,10 +44,10 @@ impl Timing {
             let AtOnce { api, connection, bytes, room } = self.at_once[at];
             let times = Times { room, answer: nanos, ..Times::default() };
             match room {
-                0 => metrics.answered_at_once(api.key(), nanos),
-                _ => metrics.answered(api.key(), &times),
+                0 => metrics.answered_at_once(api, nanos),
+                _ => metrics.answered(api, &times),
             }
-            if self.slow.is_slow(api.key(), times.own(), now.instant) {
+            if self.slow.is_slow(api, times.own(), now.instant) {
                 self.add_slow(now, api, connections.get(connection), (bytes, 0), times, None);
             }
         }
@@ -85,8 +85,8 @@ impl Timing {
         metrics: &mut Metrics,
     ) {
         let (api, times) = (operation.api, operation.times(now.instant));
-        metrics.answered(api.key(), &times);
-        if self.slow.is_slow(api.key(), times.own(), now.instant) {
+        metrics.answered(api, &times);
+        if self.slow.is_slow(api, times.own(), now.instant) {
             let size = (operation.bytes, operation.kind.partitions());
             let open = connections.get(operation.connection);
             self.add_slow(now, api, open, size, times, Some(&operation.stamps));
