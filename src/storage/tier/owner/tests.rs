@@ -113,6 +113,9 @@ impl TestCluster {
 
     #[track_caller]
     fn assert_kept_out(&self, doubt: &OwnerDoubt) {
+        if matches!(doubt, OwnerDoubt::Missing | OwnerDoubt::Unreadable(_)) {
+            assert_eq!(self.watch.is_foreign(), None);
+        }
         assert_eq!(self.watch.doubt().or(self.keeper.doubt()), Some(doubt));
         assert!(!self.has_ever_changed);
     }

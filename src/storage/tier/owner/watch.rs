@@ -112,10 +112,12 @@ impl OwnerWatch {
     }
 
     /// Whether the prefix may have another cluster's manifests. `None` while a renewal has yet to
-    /// tell the owner from a copy of its disks.
+    /// tell the owner from a copy of its disks, and while the object names no owner.
     pub fn is_foreign(&self) -> Option<bool> {
         let is_own = self.unowned_at.is_some() || (self.own_at.is_some() && self.is_renewed());
-        (is_own || self.doubt.is_some()).then_some(!is_own)
+        let is_unknown =
+            matches!(self.doubt, None | Some(OwnerDoubt::Missing | OwnerDoubt::Unreadable(_)));
+        (is_own || !is_unknown).then_some(!is_own)
     }
 
     /// Whether a renewal that began after the start has reached the bucket.
