@@ -16,42 +16,43 @@ use crate::types::NodeId;
 impl Quorum {
     /// Sends `BeginQuorumEpoch` to the voters that have not fetched recently.
     pub(super) fn announce_epoch(&mut self) {
-        use begin::{LeaderEndpoint, PartitionData, TopicData};
         let Some(leadership) = self.leadership() else { return };
-        let (now, interval) = (self.now.instant, self.settings.fetch_timeout / 2);
+        let (now, interval) = (self.clock.now(), self.own.settings.fetch_timeout / 2);
         let due_at = |key| leadership.heard_at(key).map_or(now, |at| at.after(interval));
         let silent = self.other_voters(|key| due_at(key) <= now);
         let next = self.voters().keys().map(due_at).filter(|at| *at > now).min();
         if let Some(at) = next {
-            self.wake(at);
+            self.clock.wake(at);
         }
         for (voter, address) in silent {
-            if !self.can_call(CallPurpose::BeginEpoch, &address) {
-                continue;
-            }
-            let partitions = [PartitionData {
-                partition_index: 0,
-                voter_directory_id: voter.directory,
-                leader_id: self.own.key.node.get(),
-                leader_epoch: self.election.epoch,
-            }];
-            let topics =
-                [TopicData { topic_name: METADATA_TOPIC, partitions: (&partitions).into() }];
-            let endpoints = wire_endpoints!(LeaderEndpoint, self.own.endpoints);
-            let cluster_id = self.cluster_text();
-            let request = BeginQuorumEpochRequest {
-                cluster_id: Some(&cluster_id),
-                voter_id: voter.node.get(),
-                topics: Array::new(&topics),
-                leader_endpoints: Array::new(&endpoints),
-            };
-            self.call(CallPurpose::BeginEpoch, address, Call::new(0..=1, &request));
+            self.call(CallPurpose::BeginEpoch, address, |it| it.begin_call(voter));
         }
+    }
+
+    fn begin_call(&self, voter: ReplicaKey) -> Call {
+        use begin::{LeaderEndpoint, PartitionData, TopicData};
+        let partitions = [PartitionData {
+            partition_index: 0,
+            voter_directory_id: voter.directory,
+            leader_id: self.own.key.node.get(),
+            leader_epoch: self.election.epoch,
+        }];
+        let topics = [TopicData { topic_name: METADATA_TOPIC, partitions: (&partitions).into() }];
+        let endpoints = wire_endpoints!(LeaderEndpoint, self.own.endpoints);
+        let cluster_id = self.own.cluster_text();
+        let request = BeginQuorumEpochRequest {
+            cluster_id: Some(&cluster_id),
+            voter_id: voter.node.get(),
+            topics: Array::new(&topics),
+            leader_endpoints: Array::new(&endpoints),
+        };
+        Call::new(0..=1, &request)
     }
 
     pub(super) fn begin_epoch_answered(&mut self, call: &SentCall, result: CallResult<'_>) {
         if call.is_current {
-            self.pause(call, self.settings.fetch_timeout / 4 + self.retry_step());
+            let pause = self.own.settings.fetch_timeout / 4 + self.own.retry_step();
+            self.calls.pause(self.clock.now(), call, pause);
         }
         let Ok(response) = decoded::<begin::BeginQuorumEpochResponse<'_>>(result) else { return };
         if response.error_code == ErrorCode::InconsistentClusterId.code() {
@@ -95,7 +96,7 @@ impl Quorum {
         let topics =
             [TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
         let endpoints = wire_endpoints!(LeaderEndpoint, self.own.endpoints);
-        let cluster_id = self.cluster_text();
+        let cluster_id = self.own.cluster_text();
         let request = EndQuorumEpochRequest {
             cluster_id: Some(&cluster_id),
             topics: Array::new(&topics),
@@ -108,9 +109,7 @@ impl Quorum {
         let election_at = self.election_deadline();
         self.enter(QuorumRole::Unattached(election_at));
         for (_, address) in self.other_voters(|_| true) {
-            if self.can_call(CallPurpose::EndEpoch, &address) {
-                self.call(CallPurpose::EndEpoch, address, call.clone());
-            }
+            self.call(CallPurpose::EndEpoch, address, |_| call.clone());
         }
     }
 
@@ -143,7 +142,7 @@ impl Quorum {
             let (epoch, leader) = (partition.leader_epoch, partition.leader_id);
             let error = self.accept_leader(epoch, NodeId::new(leader));
             if !error.is_error() {
-                let address = self.address_among(&owned_endpoints!(request.leader_endpoints));
+                let address = self.own.address_among(&owned_endpoints!(request.leader_endpoints));
                 self.observe(epoch, leader, address);
             }
             Ok(error)
@@ -152,7 +151,7 @@ impl Quorum {
             self.warn(format!(
                 "the leader of another cluster expects one of its voters at this address; this \
                  node is in cluster {}. To rejoin, start it with an empty directory and --join",
-                self.cluster_text()
+                self.own.cluster_text()
             ));
         }
         self.respond_to_begin(to, result);

@@ -3,10 +3,11 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::voters::{QuorumVoter, ReplicaKey};
-use super::{Quorum, QuorumEvent, QuorumPhase};
+use super::QuorumEvent;
+use super::clock::QuorumClock;
+use super::voters::ReplicaKey;
 use crate::protocol::{Call, CallFailure, CallResult, ErrorCode, Response};
-use crate::types::{Address, Instant, NodeId, Now};
+use crate::types::{Address, Instant, NodeId};
 
 /// Maximum number of times that the back-off doubles. Kept low, because the back-off adds to the
 /// failover time.
@@ -55,7 +56,7 @@ impl CallPurpose {
     }
 }
 
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub(super) struct SentCall {
     pub(super) purpose: CallPurpose,
     pub(super) address: Address,
@@ -77,12 +78,17 @@ pub(super) struct QuorumCalls {
     last_token: u64,
     in_flight: BTreeMap<u64, SentCall>,
     backoffs: Vec<CallBackoff>,
-    /// For each controller, why the last attempt to find the leader through it failed. Used in
-    /// warnings.
-    pub(super) problems: BTreeMap<Address, String>,
+    timeout: Duration,
+    /// How long a leader may park a fetch.
+    fetch_wait: Duration,
+    retry_step: Duration,
 }
 
 impl QuorumCalls {
+    pub(super) fn new(timeout: Duration, fetch_wait: Duration, retry_step: Duration) -> Self {
+        Self { timeout, fetch_wait, retry_step, ..Self::default() }
+    }
+
     pub(super) fn is_busy(&self, lane: QuorumLane) -> bool {
         self.in_flight.values().any(|call| call.purpose.lane() == lane)
     }
@@ -94,6 +100,62 @@ impl QuorumCalls {
 
     fn backoff_of(&self, purpose: CallPurpose, address: &Address) -> Option<usize> {
         self.backoffs.iter().position(|at| at.lane == purpose.lane() && at.address == *address)
+    }
+
+    /// Whether the connection has no call in flight and no back-off left.
+    pub(super) fn is_free(
+        &self,
+        purpose: CallPurpose,
+        to: &Address,
+        clock: &mut QuorumClock,
+    ) -> bool {
+        let mut in_flight = self.in_flight.values();
+        !in_flight.any(|call| call.purpose.lane() == purpose.lane() && call.address == *to)
+            && self.backoff_of(purpose, to).is_none_or(|at| clock.is_due(self.backoffs[at].until))
+    }
+
+    /// Occupies a free connection, and returns the event that sends the call.
+    pub(super) fn open(&mut self, purpose: CallPurpose, to: Address, call: Call) -> QuorumEvent {
+        let timeout = match purpose {
+            CallPurpose::Fetch => self.timeout + self.fetch_wait,
+            _ if purpose.lane() == QuorumLane::Change => self.timeout * 2,
+            _ => self.timeout,
+        };
+        self.last_token += 1;
+        let (lane, token) = (purpose.lane() as u8, self.last_token);
+        self.in_flight.insert(token, SentCall { purpose, address: to.clone(), is_current: true });
+        QuorumEvent::Call { lane, token, address: to, call, timeout }
+    }
+
+    pub(super) fn close(&mut self, token: u64) -> Option<SentCall> {
+        self.in_flight.remove(&token)
+    }
+
+    /// Delays the next call on the connection of `call` by `duration`, replacing any earlier pause.
+    pub(super) fn pause(&mut self, now: Instant, call: &SentCall, duration: Duration) {
+        self.set_backoff(now, call, 0, duration);
+    }
+
+    fn set_backoff(&mut self, now: Instant, call: &SentCall, attempts: u32, duration: Duration) {
+        if let Some(index) = self.backoff_of(call.purpose, &call.address) {
+            self.backoffs.swap_remove(index);
+        }
+        if attempts > 0 || !duration.is_zero() {
+            let (lane, address) = (call.purpose.lane(), call.address.clone());
+            let until = now.after(duration);
+            self.backoffs.push(CallBackoff { lane, address, attempts, until });
+        }
+    }
+
+    /// Applies the default back-off after a call; the call's handler may override it. After a
+    /// closed connection, the first retry is immediate, to find out quickly whether the peer is
+    /// dead.
+    pub(super) fn back_off(&mut self, now: Instant, call: &SentCall, is_closed: bool) {
+        let backoff = self.backoff_of(call.purpose, &call.address);
+        let attempts = backoff.map_or(0, |index| self.backoffs[index].attempts);
+        let steps = if is_closed && attempts == 0 { 0 } else { 1 << attempts };
+        let delay = self.retry_step * steps;
+        self.set_backoff(now, call, (attempts + 1).min(BACKOFF_DOUBLINGS_MAX), delay);
     }
 }
 
@@ -109,109 +171,4 @@ pub(super) fn error_of(code: i16) -> ErrorCode {
 
 pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
-}
-
-impl Quorum {
-    /// Returns the voter's address from its entry, and also its address in
-    /// `controller.quorum.voters` if the two differ.
-    pub(super) fn addresses_of(&self, voter: &QuorumVoter) -> Vec<Address> {
-        let entries = [Some(voter), self.static_voters.get(voter.key.node)].into_iter().flatten();
-        let mut addresses: Vec<_> =
-            entries.filter_map(|entry| self.address_among(&entry.endpoints)).collect();
-        addresses.dedup();
-        addresses
-    }
-
-    /// Returns the other voters for which `is_wanted` holds. A voter with several addresses appears
-    /// once per address.
-    pub(super) fn other_voters(
-        &self,
-        is_wanted: impl Fn(ReplicaKey) -> bool,
-    ) -> Vec<(ReplicaKey, Address)> {
-        (self.voters().others(self.own.key))
-            .filter(|voter| is_wanted(voter.key))
-            .flat_map(|voter| self.addresses_of(voter).into_iter().map(|at| (voter.key, at)))
-            .collect()
-    }
-
-    pub(super) fn can_call(&mut self, purpose: CallPurpose, address: &Address) -> bool {
-        let mut in_flight = self.calls.in_flight.values();
-        if in_flight.any(|call| call.purpose.lane() == purpose.lane() && call.address == *address) {
-            return false;
-        }
-        let backoff = self.calls.backoff_of(purpose, address);
-        backoff.is_none_or(|index| self.is_due(self.calls.backoffs[index].until))
-    }
-
-    pub(super) fn call(&mut self, purpose: CallPurpose, address: Address, call: Call) {
-        let timeout = match purpose {
-            CallPurpose::Fetch => self.settings.request_timeout + self.fetch_wait(),
-            _ if purpose.lane() == QuorumLane::Change => self.settings.request_timeout * 2,
-            _ => self.settings.request_timeout,
-        };
-        self.calls.last_token += 1;
-        let (lane, token) = (purpose.lane() as u8, self.calls.last_token);
-        let sent = SentCall { purpose, address: address.clone(), is_current: true };
-        self.calls.in_flight.insert(token, sent);
-        self.send(QuorumEvent::Call { lane, token, address, call, timeout });
-    }
-
-    /// Delays the next call on the connection of `call` by `duration`, replacing any earlier pause.
-    pub(super) fn pause(&mut self, call: &SentCall, duration: Duration) {
-        self.set_backoff(call, 0, duration);
-    }
-
-    fn set_backoff(&mut self, call: &SentCall, attempts: u32, duration: Duration) {
-        if let Some(index) = self.calls.backoff_of(call.purpose, &call.address) {
-            self.calls.backoffs.swap_remove(index);
-        }
-        if attempts > 0 || !duration.is_zero() {
-            let (lane, address) = (call.purpose.lane(), call.address.clone());
-            let until = self.now.instant.after(duration);
-            self.calls.backoffs.push(CallBackoff { lane, address, attempts, until });
-        }
-    }
-
-    pub(super) fn retry_step(&self) -> Duration {
-        self.settings.retry_backoff.max(Duration::from_millis(1))
-    }
-
-    /// Applies the default back-off after a call; the call's handler may override it. After a
-    /// closed connection, the first retry is immediate, to find out quickly whether the peer is
-    /// dead.
-    fn back_off(&mut self, call: &SentCall, is_closed: bool) {
-        let backoff = self.calls.backoff_of(call.purpose, &call.address);
-        let attempts = backoff.map_or(0, |index| self.calls.backoffs[index].attempts);
-        let steps = if is_closed && attempts == 0 { 0 } else { 1 << attempts };
-        self.set_backoff(
-            call,
-            (attempts + 1).min(BACKOFF_DOUBLINGS_MAX),
-            self.retry_step() * steps,
-        );
-    }
-
-    /// Handles the result of a [`super::QuorumEvent::Call`].
-    pub fn answered(&mut self, now: Now, token: u64, result: CallResult<'_>) {
-        self.begin_input(now);
-        let Some(call) = self.calls.in_flight.remove(&token) else { return };
-        if !matches!(self.phase, QuorumPhase::Running | QuorumPhase::Discovering(_)) {
-            return;
-        }
-        if call.is_current {
-            self.back_off(&call, matches!(result, Err(CallFailure::Closed)));
-        }
-        match call.purpose {
-            CallPurpose::Introduction => self.introduced(&call, result),
-            CallPurpose::Seek | CallPurpose::Fetch => self.fetch_answered(&call, result),
-            CallPurpose::FetchSnapshot => self.snapshot_part_answered(&call, result),
-            CallPurpose::Vote(voter) => self.vote_answered(&call, voter, result),
-            CallPurpose::BeginEpoch => self.begin_epoch_answered(&call, result),
-            CallPurpose::EndEpoch => {}
-            CallPurpose::ProbeNamesake(key) => self.namesake_probed(&call, key, result),
-            CallPurpose::ProbeVoter(key) => self.voter_probed(&call, key, result),
-            CallPurpose::AddSelf | CallPurpose::RemoveNamesake | CallPurpose::UpdateSelf => {
-                self.own_change_answered(&call, result);
-            }
-        }
-    }
 }

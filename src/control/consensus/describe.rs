@@ -21,13 +21,14 @@ pub(super) const CONTROLLER_ENDPOINTS: i8 = 2;
 
 impl Quorum {
     fn replica_state(&self, leadership: &QuorumLeadership, key: ReplicaKey) -> ReplicaState {
-        let now = self.now.instant;
+        let now = self.clock.now();
         let (end, heard_at, caught_up_at) = match leadership.replicas.get(&key) {
             _ if key.names(self.own.key) => (Some(self.log.end()), Some(now), Some(now)),
             Some(replica) => (replica.end, Some(replica.heard_at), replica.caught_up_at),
             None => (None, None, None),
         };
-        let timestamp = |at: Instant| self.now.timestamp.get() - now.since(at).as_millis() as i64;
+        let timestamp =
+            |at: Instant| self.clock.timestamp().get() - now.since(at).as_millis() as i64;
         ReplicaState {
             replica_id: key.node.get(),
             replica_directory_id: key.directory,
@@ -40,7 +41,7 @@ impl Quorum {
     /// The states of the voters and of the observers.
     fn replica_states(&self, leadership: &QuorumLeadership) -> [Vec<ReplicaState>; 2] {
         let observers = (leadership.replicas.iter())
-            .filter(|(_, replica)| self.now.instant.since(replica.heard_at) < OBSERVER_TIMEOUT)
+            .filter(|(_, replica)| self.clock.now().since(replica.heard_at) < OBSERVER_TIMEOUT)
             .map(|(key, _)| *key)
             .chain([self.own.key])
             .filter(|key| !self.voters().contains(*key));
@@ -108,12 +109,13 @@ impl Quorum {
             return self
                 .respond(to, &DescribeClusterResponse { error_code, error_message, ..empty });
         }
-        let entries = self.voters().iter().filter(|_| !is_new).chain([&self.own]);
+        let own = self.own.entry();
+        let entries = self.voters().iter().filter(|_| !is_new).chain([&own]);
         let registered = self.registered_controllers.iter();
         let mut nodes: Vec<_> = entries
-            .filter_map(|voter| Some((voter.key.node, self.address_for(to, &voter.endpoints)?)))
+            .filter_map(|voter| Some((voter.key.node, self.own.address_for(to, &voter.endpoints)?)))
             .chain(self.leader_for(to))
-            .chain(registered.filter_map(|(node, at)| Some((*node, self.address_for(to, at)?))))
+            .chain(registered.filter_map(|(node, at)| Some((*node, self.own.address_for(to, at)?))))
             .collect();
         nodes.sort_by_key(|(node, _)| *node);
         nodes.dedup_by_key(|(node, _)| *node);
@@ -127,7 +129,7 @@ impl Quorum {
                 is_fenced: false,
             })
             .collect();
-        let cluster_id = if is_new { String::new() } else { self.cluster_text() };
+        let cluster_id = if is_new { String::new() } else { self.own.cluster_text() };
         let response = DescribeClusterResponse {
             error_code: if is_new && !self.founding.is_blank() {
                 ErrorCode::BrokerNotAvailable.code()

@@ -3,7 +3,6 @@
 //! Kafka before 4.0 has no pre-vote, and would read one as a vote. Such a voter's fetch response
 //! stands in for its pre-vote: it counts as granted if the voter follows no leader.
 
-use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -12,10 +11,10 @@ use super::layout::{ElectionState, METADATA_TOPIC};
 use super::log::LogPoint;
 use super::requests::{QuorumRequest, election_response, metadata_partition, only};
 use super::voters::{ReplicaKey, address};
-use super::{Quorum, QuorumRole};
+use super::{Quorum, QuorumRole, generations};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
-use crate::protocol::{Array, Call, CallFailure, CallResult, ErrorCode};
+use crate::protocol::{Array, CallFailure, CallResult, ErrorCode};
 use crate::types::{Address, CollectTree as _, Instant, NodeId, Uuid};
 
 /// How long a voter delays its own candidacy after granting a pre-vote, in multiples of the retry
@@ -50,11 +49,11 @@ impl Ballot {
 impl Quorum {
     pub(super) fn enter(&mut self, role: QuorumRole) {
         self.calls.role_changed();
-        self.changed();
+        self.clock.changed();
         let previous = core::mem::replace(&mut self.role, role);
         if matches!(previous, QuorumRole::Leader(_) | QuorumRole::Follower(_)) {
-            self.report_at =
-                self.report_at.max(self.now.instant.after(self.settings.fetch_timeout));
+            self.clock.report_at =
+                self.clock.report_at.max(self.clock.now().after(self.own.settings.fetch_timeout));
         }
         if let QuorumRole::Leader(leadership) = previous {
             self.leave_office(*leadership);
@@ -65,7 +64,7 @@ impl Quorum {
         assert!(state.epoch >= self.election.epoch, "the quorum's epoch never falls");
         if state != self.election {
             self.election = state;
-            let is_static = self.kraft_version() == 0 && !self.static_voters.is_empty();
+            let is_static = self.kraft_version() == 0 && !self.own.static_voters.is_empty();
             self.storage.store_election(if is_static {
                 state.encode_static()
             } else {
@@ -79,9 +78,9 @@ impl Quorum {
     }
 
     pub(super) fn election_deadline(&mut self) -> Instant {
-        let timeout = self.settings.election_timeout;
+        let timeout = self.own.settings.election_timeout;
         let extra = self.random_time(timeout);
-        self.after(timeout + extra)
+        self.clock.after(timeout + extra)
     }
 
     /// This node's position among the voters other than the leader, ordered by node id. Determines
@@ -96,8 +95,8 @@ impl Quorum {
     /// When the voter at position `turn` should run for election. Each position adds a delay, so
     /// that voters that lose their leader at the same moment do not split the vote.
     pub(super) fn turn_at(&self, turn: u32) -> Instant {
-        let delay = self.retry_step() * turn;
-        self.now.instant.after(delay.min(self.settings.election_backoff_max))
+        let delay = self.own.retry_step() * turn;
+        self.clock.now().after(delay.min(self.own.settings.election_backoff_max))
     }
 
     pub(super) fn lose_leader(&mut self) {
@@ -124,14 +123,15 @@ impl Quorum {
         if leader.get() < 0 || self.leader_id() >= 0 {
             return;
         }
-        let address = address.or_else(|| self.address_among(&self.voters().get(leader)?.endpoints));
-        let Some(address) = address.filter(|at| Some(at) != self.own_address().as_ref()) else {
+        let address =
+            address.or_else(|| self.own.address_among(&self.voters().get(leader)?.endpoints));
+        let Some(address) = address.filter(|at| Some(at) != self.own.address().as_ref()) else {
             return;
         };
         if self.election.leader.is_none() {
             self.become_follower(leader, address, false);
         } else {
-            self.standing.last_leader = Some(address);
+            self.last_leader = Some(address);
         }
     }
 
@@ -142,14 +142,14 @@ impl Quorum {
     fn may_stand(&self) -> bool {
         let own = self.own.key;
         let is_voter = match self.log.voter_sets() {
-            [] => self.log.end() > 0 && self.static_voters.contains(own),
+            [] => self.log.end() > 0 && self.own.static_voters.contains(own),
             [.., (_, before), (end, _)] if *end > self.commits.known() && before.contains(own) => {
                 true
             }
             [.., (_, latest)] => latest.contains(own),
         };
         is_voter
-            && self.may_vote()
+            && self.standing.may_vote(&self.own)
             && self.is_fit_to_lead()
             && self.storage.is_settled()
             && self.election.epoch < i32::MAX
@@ -166,7 +166,7 @@ impl Quorum {
             QuorumRole::Prospective(ballot) => (ballot, true),
             QuorumRole::Candidate(ballot) => (ballot, false),
             &QuorumRole::Unattached(at) => {
-                if self.may_stand() && self.is_due(at) {
+                if self.may_stand() && self.clock.is_due(at) {
                     let ballot = self.new_ballot();
                     self.enter(QuorumRole::Prospective(ballot));
                 }
@@ -186,24 +186,22 @@ impl Quorum {
         // Retry rejected pre-votes: the voter may not have noticed the loss of the leader yet.
         let settled = if is_pre_vote { VoteAnswer::Granted } else { VoteAnswer::Rejected };
         let open = self.other_voters(|key| ballot.answer(key) < Some(settled));
-        if self.is_due(ballot.ends_at) {
-            return self.enter(QuorumRole::Unattached(self.now.instant));
+        if self.clock.is_due(ballot.ends_at) {
+            return self.enter(QuorumRole::Unattached(self.clock.now()));
         }
+        let LogPoint { epoch, end } = self.log.last();
+        let candidacy = vote::PartitionData {
+            replica_epoch: self.election.epoch,
+            replica_directory_id: self.own.key.directory,
+            last_offset_epoch: epoch,
+            last_offset: end,
+            pre_vote: is_pre_vote,
+            ..Default::default()
+        };
+        let oldest = if is_pre_vote { PRE_VOTE_VERSION } else { 0 };
         for (voter, address) in open {
-            if self.can_call(CallPurpose::Vote(voter.node), &address) {
-                let LogPoint { epoch, end } = self.log.last();
-                let candidacy = vote::PartitionData {
-                    replica_epoch: self.election.epoch,
-                    replica_directory_id: self.own.key.directory,
-                    last_offset_epoch: epoch,
-                    last_offset: end,
-                    pre_vote: is_pre_vote,
-                    ..Default::default()
-                };
-                let oldest = if is_pre_vote { PRE_VOTE_VERSION } else { 0 };
-                let call = self.vote_call(voter, candidacy, oldest..=PRE_VOTE_VERSION);
-                self.call(CallPurpose::Vote(voter.node), address, call);
-            }
+            let call = |it: &Self| it.own.vote_call(voter, candidacy, oldest..=PRE_VOTE_VERSION);
+            self.call(CallPurpose::Vote(voter.node), address, call);
         }
     }
 
@@ -212,28 +210,6 @@ impl Quorum {
         self.set_election(ElectionState { voted: Some(self.own.key), ..state });
         let ballot = self.new_ballot();
         self.enter(QuorumRole::Candidate(ballot));
-    }
-
-    pub(super) fn vote_call(
-        &self,
-        voter: ReplicaKey,
-        candidacy: vote::PartitionData,
-        versions: RangeInclusive<i16>,
-    ) -> Call {
-        let partitions = [vote::PartitionData {
-            replica_id: self.own.key.node.get(),
-            voter_directory_id: voter.directory,
-            ..candidacy
-        }];
-        let topics =
-            [vote::TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
-        let cluster_id = self.cluster_text();
-        let request = VoteRequest {
-            cluster_id: Some(&cluster_id),
-            voter_id: voter.node.get(),
-            topics: Array::new(&topics),
-        };
-        Call::new(versions, &request)
     }
 
     pub(super) fn vote_answered(&mut self, call: &SentCall, voter: NodeId, result: CallResult<'_>) {
@@ -290,8 +266,8 @@ impl Quorum {
         };
         let has_rival = ballot.answers.values().any(|answer| *answer == VoteAnswer::Rejected);
         if has_rival && !can_win(VoteAnswer::Granted) && !can_win(VoteAnswer::Rejected) {
-            let delay = self.random_time(self.settings.election_backoff_max / 4);
-            self.enter(QuorumRole::Unattached(self.now.instant.after(delay)));
+            let delay = self.random_time(self.own.settings.election_backoff_max / 4);
+            self.enter(QuorumRole::Unattached(self.clock.now().after(delay)));
         }
     }
 
@@ -318,7 +294,7 @@ impl Quorum {
         if asked.replica_id < 0 || last.end < 0 || !(0..=epoch).contains(&last.epoch) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let is_probe_of_self = candidate.directory == self.standing.probe_id;
+        let is_probe_of_self = candidate.directory == self.own.probe_id;
         if is_probe_of_self || !self.is_addressed(ReplicaKey::new(voter, asked.voter_directory_id))
         {
             return Err(ErrorCode::InvalidVoterKey);
@@ -337,11 +313,11 @@ impl Quorum {
             self.role = QuorumRole::Unattached(at);
         }
         // The voters of a new static quorum are all empty, and have no leader to catch up with.
-        let is_first_election = self.settings.is_controller
-            && self.standing.last_leader.is_none()
+        let is_first_election = self.own.settings.is_controller
+            && self.last_leader.is_none()
             && asked.voter_directory_id == Uuid::ZERO
             && (last.end, self.log.end()) == (0, 0);
-        let may_vote = self.may_vote() || is_first_election;
+        let may_vote = self.standing.may_vote(&self.own) || is_first_election;
         if !may_vote || (last < self.log.last() && !planted(Bug::QuorumVotesForStaleLog)) {
             return Ok(false);
         }
@@ -376,5 +352,11 @@ impl Quorum {
         let election_at = self.election_deadline();
         self.enter(QuorumRole::Unattached(election_at));
         true
+    }
+
+    /// Fails this node, and returns true, if a response comes from a quorum that has replaced its own.
+    pub(super) fn ends_as_superseded(&mut self, peer: &Address, epoch: i32) -> bool {
+        let reason = generations::superseded(&self.own, self.election.epoch, peer, epoch);
+        reason.filter(|_| self.log.end() > 0).map(|reason| self.fail(reason)).is_some()
     }
 }

@@ -63,7 +63,7 @@ impl Quorum {
             from: LogPoint { epoch: partition.last_fetched_epoch, end: partition.fetch_offset },
             high_watermark: partition.high_watermark.min(known.unwrap_or(-1)),
             bytes_max: request.max_bytes.clamp(1, RESPONSE_BYTES_MAX) as usize,
-            expires_at: self.now.instant.after(wait),
+            expires_at: self.clock.now().after(wait),
         };
         if request.cluster_id.is_some() {
             self.catch_up_with_epoch(&fetch, partition.high_watermark);
@@ -116,7 +116,7 @@ impl Quorum {
     /// Responds to the parked fetches that have new data or have expired. Records are sent without
     /// waiting for the leader's own sync.
     pub(super) fn answer_parked_fetches(&mut self) {
-        let (now, end) = (self.now.instant, self.log.end());
+        let (now, end) = (self.clock.now(), self.log.end());
         let Some(leadership) = self.leadership_mut() else { return };
         let high_watermark = leadership.high_watermark.unwrap_or(-1);
         let is_ready = |fetch: &mut ReplicaFetch| {
@@ -124,7 +124,7 @@ impl Quorum {
         };
         let ready: Vec<_> = leadership.parked.extract_if(.., is_ready).collect();
         if let Some(at) = leadership.parked.iter().map(|fetch| fetch.expires_at).min() {
-            self.wake(at);
+            self.clock.wake(at);
         }
         for fetch in &ready {
             self.answer_fetch(fetch);

@@ -10,7 +10,7 @@ use super::layout::{ElectionState, FILE_BYTES_MAX, METADATA_TOPIC, METADATA_TOPI
 use super::log::LogPoint;
 use super::requests::only;
 use super::voters::address;
-use super::{Quorum, QuorumRole};
+use super::{Quorum, QuorumRole, generations};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::fetch::{self, FetchRequest, FetchResponse};
 use crate::protocol::messages::fetch_snapshot::{
@@ -21,8 +21,6 @@ use crate::record::{Batch, Batches};
 use crate::types::{Address, Instant, NodeId};
 
 const CLOCK_DIFFERENCE_SECONDS_MAX: u64 = 30;
-
-const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct LeaderContact {
@@ -40,14 +38,10 @@ fn bytes_limit(bytes: usize) -> i32 {
 }
 
 impl Quorum {
-    pub(super) fn fetch_wait(&self) -> Duration {
-        (self.settings.fetch_timeout / 4).min(FETCH_WAIT_MAX)
-    }
-
     pub(super) fn become_follower(&mut self, leader: NodeId, address: Address, has_fetched: bool) {
         self.set_election(ElectionState { leader: Some(leader), ..self.election });
-        self.standing.last_leader = Some(address.clone());
-        let expires_at = self.after(self.settings.fetch_timeout);
+        self.last_leader = Some(address.clone());
+        let expires_at = self.clock.after(self.own.settings.fetch_timeout);
         let contact =
             LeaderContact { address, expires_at, has_fetched, is_caught_up: false, download: None };
         self.enter(QuorumRole::Follower(contact));
@@ -57,27 +51,27 @@ impl Quorum {
     /// leader, so those records must be durable first.
     fn may_fetch(&self) -> bool {
         (self.storage.is_settled() || planted(Bug::QuorumFetchesUnsynced))
-            && !self.standing.may_be_copy
+            && !self.standing.may_be_copy()
     }
 
     pub(super) fn follow(&mut self) {
         let QuorumRole::Follower(contact) = &self.role else { return };
         let (address, is_caught_up) = (contact.address.clone(), contact.is_caught_up);
         let download = contact.download.as_ref().map(|file| (file.id, file.bytes.len()));
-        if self.is_due(contact.expires_at) {
+        if self.clock.is_due(contact.expires_at) {
             return self.lose_leader();
         }
-        if !self.may_fetch() || !self.can_call(CallPurpose::Fetch, &address) {
+        if !self.may_fetch() || !self.calls.is_free(CallPurpose::Fetch, &address, &mut self.clock) {
             return;
         }
         if is_caught_up {
             self.try_listed_addresses(&address);
         }
         if let Some((id, position)) = download {
-            self.call(CallPurpose::FetchSnapshot, address, self.snapshot_call(id, position));
+            self.call(CallPurpose::FetchSnapshot, address, |it| it.snapshot_call(id, position));
         } else {
-            let call = self.fetch_call(self.fetch_wait(), self.settings.fetch_bytes_max);
-            self.call(CallPurpose::Fetch, address, call);
+            let call = self.fetch_call(self.own.fetch_wait(), self.own.settings.fetch_bytes_max);
+            self.call(CallPurpose::Fetch, address, |_| call);
         }
     }
 
@@ -85,9 +79,9 @@ impl Quorum {
     /// controller would then fail. So the follower changes to a listed address once that responds.
     fn try_listed_addresses(&mut self, in_use: &Address) {
         let leader = self.election.leader.and_then(|leader| self.voters().get(leader));
-        let mut listed = leader.map(|voter| self.addresses_of(voter)).unwrap_or_default();
+        let mut listed = leader.map(|voter| self.own.addresses_of(voter)).unwrap_or_default();
         if !listed.contains(in_use) {
-            listed.retain(|at| Some(at) != self.own_address().as_ref());
+            listed.retain(|at| Some(at) != self.own.address().as_ref());
             self.seek_at(listed);
         }
     }
@@ -98,41 +92,42 @@ impl Quorum {
         if self.leader_id() >= 0 {
             return;
         }
-        if self.is_report_due() {
+        if self.clock.is_report_due() {
             self.report_no_leader();
         }
-        if !self.may_fetch() || (self.voters().is_only(self.own.key) && self.may_vote()) {
+        if !self.may_fetch()
+            || (self.voters().is_only(self.own.key) && self.standing.may_vote(&self.own))
+        {
             return;
         }
-        let mut addresses = self.configured_addresses();
+        let mut addresses = self.founding.configured_addresses(&self.own);
         addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
-        addresses.extend(self.standing.last_leader.clone());
+        addresses.extend(self.last_leader.clone());
         // `possible_rivals` holds host names, and a call to a resolved IP address would not clear
         // an entry, so call the names too.
-        addresses.extend(self.standing.possible_rivals.iter().cloned());
+        addresses.extend_from_slice(self.standing.possible_rivals());
         self.seek_at(addresses);
     }
 
     fn seek_at(&mut self, addresses: Vec<Address>) {
         for address in addresses {
-            if self.can_call(CallPurpose::Seek, &address) {
-                self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
-            }
+            self.call(CallPurpose::Seek, address, |it| it.fetch_call(Duration::ZERO, 1));
         }
     }
 
     fn report_no_leader(&mut self) {
         let (voters, own) = (self.voters(), self.own.key);
-        if !voters.contains(own) && self.is_among_strangers() {
-            return self.refuse_strangers();
+        if !voters.contains(own) && self.founding.is_among_strangers(&self.own) {
+            return self.fail(self.founding.stranger_refusal(&self.own));
         }
         let mut parts = vec!["the metadata quorum has no leader that this node reaches".to_owned()];
         if !voters.is_empty() {
             parts
                 .push(format!("it needs a majority, {} of the voters {voters}", voters.majority()));
         }
-        parts.extend(self.calls.problems.iter().map(|(at, problem)| format!("{at}: {problem}")));
-        if self.settings.is_controller && (self.standing.needs_repair || self.log.end() == 0) {
+        parts.extend(self.problems.iter().map(|(at, problem)| format!("{at}: {problem}")));
+        if self.own.settings.is_controller && (self.standing.needs_repair() || self.log.end() == 0)
+        {
             parts.push(
                 "this node has no complete metadata log and cannot stand in for a voter: start \
                  the other voters, or restore its directory. If most voters are marked as restored, \
@@ -151,7 +146,7 @@ impl Quorum {
 
     fn fetch_call(&self, wait: Duration, bytes_max: usize) -> Call {
         let (last, max_bytes) = (self.log.last(), bytes_limit(bytes_max));
-        let high_watermark = self.commits.high_watermark.filter(|_| !self.standing.needs_repair);
+        let high_watermark = self.commits.high_watermark.filter(|_| !self.standing.needs_repair());
         let partitions = [fetch::FetchPartition {
             current_leader_epoch: self.election.epoch,
             fetch_offset: last.end,
@@ -166,7 +161,7 @@ impl Quorum {
             topic_id: METADATA_TOPIC_ID,
             partitions: Array::new(&partitions),
         }];
-        let (cluster_id, replica_id) = (self.cluster_text(), self.own.key.node.get());
+        let (cluster_id, replica_id) = (self.own.cluster_text(), self.own.key.node.get());
         let request = FetchRequest {
             cluster_id: Some(&cluster_id),
             replica_id,
@@ -182,8 +177,8 @@ impl Quorum {
     /// Records a failed fetch. `is_final` means that the peer is certainly not the leader, because
     /// it responded with an error or refused the connection.
     fn fetch_failed(&mut self, call: &SentCall, problem: String, is_final: bool) {
-        self.calls.problems.insert(call.address.clone(), problem);
-        self.standing.possible_rivals.retain(|at| *at != call.address);
+        self.problems.insert(call.address.clone(), problem);
+        self.standing.dismiss_rival(&call.address);
         let is_to_leader = call.is_current && call.purpose != CallPurpose::Seek;
         if is_final && is_to_leader {
             self.lose_leader();
@@ -193,7 +188,7 @@ impl Quorum {
     fn fetch_refused(&mut self, call: &SentCall, error: ErrorCode) {
         let problem = match error {
             ErrorCode::InconsistentClusterId => {
-                self.met_stranger(&call.address);
+                self.founding.met_stranger(&call.address);
                 "it belongs to another cluster"
             }
             ErrorCode::BrokerNotAvailable => "it is starting or stopping",
@@ -226,11 +221,17 @@ impl Quorum {
             return self.fetch_refused(call, error_of(response.error_code));
         };
         let fetch::LeaderIdAndEpoch { leader_id, leader_epoch } = partition.current_leader;
-        self.founding.has_met_cluster |= leader_epoch >= 0;
-        if self.ends_as_superseded(&call.address, leader_epoch)
-            || self.ends_as_rival(&call.address, leader_epoch, leader_id)
-        {
+        if leader_epoch >= 0 {
+            self.founding.met_cluster();
+        }
+        if self.ends_as_superseded(&call.address, leader_epoch) {
             return;
+        }
+        if self.standing.possible_rivals().contains(&call.address)
+            && let Some(reason) =
+                generations::rival(&self.own, self.epoch(), &call.address, leader_epoch, leader_id)
+        {
+            return self.fail(reason);
         }
         if partition.error_code != 0 {
             self.fetch_refused(call, error_of(partition.error_code));
@@ -247,7 +248,7 @@ impl Quorum {
             self.warn(format!("not following the controller at {}: {problem}", call.address));
             return self.fetch_failed(call, problem.to_owned(), true);
         }
-        self.calls.problems.clear();
+        self.problems.clear();
         self.report_leader(leader);
         if call.purpose == CallPurpose::Seek {
             self.become_follower(leader, call.address.clone(), true);
@@ -259,8 +260,8 @@ impl Quorum {
     }
 
     fn leader_answered(&mut self, call: &SentCall) {
-        self.pause(call, Duration::ZERO);
-        let expires_at = self.after(self.settings.fetch_timeout);
+        self.calls.pause(self.clock.now(), call, Duration::ZERO);
+        let expires_at = self.clock.after(self.own.settings.fetch_timeout);
         if let QuorumRole::Follower(contact) = &mut self.role {
             (contact.expires_at, contact.has_fetched) = (expires_at, true);
         }
@@ -321,12 +322,12 @@ impl Quorum {
         let QuorumRole::Follower(contact) = &self.role else { return };
         let (header, epoch) = (batch.header(), self.election.epoch);
         let is_fresh = contact.is_caught_up
-            && self.now.instant < contact.expires_at
+            && self.clock.now() < contact.expires_at
             && header.leader_epoch.get() == epoch;
-        let seconds = self.now.timestamp.get().abs_diff(header.max_timestamp.get()) / 1000;
+        let seconds = self.clock.timestamp().get().abs_diff(header.max_timestamp.get()) / 1000;
         if is_fresh
             && seconds > CLOCK_DIFFERENCE_SECONDS_MAX
-            && self.standing.clock_warning_epoch.replace(epoch) != Some(epoch)
+            && self.clock_warning_epoch.replace(epoch) != Some(epoch)
         {
             self.warn(format!(
                 "the clocks of this node and of node {} are {seconds} s apart: retention and \
@@ -345,11 +346,11 @@ impl Quorum {
             replica_directory_id: self.own.key.directory,
         }];
         let topics = [TopicSnapshot { name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
-        let cluster_id = self.cluster_text();
+        let cluster_id = self.own.cluster_text();
         let request = FetchSnapshotRequest {
             cluster_id: Some(&cluster_id),
             replica_id: self.own.key.node.get(),
-            max_bytes: bytes_limit(self.settings.snapshot_fetch_bytes_max),
+            max_bytes: bytes_limit(self.own.settings.snapshot_fetch_bytes_max),
             topics: Array::new(&topics),
         };
         Call::new(0..=1, &request)

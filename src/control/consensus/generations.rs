@@ -4,8 +4,8 @@
 //! one. An old controller sees the jump in a response and exits. A broker follows the new leader,
 //! and replaces its log with that leader's snapshot.
 
-use super::Quorum;
-use super::recovery::QuorumRecovery;
+use super::local::LocalReplica;
+use super::log::MetadataLog;
 use crate::types::{Address, Offset};
 
 /// The amount by which `millstream cluster recover` raises the epoch. An election raises the epoch
@@ -30,59 +30,62 @@ pub fn has_recovery_between(earlier: Offset, later: Offset) -> bool {
     earlier.get() / OFFSET_LEAP < later.get() / OFFSET_LEAP
 }
 
-impl Quorum {
-    /// Whether `millstream cluster recover` made this node the only voter, and the node has not led
-    /// since.
-    pub(super) fn is_just_recovered(&self) -> bool {
-        is_recovery_point(self.log.end()) && self.voters().is_only(self.own.key)
-    }
+/// Whether `millstream cluster recover` made this node the only voter, and the node has not led
+/// since.
+pub(super) fn is_just_recovered(own: &LocalReplica, log: &MetadataLog) -> bool {
+    is_recovery_point(log.end()) && own.voters_in(log).is_only(own.key)
+}
 
-    /// Returns an error message if `millstream cluster recover` made this node the only voter, but
-    /// it lacks the controller role.
-    pub(super) fn objection_to_recovery(&self, found: &QuorumRecovery) -> Option<String> {
-        let is_only = found.log.voters_at(i64::MAX).is_some_and(|it| it.is_only(self.own.key));
-        (is_only && is_recovery_point(found.log.end()) && !self.settings.is_controller).then(|| {
-            format!(
-                "`millstream cluster recover` has made node {} the only voter, but it lacks the \
-                 controller role: add controller to process.roles, and a controller listener to \
-                 listeners",
-                self.own.key.node
-            )
-        })
-    }
+/// Returns an error message if `millstream cluster recover` made this node the only voter, but
+/// it lacks the controller role.
+pub(super) fn objection_to_recovery(own: &LocalReplica, log: &MetadataLog) -> Option<String> {
+    let is_only = log.voters_at(i64::MAX).is_some_and(|it| it.is_only(own.key));
+    (is_only && is_recovery_point(log.end()) && !own.settings.is_controller).then(|| {
+        format!(
+            "`millstream cluster recover` has made node {} the only voter, but it lacks the \
+             controller role: add controller to process.roles, and a controller listener to \
+             listeners",
+            own.key.node
+        )
+    })
+}
 
-    /// Fails this controller, and returns true, if a response's epoch shows that the quorum was
-    /// recovered without it. Only responses count, because any client can send a request with an
-    /// arbitrary epoch.
-    pub(super) fn ends_as_superseded(&mut self, peer: &Address, epoch: i32) -> bool {
-        let has_leapt = epoch.saturating_sub(self.election.epoch) >= EPOCH_LEAP / 2;
-        let is_superseded = has_leapt && self.settings.is_controller && self.log.end() > 0;
-        if is_superseded {
-            self.fail(format!(
-                "the metadata quorum was recovered without this node: the controller at {peer} is \
-                 in epoch {epoch}, and this node in epoch {}. Its metadata log is outdated. To \
-                 join the recovered quorum with the replicas in this directory, run `{REJOIN} {}`",
-                self.election.epoch, self.root
-            ));
-        }
-        is_superseded
-    }
+/// Returns an error message if a response's epoch shows that the quorum was
+/// recovered without it. Only responses count, because any client can send a request with an
+/// arbitrary epoch.
+pub(super) fn superseded(
+    own: &LocalReplica,
+    own_epoch: i32,
+    peer: &Address,
+    epoch: i32,
+) -> Option<String> {
+    let has_leapt = epoch.saturating_sub(own_epoch) >= EPOCH_LEAP / 2;
+    (has_leapt && own.settings.is_controller).then(|| {
+        format!(
+            "the metadata quorum was recovered without this node: the controller at {peer} is \
+             in epoch {epoch}, and this node in epoch {}. Its metadata log is outdated. To \
+             join the recovered quorum with the replicas in this directory, run `{REJOIN} {}`",
+            own_epoch, own.root
+        )
+    })
+}
 
-    /// Fails this node, and returns true, if a response shows that `millstream cluster recover` was
-    /// also run on another node, which now leads. To detect this, a recovered node asks each
-    /// configured controller once before it first leads.
-    pub(super) fn ends_as_rival(&mut self, peer: &Address, epoch: i32, leader: i32) -> bool {
-        let is_rival = self.standing.possible_rivals.contains(peer)
-            && self.election.epoch.saturating_sub(epoch) < EPOCH_LEAP / 2
-            && leader >= 0
-            && leader != self.own.key.node.get();
-        if is_rival {
-            self.fail(format!(
-                "two nodes were recovered: the controller at {peer} says that node {leader} leads \
-                 the recovered quorum. To join that quorum, run `{REJOIN} {}`",
-                self.root
-            ));
-        }
-        is_rival
-    }
+/// Returns an error message if a response shows that `millstream cluster recover` was
+/// also run on another node, which now leads. To detect this, a recovered node asks each
+/// configured controller once before it first leads.
+pub(super) fn rival(
+    own: &LocalReplica,
+    own_epoch: i32,
+    peer: &Address,
+    epoch: i32,
+    leader: i32,
+) -> Option<String> {
+    let is_recovered = own_epoch.saturating_sub(epoch) < EPOCH_LEAP / 2;
+    (is_recovered && leader >= 0 && leader != own.key.node.get()).then(|| {
+        format!(
+            "two nodes were recovered: the controller at {peer} says that node {leader} leads \
+             the recovered quorum. To join that quorum, run `{REJOIN} {}`",
+            own.root
+        )
+    })
 }

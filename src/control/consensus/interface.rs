@@ -1,24 +1,25 @@
 //! The quorum's public interface: its configuration, inputs and output events.
 
 use core::fmt;
+use core::net::IpAddr;
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::BatchSequence;
 use super::calls::{QuorumCalls, QuorumLane};
+use super::clock::QuorumClock;
 use super::commits::CommitProgress;
 use super::founding::FoundingState;
-use super::joining::VoterStanding;
+use super::joining::{VoterFitness, VoterStanding};
 use super::layout::ElectionState;
+use super::local::LocalReplica;
 use super::log::{LogPoint, MetadataLog};
 use super::recovery::QuorumRecovery;
 use super::storage::{QuorumStorage, StorageOutcome};
 use super::voter_list::VoterListWatch;
-use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, endpoint};
 use super::{Quorum, QuorumPhase, QuorumRole};
 use crate::config::{ClusterSettings, Endpoint};
 use crate::io::{DiskError, DiskOp, DiskResult, FileName};
-use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::protocol::Call;
 use crate::trace::Event;
@@ -138,47 +139,33 @@ impl fmt::Debug for QuorumEvent {
 
 impl Quorum {
     /// Creates the quorum and starts reading the metadata log.
-    pub fn new(now: Now, config: QuorumConfig) -> Self {
-        let QuorumConfig { node, settings, mut endpoints, root, .. } = config;
-        let listener = settings.controller_listener_names.first().map_or("", String::as_str);
-        let static_voters = VoterSet::new(settings.voters.iter().map(|(node, at)| QuorumVoter {
-            key: ReplicaKey { node: *node, directory: Uuid::ZERO },
-            endpoints: vec![endpoint(listener, &at.host, at.port)],
-            kraft_versions: (0, 0),
-        }));
-        // Configurations with `controller.quorum.voters` rarely advertise the controller listener.
-        // Use the address in that list, which the other voters are known to reach.
-        if let Some(listed) = static_voters.get(node).filter(|_| settings.voters.len() > 1) {
-            endpoints.retain(|at| at.name != listener);
-            endpoints.insert(0, listed.endpoints[0].clone());
-        }
-        let key = ReplicaKey { node, directory: config.directory_id };
-        let mut prng = Prng::new(config.seed);
+    pub fn new(now: Now, mut config: QuorumConfig) -> Self {
+        let (mut prng, inherited) = (Prng::new(config.seed), config.inherited.take());
+        let own = LocalReplica::new(config, Uuid::from_random(|| prng.next_u64()));
+        let settings = &own.settings;
         let reserve_bytes = (settings.snapshot_bytes / 8).clamp(32 << 10, 2 << 20);
         let recovery = Box::new(QuorumRecovery::new());
-        let first = recovery.request(&root).map(|op| QuorumEvent::Disk { token: 0, op });
+        let first = recovery.request(&own.root).map(|op| QuorumEvent::Disk { token: 0, op });
         Self {
-            own: QuorumVoter { key, endpoints, kraft_versions: KRAFT_VERSIONS },
-            cluster_id: config.cluster_id,
-            storage: QuorumStorage::new(root.clone(), reserve_bytes),
-            root,
-            founding: FoundingState::new(config.inherited),
-            standing: VoterStanding::new(Uuid::from_random(|| prng.next_u64())),
-            fitness: None,
+            storage: QuorumStorage::new(own.root.clone(), reserve_bytes),
+            commits: CommitProgress::new(settings.snapshot_bytes, settings.snapshot_interval),
+            calls: QuorumCalls::new(settings.request_timeout, own.fetch_wait(), own.retry_step()),
+            founding: FoundingState::new(inherited),
+            standing: VoterStanding::default(),
             voter_list: VoterListWatch::default(),
-            settings,
+            own,
             prng,
-            now,
-            wake_at: None,
-            report_at: now.instant.after(Duration::from_secs(1)),
+            clock: QuorumClock::new(now),
             phase: QuorumPhase::Loading(recovery),
             role: QuorumRole::Unattached(now.instant),
             election: ElectionState::default(),
             log: MetadataLog::default(),
-            static_voters,
+            bootstrap_records: Vec::new(),
+            last_leader: None,
+            problems: BTreeMap::new(),
+            reported_epoch: None,
+            clock_warning_epoch: None,
             registered_controllers: Vec::new(),
-            commits: CommitProgress::default(),
-            calls: QuorumCalls::default(),
             events: VecDeque::from_iter(first),
             held: Vec::new(),
         }
@@ -190,13 +177,13 @@ impl Quorum {
 
     /// When to call [`Quorum::tick`] next. A tick is due immediately after any input.
     pub fn deadline(&self) -> Option<Instant> {
-        self.wake_at
+        self.clock.wake_at
     }
 
     /// The current leader: this node, or the node that it follows.
     pub fn leader(&self) -> Option<(NodeId, Address)> {
         match &self.role {
-            QuorumRole::Leader(_) => Some((self.own.key.node, self.own_address()?)),
+            QuorumRole::Leader(_) => Some((self.own.key.node, self.own.address()?)),
             QuorumRole::Follower(contact) => Some((self.election.leader?, contact.address.clone())),
             _ => None,
         }
@@ -224,7 +211,7 @@ impl Quorum {
     }
 
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        self.cluster_id
+        self.own.cluster_id
     }
 
     pub fn voter_ids(&self) -> Vec<NodeId> {
@@ -248,7 +235,7 @@ impl Quorum {
 
     /// The cluster's initial records from Kafka's `storage format`, if any.
     pub fn bootstrap_records(&self) -> &[Vec<u8>] {
-        &self.founding.bootstrap_records
+        &self.bootstrap_records
     }
 
     /// Answers [`QuorumEvent::Formatted`] by failing. Drops the queued events, which may already
@@ -258,14 +245,89 @@ impl Quorum {
         self.fail(reason);
     }
 
-    pub(super) fn begin_input(&mut self, now: Now) {
-        self.now = now;
-        self.changed();
+    /// Declares that the node already has data of a cluster. If the metadata log is missing, the
+    /// node then fetches it or fails, but never founds a new cluster. Call this before any other
+    /// input.
+    pub fn forbid_founding(&mut self) {
+        self.founding.forbid();
+    }
+
+    /// Sets `default.replication.factor`, as a hint of how many nodes the cluster will have.
+    pub fn set_replication_factor(&mut self, factor: usize) {
+        self.founding.set_replication_factor(factor);
+    }
+
+    /// The controller that this node expects at an address.
+    pub fn controller_at(&self, address: &Address) -> Option<NodeId> {
+        let leader = self.leader().filter(|(_, at)| at == address).map(|(node, _)| node);
+        leader.or_else(|| {
+            let mut there =
+                self.voters().iter().filter(|it| self.own.addresses_of(it).contains(address));
+            there.next().filter(|_| there.next().is_none()).map(|it| it.key.node)
+        })
+    }
+
+    /// Whether each call should open a new connection. True if the only known controller is a name
+    /// with a single address: that may be a load balancer, and new connections reach the different
+    /// nodes behind it.
+    pub fn is_sampling_names(&self) -> bool {
+        self.leader_id() < 0 && self.voters().is_empty() && self.founding.has_one_name(&self.own)
+    }
+
+    /// Records the result of a DNS lookup. The caller must report the addresses before connecting
+    /// to them, and must resolve the configured names regularly while there is no leader.
+    pub fn resolved(&mut self, now: Now, host: &str, ips: Vec<IpAddr>) {
+        let servers = &self.own.settings.bootstrap_servers;
+        if servers.iter().any(|at| at.host == host) {
+            self.clock.begin_input(now);
+            let outdated = self.founding.resolved(servers, now.instant, host, ips);
+            self.problems.retain(|at, _| !outdated.contains(at));
+        }
+    }
+
+    /// Declares that the files were restored from a backup. Call this before any input.
+    pub fn distrust_log(&mut self) {
+        self.standing.distrust_log();
+    }
+
+    /// While `is_held` is set, the node does not add itself as a new voter. Without this, a node
+    /// that exits because its broker registration is rejected would leave a dead voter in the
+    /// quorum.
+    pub fn hold_joining(&mut self, is_held: bool) {
+        self.standing.hold(is_held);
+    }
+
+    /// Updates the facts from the committed metadata. Call this before any other input, and after
+    /// each event with committed records.
+    pub fn set_fitness(&mut self, fitness: VoterFitness) {
+        let warning = self.standing.set_fitness(&self.own, fitness);
+        self.carry_out(warning);
+        self.clock.changed();
+    }
+
+    /// Whether this node supports all feature levels in the committed metadata that it has seen.
+    /// After a restart, it may see an unsupported level only after winning an election, and then
+    /// resigns.
+    pub fn is_fit_to_lead(&self) -> bool {
+        self.standing.is_fit_to_lead()
+    }
+
+    /// Writes `records` as the snapshot of the metadata at `end`, which must be the end offset of
+    /// an emitted event. The epoch is taken from the log.
+    ///
+    /// # Panics
+    ///
+    /// If `end` is not the end of a committed batch.
+    pub fn write_snapshot(&mut self, now: Now, end: Offset, _epoch: i32, records: Vec<Vec<u8>>) {
+        self.clock.begin_input(now);
+        if matches!(self.phase, QuorumPhase::Running) {
+            self.commits.write_snapshot(&self.log, &mut self.storage, end.get(), records);
+        }
     }
 
     /// Appends one batch. Does nothing once this node has resigned.
     pub fn append(&mut self, now: Now, records: &[Vec<u8>]) {
-        self.begin_input(now);
+        self.clock.begin_input(now);
         if self.is_leader() && !records.is_empty() {
             self.append_own(&self.next_batches().data(records));
         }
@@ -273,13 +335,13 @@ impl Quorum {
 
     pub(super) fn next_batches(&self) -> BatchSequence {
         let next = LogPoint { epoch: self.election.epoch, end: self.log.end() };
-        BatchSequence::new(next, self.now.timestamp)
+        BatchSequence::new(next, self.clock.timestamp())
     }
 
     /// Handles the result of a disk request. The token is unused, since only one request is in
     /// flight at a time.
     pub fn disk_answered(&mut self, now: Now, _token: u32, result: DiskResult) {
-        self.begin_input(now);
+        self.clock.begin_input(now);
         if !self.storage.is_in_flight() {
             return self.continue_loading(result);
         }
@@ -289,8 +351,13 @@ impl Quorum {
             format!("could not write the metadata log in {directory}: {error}; trying again")
         };
         match outcome {
-            StorageOutcome::SnapshotWritten => self.snapshot_written(),
-            StorageOutcome::SnapshotFailed(error) => self.snapshot_failed(error),
+            StorageOutcome::SnapshotWritten => {
+                self.commits.snapshot_written(&mut self.log, &mut self.storage, now.instant)
+            }
+            StorageOutcome::SnapshotFailed(error) => {
+                self.commits.snapshot_failed(&mut self.clock);
+                self.warn(format!("could not write a metadata snapshot in {directory}: {error}"));
+            }
             StorageOutcome::MarkFailed(error) => self.warn(format!(
                 "could not store the committed offset of {directory}: {error}; damage to the \
                  newest records may go unnoticed"
@@ -308,7 +375,7 @@ impl Quorum {
 
     /// Resigns, finishes pending writes, and then emits [`QuorumEvent::Stopped`].
     pub fn stop(&mut self, now: Now) {
-        self.begin_input(now);
+        self.clock.begin_input(now);
         if matches!(self.phase, QuorumPhase::Stopping(_)) {
             return;
         }
@@ -318,10 +385,10 @@ impl Quorum {
         let mut until = now.instant;
         if self.leadership().is_some() {
             self.resign("it is stopping");
-            until = self.after(FAREWELL_TIME);
+            until = self.clock.after(FAREWELL_TIME);
         }
         if matches!(self.phase, QuorumPhase::Running) {
-            self.mark_committed();
+            self.commits.mark_committed(&mut self.storage, now.instant);
         }
         self.phase = QuorumPhase::Stopping(until);
     }
@@ -329,8 +396,8 @@ impl Quorum {
     /// Issues the writes and calls that result from the inputs since the last tick, and handles
     /// timers.
     pub fn tick(&mut self, now: Now) {
-        while self.wake_at.is_some_and(|at| at <= now.instant) {
-            (self.now, self.wake_at) = (now, None);
+        while self.clock.wake_at.is_some_and(|at| at <= now.instant) {
+            self.clock.begin_tick(now);
             match self.phase {
                 QuorumPhase::Discovering(_) => self.discover(),
                 QuorumPhase::Preparing if self.storage.is_settled() => self.begin_running(),
@@ -338,7 +405,7 @@ impl Quorum {
                 QuorumPhase::Ended => return,
                 _ => {}
             }
-            if self.wake_at.is_none_or(|at| at > now.instant) {
+            if self.clock.wake_at.is_none_or(|at| at > now.instant) {
                 self.flush();
             }
         }
@@ -346,7 +413,7 @@ impl Quorum {
 
     fn run(&mut self) {
         self.update_high_watermark();
-        self.deliver();
+        self.commits.deliver(&self.log, &mut self.storage, &mut self.clock, &mut self.events);
         self.keep_standing();
         match self.role {
             QuorumRole::Leader(_) => self.lead(),
@@ -356,36 +423,28 @@ impl Quorum {
                 self.seek_leader();
             }
         }
-        self.watch_voter_list();
+        let (has_leader, is_caught_up) = (self.leader_id() >= 0, self.is_caught_up());
+        let warning =
+            self.voter_list.watch(&self.own, &self.log, has_leader, is_caught_up, &mut self.clock);
+        self.carry_out(warning);
     }
 
     fn flush(&mut self) {
-        if let Some(op) = self.storage.next_request(self.now.instant) {
+        if let Some(op) = self.storage.next_request(self.clock.now()) {
             self.events.push_back(QuorumEvent::Disk { token: 0, op });
         }
         if let Some(at) = self.storage.retry_at() {
-            self.wake(at);
+            self.clock.wake(at);
         }
         if !self.storage.is_storing_election() {
             self.events.extend(self.held.drain(..));
         }
         if let QuorumPhase::Stopping(until) = self.phase
-            && (self.is_due(until) || !self.calls.is_busy(QuorumLane::Change))
+            && (self.clock.is_due(until) || !self.calls.is_busy(QuorumLane::Change))
             && !self.storage.is_in_flight()
         {
             self.phase = QuorumPhase::Ended;
             self.events.push_back(QuorumEvent::Stopped);
-        }
-    }
-
-    /// Emits a call or response. While the election state is being written to disk, the message is
-    /// held back, so that no peer learns of an epoch or vote that a power cut could undo.
-    pub(super) fn send(&mut self, message: QuorumEvent) {
-        if self.storage.is_storing_election() && !planted(Bug::QuorumVoteNotStored) {
-            self.held.push(message);
-        } else {
-            self.events.extend(self.held.drain(..));
-            self.events.push_back(message);
         }
     }
 }

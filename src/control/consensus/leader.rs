@@ -5,10 +5,11 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::batches::{BatchSequence, kraft_version_record, leader_change, voters_record};
+use super::calls::CallPurpose;
 use super::fetch_service::ReplicaFetch;
 use super::layout::ElectionState;
-use super::voter_changes::PendingVoterChange;
-use super::voters::ReplicaKey;
+use super::voter_changes::{LeaderProgress, VoterChangeStep, VoterChanges, not_leader};
+use super::voters::{ReplicaKey, VoterSet, is_loopback};
 use super::{Quorum, QuorumEvent, QuorumRole};
 use crate::planted::{Bug, planted};
 use crate::record::Batch;
@@ -44,7 +45,7 @@ pub(super) struct QuorumLeadership {
     pub(super) is_announced: bool,
     pub(super) replicas: BTreeMap<ReplicaKey, QuorumReplica>,
     pub(super) parked: Vec<ReplicaFetch>,
-    pub(super) changes: Vec<PendingVoterChange>,
+    pub(super) changes: VoterChanges,
 }
 
 impl QuorumLeadership {
@@ -69,10 +70,10 @@ impl Quorum {
     pub(super) fn become_leader(&mut self, granted: &[NodeId]) {
         let node = self.own.key.node;
         self.set_election(ElectionState { leader: Some(node), ..self.election });
-        let (epoch_start, since) = (self.log.end(), self.now.instant);
+        let (epoch_start, since) = (self.log.end(), self.clock.now());
         let leadership = QuorumLeadership { epoch_start, since, ..QuorumLeadership::default() };
         self.enter(QuorumRole::Leader(Box::new(leadership)));
-        self.calls.problems.clear();
+        self.problems.clear();
         let mut records = vec![leader_change(node, &self.voter_ids(), granted)];
         // The snapshot at offset 0 is not replicated, so its voters go into the log.
         if let [(0, voters)] = self.log.voter_sets() {
@@ -95,15 +96,15 @@ impl Quorum {
         for fetch in &leadership.parked {
             self.answer_fetch(fetch);
         }
-        for change in &leadership.changes {
-            self.interrupt_change(change);
+        for request in leadership.changes.into_requests() {
+            self.answer_change(request, Err(not_leader()));
         }
     }
 
     /// Records a replica's fetch in this epoch. `end` is the fetch offset, or `None` if the
     /// replica's log is not known to match the leader's up to there.
     pub(super) fn heard_from(&mut self, key: ReplicaKey, end: Option<i64>, high_watermark: i64) {
-        let (now, log_end) = (self.now.instant, self.log.end());
+        let (now, log_end) = (self.clock.now(), self.log.end());
         let voter = self.voters().keys().find(|voter| voter.names(key));
         let Some(QuorumLeadership { replicas, .. }) = self.leadership_mut() else { return };
         if voter.is_none() && !replicas.contains_key(&key) {
@@ -137,7 +138,7 @@ impl Quorum {
             if key.names(self.own.key) { Some(own_end) } else { leadership.end_of(key) }
         };
         let reached = if planted(Bug::QuorumCountsRemovedLeader) {
-            self.voters().with(self.own.clone()).reached(end_of)
+            self.voters().with(self.own.entry()).reached(end_of)
         } else {
             self.voters().reached(end_of)
         };
@@ -159,6 +160,10 @@ impl Quorum {
             self.report_leader(self.own.key.node);
             self.events.push_back(QuorumEvent::Elected);
         }
+        let own = self.voters().iter().find(|entry| entry.key == self.own.key);
+        if own.is_some_and(|entry| self.own.is_outdated(entry)) && self.may_change_voters() {
+            self.append_voters(&self.voters().with(self.own.entry()));
+        }
         self.advance_voter_changes();
         self.answer_parked_fetches();
         self.announce_epoch();
@@ -169,7 +174,7 @@ impl Quorum {
 
     pub(super) fn report_leader(&mut self, leader: NodeId) {
         let epoch = self.election.epoch;
-        if self.standing.reported_epoch.replace(epoch) != Some(epoch) {
+        if self.reported_epoch.replace(epoch) != Some(epoch) {
             self.inform(format!("node {leader} leads the metadata quorum in epoch {epoch}"));
         }
     }
@@ -187,17 +192,63 @@ impl Quorum {
             return Some("it does not support the cluster's feature levels");
         }
         let heard_at = self.voters().reached(|key| match leadership.heard_at(key) {
-            _ if key.names(own) => self.now.instant,
+            _ if key.names(own) => self.clock.now(),
             heard_at => heard_at.unwrap_or(leadership.since),
         })?;
-        let patience = self.settings.fetch_timeout * 3 / 2 + self.retry_step();
+        let patience = self.own.settings.fetch_timeout * 3 / 2 + self.own.retry_step();
         let is_alone = self.voters().is_only(own);
-        if !is_alone && self.is_due(heard_at.after(patience)) && !planted(Bug::QuorumNeverResigns) {
+        if !is_alone
+            && self.clock.is_due(heard_at.after(patience))
+            && !planted(Bug::QuorumNeverResigns)
+        {
             return Some("a majority of the voters has stopped fetching");
         }
         // A sole voter has no successor, so it keeps leading on a disk that is merely slow.
         let is_refused = self.storage.retry_at().is_some();
         let busy_since = self.storage.busy_since().filter(|_| is_refused || !is_alone)?;
-        self.is_due(busy_since.after(patience)).then_some("it cannot write the metadata log")
+        self.clock.is_due(busy_since.after(patience)).then_some("it cannot write the metadata log")
+    }
+
+    /// Whether a voter change may start. The previous change and a record of this epoch must both
+    /// be committed; otherwise an earlier leader's change, unknown to this leader, could still take
+    /// effect.
+    fn may_change_voters(&self) -> bool {
+        self.is_leader()
+            && (self.are_voters_committed() || planted(Bug::QuorumOverlapsVoterChanges))
+    }
+
+    fn append_voters(&mut self, voters: &VoterSet) {
+        self.inform(format!("the voters of the metadata quorum are now {voters}"));
+        self.append_own(&self.next_batches().control(&[voters_record(voters)]));
+        // Joining voters have their address probed, but the voter that founded the cluster never
+        // did.
+        if let Some(own) = self.own.address().filter(is_loopback)
+            && self.other_voters(|_| true).iter().any(|(_, at)| !is_loopback(at))
+        {
+            self.warn(format!(
+                "this voter advertises {own}, which voters on other machines cannot reach: add the \
+                 controller listener to advertised.listeners, and restart it"
+            ));
+        }
+    }
+
+    fn advance_voter_changes(&mut self) {
+        let (may_change, high_watermark) = (self.may_change_voters(), self.commits.high_watermark);
+        let QuorumRole::Leader(leadership) = &mut self.role else { return };
+        let (own, replicas, log_end) = (&self.own, &leadership.replicas, self.log.end());
+        let voters = own.voters_in(&self.log);
+        let leader = LeaderProgress { own, voters, replicas, may_change, log_end, high_watermark };
+        for step in leadership.changes.advance(&leader, &mut self.clock) {
+            match step {
+                VoterChangeStep::Probe(key, at) => {
+                    self.call(CallPurpose::ProbeVoter(key), at, |it| it.own.probe_call(key));
+                }
+                VoterChangeStep::Append(voters) => {
+                    self.append_voters(&voters);
+                    self.advance_voter_changes();
+                }
+                VoterChangeStep::Respond(to, result) => self.answer_change(to, result),
+            }
+        }
     }
 }

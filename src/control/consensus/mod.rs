@@ -3,15 +3,19 @@
 //!
 //! Inputs update the state and respond to requests. [`Quorum::tick`] then does the work that is due
 //! in the current role, and computes the next deadline.
+//!
+//! [`Quorum`] itself is the algorithm: election, leader and follower. `founding`, `joining`, `calls`
+//! and `voter_changes` are machines that own their state and know no `Quorum`. This file routes
+//! between the parts.
 
 mod announcements;
 mod batches;
 mod calls;
+mod clock;
 mod commits;
 mod describe;
 mod election;
 mod fetch_service;
-mod fitness;
 mod follower;
 mod founding;
 mod generations;
@@ -19,6 +23,7 @@ mod interface;
 mod joining;
 mod layout;
 mod leader;
+mod local;
 mod log;
 mod recovery;
 mod requests;
@@ -30,23 +35,40 @@ mod voter_list;
 mod voters;
 
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-pub use fitness::VoterFitness;
 pub use generations::has_recovery_between;
 pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
+pub use joining::VoterFitness;
 pub use layout::{COMMITTED_FILE, KAFKA_BARRIER_FILE, METADATA_DIRECTORY, METADATA_TOPIC};
 pub use survivor::{BlockingDisk, SurvivingLog, founding_snapshot};
 
-use crate::config::{ClusterSettings, Endpoint};
-use crate::io::FileName;
+use crate::config::Endpoint;
+use crate::planted::{Bug, planted};
 use crate::prng::Prng;
+use crate::protocol::{Call, CallFailure, CallResult};
+use crate::record::Batch;
 use crate::trace::Event;
-use crate::types::{Address, ClusterId, Instant, NodeId, Now};
-use voters::{QuorumVoter, VoterSet};
+use crate::types::{Address, Instant, NodeId, Now};
+use batches::{SnapshotContent, inspect};
+use calls::{CallPurpose, SentCall};
+use commits::SnapshotFile;
+use log::{LogPoint, MetadataLog};
+use voters::{ReplicaKey, VoterSet};
 
-/// Interval between log messages about a persistent problem.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// An output of a machine, which [`Quorum::carry_out`] routes.
+#[derive(PartialEq, Eq, Debug)]
+enum QuorumAction {
+    Inform(String),
+    Warn(String),
+    Fail(String),
+    /// Durably create or remove a marker file.
+    SetFlag(&'static str, bool),
+    /// Dropped if the connection is not free. The machine repeats it at the next tick.
+    Call(CallPurpose, Address, Call),
+    /// Delay the next call on this call's connection.
+    Pause(SentCall, Duration),
+}
 
 #[derive(Debug)]
 enum QuorumPhase {
@@ -79,21 +101,21 @@ enum QuorumRole {
 
 /// One node's part in the metadata quorum: observer, voter or leader.
 pub struct Quorum {
-    /// The entry that this node has, or would have, among the voters.
-    own: QuorumVoter,
-    cluster_id: Option<ClusterId>,
-    root: FileName,
-    settings: ClusterSettings,
+    own: local::LocalReplica,
     prng: Prng,
-    now: Now,
-    wake_at: Option<Instant>,
-    report_at: Instant,
+    clock: clock::QuorumClock,
     phase: QuorumPhase,
     role: QuorumRole,
     election: layout::ElectionState,
-    log: log::MetadataLog,
-    /// `controller.quorum.voters`, used if the log has no voter set (`kraft.version` 0).
-    static_voters: VoterSet,
+    log: MetadataLog,
+    bootstrap_records: Vec<Vec<u8>>,
+    /// The leader's last reported address. Kept because the leader may be missing from this node's
+    /// voter set.
+    last_leader: Option<Address>,
+    /// For each controller, why the last attempt to find the leader through it failed.
+    problems: BTreeMap<Address, String>,
+    reported_epoch: Option<i32>,
+    clock_warning_epoch: Option<i32>,
     /// The controllers in the metadata, voters or not.
     registered_controllers: Vec<(NodeId, Vec<Endpoint>)>,
     storage: storage::QuorumStorage,
@@ -101,9 +123,6 @@ pub struct Quorum {
     calls: calls::QuorumCalls,
     founding: founding::FoundingState,
     standing: joining::VoterStanding,
-    /// `None` until [`Quorum::set_fitness`] is called; the node then counts as fit to vote and
-    /// lead.
-    fitness: Option<VoterFitness>,
     voter_list: voter_list::VoterListWatch,
     events: VecDeque<QuorumEvent>,
     /// Calls and responses that wait until the election state is durable.
@@ -114,65 +133,11 @@ pub struct Quorum {
 impl core::fmt::Debug for Quorum {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         let mut text = f.debug_struct("Quorum");
-        text.field("own", &self.own).field("election", &self.election).finish_non_exhaustive()
+        text.field("own", &self.own.key).field("election", &self.election).finish_non_exhaustive()
     }
 }
 
 impl Quorum {
-    /// The latest voter set in the log, committed or not, or else the static voters.
-    fn voters(&self) -> &VoterSet {
-        self.log.voter_sets().last().map_or(&self.static_voters, |(_, voters)| voters)
-    }
-
-    /// Picks the endpoint of this node's first controller listener name, or else the first
-    /// endpoint.
-    fn address_among(&self, endpoints: &[Endpoint]) -> Option<Address> {
-        let name = self.settings.controller_listener_names.first();
-        let at = endpoints.iter().find(|at| Some(&at.name) == name).or(endpoints.first())?;
-        Some(Address { host: at.host.clone(), port: at.port })
-    }
-
-    fn own_address(&self) -> Option<Address> {
-        self.address_among(&self.own.endpoints)
-    }
-
-    fn cluster_text(&self) -> String {
-        self.cluster_id.map(|id| id.to_string()).unwrap_or_default()
-    }
-
-    fn wake(&mut self, at: Instant) {
-        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
-    }
-
-    /// Makes the current or next tick re-evaluate the state.
-    fn changed(&mut self) {
-        self.wake(self.now.instant);
-    }
-
-    /// Whether `at` has been reached. If not, schedules a wake-up for that time.
-    fn is_due(&mut self, at: Instant) -> bool {
-        if self.now.instant < at {
-            self.wake(at);
-        }
-        self.now.instant >= at
-    }
-
-    /// Schedules a wake-up after `duration`, and returns its time. The delay is at least 1 ms,
-    /// because `tick` loops for as long as a wake-up is due.
-    fn after(&mut self, duration: Duration) -> Instant {
-        let at = self.now.instant.after(duration.max(Duration::from_millis(1)));
-        self.wake(at);
-        at
-    }
-
-    fn is_report_due(&mut self) -> bool {
-        let is_due = self.is_due(self.report_at);
-        if is_due {
-            self.report_at = self.after(REPORT_INTERVAL);
-        }
-        is_due
-    }
-
     fn inform(&mut self, text: String) {
         self.events.push_back(QuorumEvent::Log(Event::Cluster(text)));
     }
@@ -182,9 +147,153 @@ impl Quorum {
     }
 
     fn fail(&mut self, reason: String) {
-        self.enter(QuorumRole::Unattached(self.now.instant));
+        self.enter(QuorumRole::Unattached(self.clock.now()));
         self.phase = QuorumPhase::Ended;
         self.events.push_back(QuorumEvent::Failed(reason));
+    }
+
+    fn voters(&self) -> &VoterSet {
+        self.own.voters_in(&self.log)
+    }
+
+    /// Returns the other voters for which `is_wanted` holds. A voter with several addresses appears
+    /// once per address.
+    fn other_voters(&self, is_wanted: impl Fn(ReplicaKey) -> bool) -> Vec<(ReplicaKey, Address)> {
+        (self.voters().others(self.own.key))
+            .filter(|voter| is_wanted(voter.key))
+            .flat_map(|voter| self.own.addresses_of(voter).into_iter().map(|at| (voter.key, at)))
+            .collect()
+    }
+
+    /// Appends a batch if it is intact and continues the log.
+    fn append_batch(&mut self, batch: &Batch<'_>) -> bool {
+        let point = LogPoint::after(batch);
+        let fits = self.log.is_continued_by(batch) && point.epoch <= self.election.epoch;
+        let Some(controls) = inspect(batch).filter(|_| fits) else { return false };
+        let position = self.storage.append(batch.bytes(), point.end);
+        self.log.push(batch, position, controls.voters);
+        self.clock.changed();
+        true
+    }
+
+    /// Replaces the whole log with a snapshot.
+    fn install_snapshot(&mut self, file: SnapshotFile, content: SnapshotContent) {
+        self.storage.install_snapshot(file.id, file.bytes.clone());
+        self.log = MetadataLog::new(file.id, content.voters);
+        self.start_from_snapshot(file.bytes, content.records);
+        self.commits.schedule_snapshot(&self.log, self.clock.now());
+    }
+
+    /// Adopts the snapshot at the start of the log.
+    fn start_from_snapshot(&mut self, bytes: Vec<u8>, records: Vec<Vec<u8>>) {
+        let id = self.log.start();
+        if id.end > 0 {
+            self.commits.start_from(SnapshotFile { id, bytes }, records);
+        } else if !records.is_empty() {
+            self.bootstrap_records = records;
+        }
+    }
+
+    /// Emits a call or response. While the election state is being written to disk, the message is
+    /// held back, so that no peer learns of an epoch or vote that a power cut could undo.
+    fn send(&mut self, message: QuorumEvent) {
+        if self.storage.is_storing_election() && !planted(Bug::QuorumVoteNotStored) {
+            self.held.push(message);
+        } else {
+            self.events.extend(self.held.drain(..));
+            self.events.push_back(message);
+        }
+    }
+
+    /// Sends a call, unless its connection is in use or backs off.
+    fn call(&mut self, purpose: CallPurpose, to: Address, build: impl FnOnce(&Self) -> Call) {
+        if self.calls.is_free(purpose, &to, &mut self.clock) {
+            let call = build(self);
+            let event = self.calls.open(purpose, to, call);
+            self.send(event);
+        }
+    }
+
+    /// Handles the result of a [`QuorumEvent::Call`].
+    pub fn answered(&mut self, now: Now, token: u64, result: CallResult<'_>) {
+        self.clock.begin_input(now);
+        let Some(call) = self.calls.close(token) else { return };
+        if !matches!(self.phase, QuorumPhase::Running | QuorumPhase::Discovering(_)) {
+            return;
+        }
+        if call.is_current {
+            self.calls.back_off(now.instant, &call, matches!(result, Err(CallFailure::Closed)));
+        }
+        let (own, at) = (&self.own, &call.address);
+        match call.purpose {
+            CallPurpose::Introduction => {
+                let voters =
+                    matches!(self.phase, QuorumPhase::Running).then(|| own.voters_in(&self.log));
+                let action = self.founding.introduced(own, now.instant, voters, at, result);
+                self.carry_out(action);
+            }
+            CallPurpose::Seek | CallPurpose::Fetch => self.fetch_answered(&call, result),
+            CallPurpose::FetchSnapshot => self.snapshot_part_answered(&call, result),
+            CallPurpose::Vote(voter) => self.vote_answered(&call, voter, result),
+            CallPurpose::BeginEpoch => self.begin_epoch_answered(&call, result),
+            CallPurpose::EndEpoch => {}
+            CallPurpose::ProbeNamesake(key) => {
+                let action = self.standing.namesake_probed(own, at, key, result);
+                self.carry_out(action);
+            }
+            CallPurpose::ProbeVoter(key) => {
+                self.calls.pause(now.instant, &call, Duration::ZERO);
+                if let Some(leadership) = self.leadership_mut() {
+                    leadership.changes.probed(key, at, &joining::probe_outcome(result));
+                }
+            }
+            CallPurpose::AddSelf | CallPurpose::RemoveNamesake | CallPurpose::UpdateSelf => {
+                let actions = self.standing.change_answered(own.key.node, call, result);
+                self.carry_out(actions);
+            }
+        }
+    }
+
+    fn carry_out(&mut self, actions: impl IntoIterator<Item = QuorumAction>) {
+        for action in actions {
+            match action {
+                QuorumAction::Inform(text) => self.inform(text),
+                QuorumAction::Warn(text) => self.warn(text),
+                QuorumAction::Fail(reason) => self.fail(reason),
+                QuorumAction::SetFlag(name, is_set) => self.storage.set_flag(name, is_set),
+                QuorumAction::Call(purpose, to, call) => self.call(purpose, to, |_| call),
+                QuorumAction::Pause(call, time) => self.calls.pause(self.clock.now(), &call, time),
+            }
+        }
+    }
+
+    fn begin_repair(&mut self) {
+        let action = self.standing.begin_repair();
+        self.carry_out([action]);
+    }
+
+    fn keep_standing(&mut self) {
+        let (key, known) = (self.own.key, self.commits.known());
+        let mut committed = self.log.voter_sets().iter().filter(|(end, _)| *end <= known);
+        if !self.standing.was_voter() && committed.any(|(_, voters)| voters.contains(key)) {
+            let action = self.standing.remember_being_voter();
+            self.carry_out(action);
+        }
+        let action = match &self.role {
+            _ if self.standing.may_be_copy() => joining::probe_namesake(&self.own, self.voters()),
+            QuorumRole::Follower(contact) if contact.is_caught_up && self.storage.is_settled() => {
+                let follower = joining::SyncedFollower {
+                    leader: self.election.leader,
+                    leader_address: &contact.address,
+                    epoch: self.election.epoch,
+                    delivered: self.commits.delivered,
+                    voters: self.log.voters_at(i64::MAX).filter(|_| self.are_voters_committed()),
+                };
+                self.standing.caught_up(&self.own, &follower)
+            }
+            _ => None,
+        };
+        self.carry_out(action);
     }
 }
 

@@ -4,9 +4,13 @@
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
 
+use super::voter_changes::ChangeObstacle::{self, Refused, Waiting};
+use super::voter_changes::{VoterRequest, not_leader};
 use super::voters::ReplicaKey;
 use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
-use crate::config::Endpoint;
+use crate::protocol::messages::add_raft_voter::AddRaftVoterResponse;
+use crate::protocol::messages::remove_raft_voter::RemoveRaftVoterResponse;
+use crate::protocol::messages::update_raft_voter::{CurrentLeader, UpdateRaftVoterResponse};
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Response};
 use crate::protocol::{Writer, write_response};
 use crate::types::{Address, ClusterId, NodeId, Now};
@@ -21,9 +25,9 @@ pub(super) struct QuorumRequest {
     pub(super) id: u64,
     pub(super) api: ApiKey,
     pub(super) version: i16,
-    correlation_id: i32,
+    pub(super) correlation_id: i32,
     /// The index in `controller.listener.names` of the listener that received the request.
-    listener: usize,
+    pub(super) listener: usize,
 }
 
 /// Returns an array's element if it has exactly one. Quorum messages have arrays of topics and
@@ -96,20 +100,6 @@ impl Quorum {
         (ApiKey::UpdateRaftVoter, 0..=0),
     ];
 
-    /// Handles a request that arrived on the first controller listener.
-    #[cfg(test)]
-    pub fn request(
-        &mut self,
-        now: Now,
-        request: u64,
-        api: ApiKey,
-        version: i16,
-        correlation_id: i32,
-        body: &[u8],
-    ) {
-        self.request_on(now, (request, ""), api, version, correlation_id, body);
-    }
-
     /// Handles a request that arrived on `listener`. Exactly one `Respond` or `Malformed` event
     /// follows, unless the request is abandoned.
     pub fn request_on(
@@ -121,8 +111,8 @@ impl Quorum {
         correlation_id: i32,
         body: &[u8],
     ) {
-        self.begin_input(now);
-        let mut names = self.settings.controller_listener_names.iter();
+        self.clock.begin_input(now);
+        let mut names = self.own.settings.controller_listener_names.iter();
         let listener = names.position(|name| name == listener).unwrap_or(0);
         let to = QuorumRequest { id: request, api, version, correlation_id, listener };
         if self.serve(to, body).is_err() {
@@ -140,9 +130,15 @@ impl Quorum {
             ApiKey::EndQuorumEpoch => self.serve_end(to, &Message::decode(body, version)?),
             ApiKey::DescribeQuorum => self.describe_quorum(to, &Message::decode(body, version)?),
             ApiKey::DescribeCluster => self.describe_cluster(to, Message::decode(body, version)?),
-            ApiKey::AddRaftVoter => self.serve_add(to, &Message::decode(body, version)?),
-            ApiKey::RemoveRaftVoter => self.serve_remove(to, &Message::decode(body, version)?),
-            ApiKey::UpdateRaftVoter => self.serve_update(to, &Message::decode(body, version)?),
+            ApiKey::AddRaftVoter => {
+                self.serve_change(to, VoterRequest::add(&Message::decode(body, version)?))
+            }
+            ApiKey::RemoveRaftVoter => {
+                self.serve_change(to, VoterRequest::remove(&Message::decode(body, version)?))
+            }
+            ApiKey::UpdateRaftVoter => {
+                self.serve_change(to, VoterRequest::update(&Message::decode(body, version)?))
+            }
             _ => return Err(DecodeError::UnsupportedVersion),
         }
         Ok(())
@@ -155,8 +151,8 @@ impl Quorum {
         );
         if let QuorumRole::Leader(leadership) = &mut self.role {
             leadership.parked.retain(|fetch| fetch.request.id != request);
-            leadership.changes.retain(|change| change.request.id != request);
-            self.changed();
+            leadership.changes.abandon(request);
+            self.clock.changed();
         }
     }
 
@@ -168,26 +164,15 @@ impl Quorum {
         });
     }
 
-    /// A node's address for the sender of a request. The sender speaks the security protocol of the
-    /// listener that it has used, so it could not connect to another one.
-    pub(super) fn address_for(&self, to: QuorumRequest, endpoints: &[Endpoint]) -> Option<Address> {
-        if to.listener == 0 {
-            return self.address_among(endpoints);
-        }
-        let name = &self.settings.controller_listener_names[to.listener];
-        let at = endpoints.iter().find(|at| at.name == *name)?;
-        Some(Address { host: at.host.clone(), port: at.port })
-    }
-
     /// The leader with its address for the sender of a request, if this node knows that address.
     pub(super) fn leader_for(&self, to: QuorumRequest) -> Option<(NodeId, Address)> {
         let (leader, address) = self.leader()?;
         if to.listener == 0 {
             return Some((leader, address));
         }
-        let entry =
-            if leader == self.own.key.node { &self.own } else { self.voters().get(leader)? };
-        Some((leader, self.address_for(to, &entry.endpoints)?))
+        let is_own = leader == self.own.key.node;
+        let at = if is_own { &self.own.endpoints } else { &self.voters().get(leader)?.endpoints };
+        Some((leader, self.own.address_for(to, at)?))
     }
 
     /// The leader to name in a response, or -1.
@@ -200,7 +185,7 @@ impl Quorum {
         if !matches!(self.phase, QuorumPhase::Running) {
             return Err(ErrorCode::BrokerNotAvailable);
         }
-        if cluster_id.is_some_and(|id| ClusterId::parse(id) != self.cluster_id) {
+        if cluster_id.is_some_and(|id| ClusterId::parse(id) != self.own.cluster_id) {
             return Err(ErrorCode::InconsistentClusterId);
         }
         Ok(())
@@ -226,6 +211,58 @@ impl Quorum {
             Ordering::Less => Err(ErrorCode::FencedLeaderEpoch),
             Ordering::Greater => Err(ErrorCode::UnknownLeaderEpoch),
             Ordering::Equal => self.leadership().map(drop).ok_or(ErrorCode::NotLeaderOrFollower),
+        }
+    }
+
+    fn serve_change(&mut self, to: QuorumRequest, request: VoterRequest<'_>) {
+        let (now, timeout) = (self.clock.now(), self.own.settings.request_timeout * 3 / 2);
+        let epoch = request.epoch.unwrap_or(self.election.epoch);
+        let queued = match self.admit(request.cluster_id).and(self.check_leads(epoch)) {
+            Err(ErrorCode::BrokerNotAvailable | ErrorCode::NotLeaderOrFollower) => {
+                Err(not_leader())
+            }
+            Err(error) => {
+                Err(Refused(error, format!("this is cluster {}", self.own.cluster_text())))
+            }
+            Ok(()) if self.kraft_version() == 0 => Err(Refused(
+                ErrorCode::UnsupportedVersion,
+                "the voters of a static quorum (kraft.version 0) cannot change".to_owned(),
+            )),
+            Ok(()) => self.leadership_mut().ok_or_else(not_leader).and_then(|leadership| {
+                leadership.changes.queue(now, timeout, to, request)?;
+                Ok(core::mem::take(&mut leadership.parked))
+            }),
+        };
+        match queued {
+            // A change waits for new fetches, which live replicas send once these are complete.
+            Ok(parked) => parked.iter().for_each(|fetch| self.answer_fetch(fetch)),
+            Err(obstacle) => self.answer_change(to, Err(obstacle)),
+        }
+    }
+
+    pub(super) fn answer_change(&mut self, to: QuorumRequest, result: Result<(), ChangeObstacle>) {
+        let (error_code, error_message) = match &result {
+            Ok(()) => (0, None),
+            Err(Refused(error, text)) => (error.code(), Some(text.as_str())),
+            Err(Waiting(text)) => (ErrorCode::RequestTimedOut.code(), Some(text.as_str())),
+        };
+        let throttle_time_ms = 0;
+        if to.api == ApiKey::AddRaftVoter {
+            self.respond(to, &AddRaftVoterResponse { throttle_time_ms, error_code, error_message });
+        } else if to.api == ApiKey::RemoveRaftVoter {
+            let response = RemoveRaftVoterResponse { throttle_time_ms, error_code, error_message };
+            self.respond(to, &response);
+        } else {
+            // A Kafka voter ends its process if it receives INVALID_REQUEST.
+            let is_fatal = error_code == ErrorCode::InvalidRequest.code();
+            let error_code = if is_fatal { ErrorCode::RequestTimedOut.code() } else { error_code };
+            let leader = self.leader_for(to);
+            let (host, port) =
+                leader.as_ref().map_or(("", 0), |(_, at)| (&at.host, at.port.into()));
+            let (leader_id, leader_epoch) = (self.leader_id(), self.election.epoch);
+            let current_leader = CurrentLeader { leader_id, leader_epoch, host, port };
+            let response = UpdateRaftVoterResponse { throttle_time_ms, error_code, current_leader };
+            self.respond(to, &response);
         }
     }
 }

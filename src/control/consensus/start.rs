@@ -1,43 +1,54 @@
 //! Startup: turns the files found on disk into a running node.
 
+use super::batches::SnapshotContent;
+use super::calls::CallPurpose;
+use super::commits::SnapshotFile;
+use super::describe::CONTROLLER_ENDPOINTS;
+use super::founding::FoundingStep;
 use super::layout::{self, ElectionState};
+use super::log::LogPoint;
 use super::recovery::QuorumRecovery;
-use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
+use super::voter_list::VoterListWatch;
+use super::voters::VoterSet;
+use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole, generations};
 use crate::io::DiskResult;
 use crate::planted::{Bug, planted};
+use crate::protocol::Call;
+use crate::protocol::messages::describe_cluster::DescribeClusterRequest;
+use crate::types::{ClusterId, Now, Uuid};
 
 impl Quorum {
     pub(super) fn continue_loading(&mut self, result: DiskResult) {
         let QuorumPhase::Loading(recovery) = &mut self.phase else { return };
-        if let Err(reason) = recovery.answered(&self.root, result) {
+        if let Err(reason) = recovery.answered(&self.own.root, result) {
             return self.fail(reason);
         }
-        if let Some(op) = recovery.request(&self.root) {
+        if let Some(op) = recovery.request(&self.own.root) {
             return self.events.push_back(QuorumEvent::Disk { token: 0, op });
         }
         let mut found = core::mem::take(recovery);
         if let Some(reason) = self.objection_to(&found) {
             return self.fail(reason);
         }
-        self.founding.bootstrap_records = core::mem::take(&mut found.bootstrap_records);
-        let has_records = !self.founding.bootstrap_records.is_empty()
+        self.bootstrap_records = core::mem::take(&mut found.bootstrap_records);
+        let has_records = !self.bootstrap_records.is_empty()
             || found.snapshot.as_ref().is_some_and(|(_, records)| !records.is_empty());
-        if self.settings.is_controller && found.log.end() == 0 && has_records {
+        if self.own.settings.is_controller && found.log.end() == 0 && has_records {
             self.events.push_back(QuorumEvent::Formatted);
         }
         if found.is_empty() {
             self.phase = QuorumPhase::Discovering(found);
         } else {
-            self.founding.inherited = None;
+            self.founding.take_inherited();
             self.adopt(*found);
         }
     }
 
     /// The error message if this node must not start with these files.
     fn objection_to(&self, found: &QuorumRecovery) -> Option<String> {
-        let (root, directory, own) = (&self.root, &self.storage.directory, self.own.key);
+        let (root, directory, own) = (&self.own.root, &self.storage.directory, self.own.key);
         let voters = found.log.voters_at(i64::MAX).cloned().unwrap_or_default();
-        if self.cluster_id.is_none() && !found.is_empty() {
+        if self.own.cluster_id.is_none() && !found.is_empty() {
             return Some(format!(
                 "{root} has a metadata log, but no meta.properties with a cluster id: restore that \
                  file, or start with an empty directory"
@@ -51,8 +62,8 @@ impl Quorum {
                 own.node
             ));
         }
-        if !self.settings.is_controller {
-            return self.objection_to_recovery(found);
+        if !self.own.settings.is_controller {
+            return generations::objection_to_recovery(&self.own, &found.log);
         }
         if found.has(layout::ELECTION_FILE) && found.election.is_none() {
             return Some(format!(
@@ -63,7 +74,7 @@ impl Quorum {
         if found.has_rejected(layout::BOOTSTRAP_FILE) && found.log.end() == 0 {
             return Some(format!("{root}/bootstrap.checkpoint is corrupt: format {root} again"));
         }
-        let is_alone = voters.others(own).count() == 0 && self.configured_peers().is_empty();
+        let is_alone = voters.others(own).count() == 0 && self.own.configured_peers().is_empty();
         let damage = found.damage().filter(|_| is_alone)?;
         Some(format!(
             "the metadata log in {directory} is damaged: {damage}. If the cluster has other \
@@ -73,10 +84,9 @@ impl Quorum {
     }
 
     /// Adopts the state found on disk, and removes or truncates unusable files.
-    pub(super) fn adopt(&mut self, found: QuorumRecovery) {
+    fn adopt(&mut self, found: QuorumRecovery) {
         let (damage, directory) = (found.damage(), self.storage.directory.clone());
-        self.standing.was_voter = found.has(layout::VOTER_FILE);
-        self.standing.needs_repair = found.has(layout::REPAIR_FILE);
+        self.standing.load(|name| found.has(name));
         self.storage.open(found.segments, found.snapshots);
         if let Some(damage) = &damage {
             self.warn(format!(
@@ -95,7 +105,8 @@ impl Quorum {
             }
         }
         for name in found.names {
-            let is_repaired = name.ends_with(layout::DAMAGED_SUFFIX) && !self.standing.needs_repair;
+            let is_repaired =
+                name.ends_with(layout::DAMAGED_SUFFIX) && !self.standing.needs_repair();
             if is_repaired || layout::is_leftover(&name) {
                 self.storage.remove(name);
             }
@@ -108,17 +119,17 @@ impl Quorum {
         if let Some((bytes, records)) = found.snapshot {
             self.start_from_snapshot(bytes, records);
         }
-        if self.is_just_recovered() {
-            self.trust_recovered_log();
-        } else {
-            self.repair_restored_log();
-        }
-        if !self.standing.needs_repair {
+        let actions = match generations::is_just_recovered(&self.own, &self.log) {
+            true => self.standing.trust_recovered_log(&self.own),
+            false => self.standing.repair_restored_log(&self.own, self.own.voters_in(&self.log)),
+        };
+        self.carry_out(actions);
+        if !self.standing.needs_repair() {
             self.commits.marked = found.committed;
         }
         self.election = found.election.unwrap_or_default();
         self.phase = QuorumPhase::Preparing;
-        self.changed();
+        self.clock.changed();
     }
 
     /// Enters the running phase, with no known leader. A former leader does not resume leading in
@@ -129,10 +140,10 @@ impl Quorum {
         if self.election.epoch < self.log.last().epoch {
             self.election = ElectionState::new(self.log.last().epoch);
         }
-        self.report_at = self.after(self.settings.fetch_timeout * 2);
-        self.schedule_snapshot();
-        self.note_voters(self.log.last() == self.log.start());
-        self.suspect_copy();
+        self.clock.report_at = self.clock.after(self.own.settings.fetch_timeout * 2);
+        self.commits.schedule_snapshot(&self.log, self.clock.now());
+        self.voter_list = VoterListWatch::new(&self.own, &self.log, self.clock.now());
+        self.standing.suspect_copy(&self.own, self.own.voters_in(&self.log));
         self.introduce();
         let is_alone = self.voters().is_only(self.own.key);
         let delay = if is_alone { 0 } else { 3 + self.rank() };
@@ -141,5 +152,84 @@ impl Quorum {
         {
             self.become_leader(&[]);
         }
+    }
+
+    /// Asks the configured controllers which cluster they belong to.
+    fn introduce(&mut self) {
+        let request =
+            DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
+        for address in self.founding.configured_addresses(&self.own) {
+            self.call(CallPurpose::Introduction, address, |_| Call::new(1..=2, &request));
+        }
+    }
+
+    pub(super) fn discover(&mut self) {
+        match self.founding.decide(&self.own, &mut self.clock) {
+            FoundingStep::Found => self.settle_on(None),
+            FoundingStep::Join(id) => self.settle_on(Some(id)),
+            FoundingStep::Fail(reason) => self.fail(reason),
+            FoundingStep::Ask(notices) => {
+                self.introduce();
+                self.carry_out(notices);
+            }
+        }
+    }
+
+    /// Joins the cluster `existing`, or founds a new one if `existing` is `None`. The cluster id is
+    /// stored before the log is created. After a crash in between, the node still counts as empty
+    /// and decides again.
+    fn settle_on(&mut self, existing: Option<ClusterId>) {
+        let QuorumPhase::Discovering(found) = &mut self.phase else { return };
+        let (found, is_founder) = (core::mem::take(found), existing.is_none());
+        if self.own.cluster_id.is_some() {
+            self.begin_log(*found, is_founder);
+            // The log may have been deleted while this node is still a voter, so do not vote until
+            // caught up.
+            if !is_founder && self.own.settings.is_controller {
+                self.begin_repair();
+            }
+            return;
+        }
+        let id = existing.or(self.own.settings.cluster_id);
+        let id = id.unwrap_or_else(|| Uuid::from_random(|| self.prng.next_u64()).into());
+        self.own.cluster_id = Some(id);
+        self.phase = QuorumPhase::StoringClusterId { found, is_founder };
+        self.events.push_back(QuorumEvent::ClusterId(id));
+    }
+
+    /// Continues startup. Call once the id from [`QuorumEvent::ClusterId`] and the directory id are
+    /// durable.
+    pub fn cluster_id_stored(&mut self, now: Now) {
+        self.clock.begin_input(now);
+        if let QuorumPhase::StoringClusterId { found, is_founder } = &mut self.phase {
+            let (found, is_founder) = (core::mem::take(found), *is_founder);
+            self.begin_log(*found, is_founder);
+            // A static voter has no directory id, so this node may count as a voter whose records
+            // it lacks. In a quorum of two it must vote, and the other voter has every commit.
+            if !is_founder
+                && self.own.settings.is_controller
+                && self.own.static_voters.contains(self.own.key)
+                && self.own.static_voters.others(self.own.key).count() > 1
+            {
+                self.begin_repair();
+            }
+        }
+    }
+
+    /// Opens the metadata log. A node that founds the cluster also writes the first snapshot; the
+    /// cluster exists once that file has been renamed to its final name.
+    fn begin_log(&mut self, found: QuorumRecovery, is_founder: bool) {
+        self.adopt(found);
+        let (node, cluster) = (self.own.key.node, self.own.cluster_text());
+        if !is_founder {
+            return self.inform(format!("node {node} joins cluster {cluster}"));
+        }
+        self.inform(format!("node {node} founds cluster {cluster}"));
+        let (id, records) = self.founding.take_inherited().map_or_else(Default::default, |image| {
+            (LogPoint { epoch: image.epoch, end: image.end.get().max(1) }, image.records)
+        });
+        let content = SnapshotContent { voters: Some(VoterSet::new([self.own.entry()])), records };
+        let bytes = content.encode(id.epoch, self.clock.timestamp());
+        self.install_snapshot(SnapshotFile { id, bytes }, content);
     }
 }

@@ -11,7 +11,7 @@ use super::interface::InheritedImage;
 use super::layout::{self, COMMITTED_FILE, METADATA_DIRECTORY};
 use super::log::LogPoint;
 use super::recovery::QuorumRecovery;
-use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet};
+use super::voters::{QuorumVoter, ReplicaKey, VoterSet};
 use crate::config::Endpoint;
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileName};
 use crate::types::{Address, NodeId, Offset, Timestamp, Uuid};
@@ -27,9 +27,7 @@ pub fn founding_snapshot(
     InheritedImage { end, epoch, records }: InheritedImage,
     now: Timestamp,
 ) -> (String, Vec<u8>) {
-    let key = ReplicaKey { node, directory };
-    let voters =
-        Some(VoterSet::new([QuorumVoter { key, endpoints, kraft_versions: KRAFT_VERSIONS }]));
+    let voters = Some(VoterSet::new([QuorumVoter::new(ReplicaKey { node, directory }, endpoints)]));
     let name = layout::snapshot_name(LogPoint { epoch, end: end.get() });
     (name, SnapshotContent { voters, records }.encode(epoch, now))
 }
@@ -187,7 +185,7 @@ impl SurvivingLog {
         // The endpoints are unknown if the node was not a voter; it fills them in once it leads.
         let listed = self.voter_set().and_then(|voters| voters.get(self.own.node));
         let endpoints = listed.map(|voter| voter.endpoints.clone()).unwrap_or_default();
-        let own = QuorumVoter { key: self.own, endpoints, kraft_versions: KRAFT_VERSIONS };
+        let own = QuorumVoter::new(self.own, endpoints);
         let bytes =
             SnapshotContent { voters: Some(VoterSet::new([own])), records }.encode(epoch, now);
         self.keep_copy(disk)?;

@@ -3,25 +3,19 @@
 //! is fetching and could commit it.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
-use super::Quorum;
-use super::batches::voters_record;
-use super::calls::{CallPurpose, SentCall};
-use super::joining::probe_outcome;
+use super::clock::QuorumClock;
+use super::leader::QuorumReplica;
+use super::local::LocalReplica;
 use super::requests::QuorumRequest;
-use super::voters::{
-    KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, is_loopback, owned_endpoints,
-};
-use crate::planted::{Bug, planted};
-use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-use crate::protocol::messages::remove_raft_voter::{
-    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-};
-use crate::protocol::messages::update_raft_voter::{
-    CurrentLeader, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
-};
-use crate::protocol::{ApiKey, CallResult, ErrorCode};
-use crate::types::{Instant, Uuid};
+use super::voters::{QuorumVoter, ReplicaKey, VoterSet, owned_endpoints};
+use crate::config::Endpoint;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::add_raft_voter::AddRaftVoterRequest;
+use crate::protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
+use crate::protocol::messages::update_raft_voter::UpdateRaftVoterRequest;
+use crate::types::{Address, Instant, Uuid};
 
 const PENDING_CHANGES_MAX: usize = 32;
 const ENDPOINTS_MAX: usize = 16;
@@ -41,11 +35,77 @@ impl VoterChange {
             Self::Remove(_) => None,
         }
     }
+
+    fn apply(&self, voters: &VoterSet) -> Result<VoterSet, ChangeObstacle> {
+        match self {
+            Self::Add(new) => {
+                let ReplicaKey { node, directory } = new.key;
+                match voters.keys().find(|key| key.node == node || key.directory == directory) {
+                    Some(key) => {
+                        Err(Refused(ErrorCode::DuplicateVoter, format!("{key} is already a voter")))
+                    }
+                    None => Ok(voters.with(new.clone())),
+                }
+            }
+            Self::Remove(key) | Self::Update(QuorumVoter { key, .. }) if !voters.contains(*key) => {
+                Err(Refused(ErrorCode::VoterNotFound, format!("{key} is not a voter")))
+            }
+            Self::Remove(key) if voters.is_only(*key) => Err(Refused(
+                ErrorCode::InvalidRequest,
+                format!("node {} is the only voter: add another one first", key.node),
+            )),
+            Self::Remove(key) => Ok(voters.without(key.node)),
+            Self::Update(voter) => Ok(voters.with(voter.clone())),
+        }
+    }
+}
+
+/// A decoded `AddRaftVoter`, `RemoveRaftVoter` or `UpdateRaftVoter` request.
+pub(super) struct VoterRequest<'a> {
+    pub(super) cluster_id: Option<&'a str>,
+    /// The leader's epoch, if the request names it.
+    pub(super) epoch: Option<i32>,
+    change: VoterChange,
+    waits_for_commit: bool,
+    timeout: Option<Duration>,
+}
+
+impl<'a> VoterRequest<'a> {
+    fn new(cluster_id: Option<&'a str>, change: VoterChange) -> Self {
+        Self { cluster_id, epoch: None, change, waits_for_commit: true, timeout: None }
+    }
+
+    pub(super) fn add(request: &AddRaftVoterRequest<'a>) -> Self {
+        let key = ReplicaKey::new(request.voter_id, request.voter_directory_id);
+        // Assume `kraft.version` 1: any replica that fetches with a directory id supports it.
+        let change = VoterChange::Add(QuorumVoter::new(key, owned_endpoints!(request.listeners)));
+        let millis = u64::try_from(request.timeout_ms).ok().filter(|millis| *millis > 0);
+        let timeout = millis.map(Duration::from_millis);
+        let waits_for_commit = request.ack_when_committed;
+        Self { waits_for_commit, timeout, ..Self::new(request.cluster_id, change) }
+    }
+
+    pub(super) fn remove(request: &RemoveRaftVoterRequest<'a>) -> Self {
+        let key = ReplicaKey::new(request.voter_id, request.voter_directory_id);
+        Self::new(request.cluster_id, VoterChange::Remove(key))
+    }
+
+    pub(super) fn update(request: &UpdateRaftVoterRequest<'a>) -> Self {
+        let versions = request.k_raft_version_feature;
+        let change = VoterChange::Update(QuorumVoter {
+            key: ReplicaKey::new(request.voter_id, request.voter_directory_id),
+            endpoints: owned_endpoints!(request.listeners),
+            kraft_versions: (versions.min_supported_version, versions.max_supported_version),
+        });
+        let epoch = Some(request.current_leader_epoch);
+        // Respond before the commit: a Kafka voter does not fetch until it has this response.
+        Self { epoch, waits_for_commit: false, ..Self::new(request.cluster_id, change) }
+    }
 }
 
 #[derive(Debug)]
-pub(super) struct PendingVoterChange {
-    pub(super) request: QuorumRequest,
+struct PendingVoterChange {
+    request: QuorumRequest,
     change: VoterChange,
     waits_for_commit: bool,
     received_at: Instant,
@@ -57,7 +117,7 @@ pub(super) struct PendingVoterChange {
 }
 
 #[derive(Debug)]
-enum ChangeObstacle {
+pub(super) enum ChangeObstacle {
     Refused(ErrorCode, String),
     /// A temporary obstacle that may clear before the request expires.
     Waiting(String),
@@ -65,7 +125,7 @@ enum ChangeObstacle {
 
 use ChangeObstacle::{Refused, Waiting};
 
-fn not_leader() -> ChangeObstacle {
+pub(super) fn not_leader() -> ChangeObstacle {
     Refused(ErrorCode::NotLeaderOrFollower, "this node does not lead the metadata quorum".into())
 }
 
@@ -85,215 +145,141 @@ fn check_entry(voter: &QuorumVoter) -> Result<(), ChangeObstacle> {
     Err(Refused(ErrorCode::InvalidRequest, problem.to_owned()))
 }
 
-impl Quorum {
-    pub(super) fn serve_add(&mut self, to: QuorumRequest, request: &AddRaftVoterRequest<'_>) {
-        // Assume `kraft.version` 1: any replica that fetches with a directory id supports it.
-        let change = VoterChange::Add(QuorumVoter {
-            key: ReplicaKey::new(request.voter_id, request.voter_directory_id),
-            endpoints: owned_endpoints!(request.listeners),
-            kraft_versions: KRAFT_VERSIONS,
-        });
-        let mut pending = self.pending_change(to, change);
-        pending.waits_for_commit = request.ack_when_committed;
-        if let Ok(millis @ 1..) = u64::try_from(request.timeout_ms) {
-            let expires_at = self.now.instant.after(Duration::from_millis(millis));
-            pending.expires_at = pending.expires_at.min(expires_at);
+/// The leader's state that decides whether a change may proceed.
+pub(super) struct LeaderProgress<'a> {
+    pub(super) own: &'a LocalReplica,
+    pub(super) voters: &'a VoterSet,
+    pub(super) replicas: &'a BTreeMap<ReplicaKey, QuorumReplica>,
+    /// Whether the previous change and a record of this epoch are committed.
+    pub(super) may_change: bool,
+    pub(super) log_end: i64,
+    pub(super) high_watermark: Option<i64>,
+}
+
+#[derive(Debug)]
+pub(super) enum VoterChangeStep {
+    /// Check that this voter is reachable, and pass the result to [`VoterChanges::probed`].
+    Probe(ReplicaKey, Address),
+    /// Append this voter set, and call [`VoterChanges::advance`] again before any other input.
+    Append(VoterSet),
+    Respond(QuorumRequest, Result<(), ChangeObstacle>),
+}
+
+/// The changes that one leadership has accepted and not yet responded to, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct VoterChanges {
+    pending: Vec<PendingVoterChange>,
+    /// Index of the change whose voter set the leader is appending.
+    appending: Option<usize>,
+}
+
+impl VoterChanges {
+    pub(super) fn queue(
+        &mut self,
+        now: Instant,
+        timeout_max: Duration,
+        request: QuorumRequest,
+        VoterRequest { change, waits_for_commit, timeout, .. }: VoterRequest<'_>,
+    ) -> Result<(), ChangeObstacle> {
+        if self.pending.len() >= PENDING_CHANGES_MAX {
+            return Err(Waiting("too many voter changes are pending".to_owned()));
         }
-        self.queue_change(request.cluster_id, self.election.epoch, pending);
-    }
-
-    pub(super) fn serve_remove(&mut self, to: QuorumRequest, request: &RemoveRaftVoterRequest<'_>) {
-        let key = ReplicaKey::new(request.voter_id, request.voter_directory_id);
-        let pending = self.pending_change(to, VoterChange::Remove(key));
-        self.queue_change(request.cluster_id, self.election.epoch, pending);
-    }
-
-    pub(super) fn serve_update(&mut self, to: QuorumRequest, request: &UpdateRaftVoterRequest<'_>) {
-        let versions = request.k_raft_version_feature;
-        let change = VoterChange::Update(QuorumVoter {
-            key: ReplicaKey::new(request.voter_id, request.voter_directory_id),
-            endpoints: owned_endpoints!(request.listeners),
-            kraft_versions: (versions.min_supported_version, versions.max_supported_version),
-        });
-        // Respond before the commit: a Kafka voter does not fetch until it has this response.
-        let pending =
-            PendingVoterChange { waits_for_commit: false, ..self.pending_change(to, change) };
-        self.queue_change(request.cluster_id, request.current_leader_epoch, pending);
-    }
-
-    fn pending_change(&self, request: QuorumRequest, change: VoterChange) -> PendingVoterChange {
-        PendingVoterChange {
+        change.entry().map_or(Ok(()), check_entry)?;
+        self.pending.push(PendingVoterChange {
             request,
             change,
-            waits_for_commit: true,
-            received_at: self.now.instant,
-            expires_at: self.now.instant.after(self.settings.request_timeout * 3 / 2),
+            waits_for_commit,
+            received_at: now,
+            expires_at: now.after(timeout.map_or(timeout_max, |it| it.min(timeout_max))),
             probe: None,
             appended: None,
+        });
+        Ok(())
+    }
+
+    pub(super) fn abandon(&mut self, request: u64) {
+        self.pending.retain(|pending| pending.request.id != request);
+    }
+
+    pub(super) fn into_requests(self) -> impl Iterator<Item = QuorumRequest> {
+        self.pending.into_iter().map(|pending| pending.request)
+    }
+
+    pub(super) fn probed(&mut self, key: ReplicaKey, at: &Address, outcome: &Result<(), String>) {
+        let is_there = |it: &Endpoint| it.host == at.host && it.port == at.port;
+        let is_probed = |it: &QuorumVoter| it.key == key && it.endpoints.iter().any(is_there);
+        for pending in self.pending.iter_mut().filter(|it| it.change.entry().is_some_and(is_probed))
+        {
+            pending.probe = Some(outcome.clone());
         }
     }
 
-    fn queue_change(&mut self, cluster_id: Option<&str>, epoch: i32, pending: PendingVoterChange) {
-        let queued = self.leadership().map_or(0, |leadership| leadership.changes.len());
-        let checked = match self.admit(cluster_id).and(self.check_leads(epoch)) {
-            Err(ErrorCode::BrokerNotAvailable | ErrorCode::NotLeaderOrFollower) => {
-                Err(not_leader())
-            }
-            Err(error) => Err(Refused(error, format!("this is cluster {}", self.cluster_text()))),
-            Ok(()) if self.kraft_version() == 0 => Err(Refused(
-                ErrorCode::UnsupportedVersion,
-                "the voters of a static quorum (kraft.version 0) cannot change".to_owned(),
-            )),
-            Ok(()) if queued >= PENDING_CHANGES_MAX => {
-                Err(Waiting("too many voter changes are pending".to_owned()))
-            }
-            Ok(()) => pending.change.entry().map_or(Ok(()), check_entry),
-        };
-        match self.leadership_mut() {
-            Some(leadership) if checked.is_ok() => {
-                leadership.changes.push(pending);
-                // Complete the parked fetches, so that live replicas send the new fetches that
-                // `check_available` waits for.
-                for fetch in core::mem::take(&mut leadership.parked) {
-                    self.answer_fetch(&fetch);
+    /// Advances each change as far as possible. An append ends the steps, since it outdates `leader`.
+    pub(super) fn advance(
+        &mut self,
+        leader: &LeaderProgress<'_>,
+        clock: &mut QuorumClock,
+    ) -> Vec<VoterChangeStep> {
+        let (mut steps, mut index) = (Vec::new(), 0);
+        if let Some(appended) = self.appending.take() {
+            (index, self.pending[appended].appended) = (appended, Some(leader.log_end));
+        }
+        while let Some(pending) = self.pending.get(index) {
+            match pending.advance(leader, clock.now(), &mut steps) {
+                Ok(Some(voters)) => {
+                    self.appending = Some(index);
+                    steps.push(VoterChangeStep::Append(voters));
+                    break;
+                }
+                Err(Waiting(_)) if !clock.is_due(pending.expires_at) => index += 1,
+                result => {
+                    let request = self.pending.remove(index).request;
+                    steps.push(VoterChangeStep::Respond(request, result.map(drop)));
                 }
             }
-            _ => self.answer_change(pending.request, checked),
         }
+        steps
     }
+}
 
-    pub(super) fn interrupt_change(&mut self, pending: &PendingVoterChange) {
-        self.answer_change(pending.request, Err(not_leader()));
-    }
-
-    fn answer_change(&mut self, to: QuorumRequest, result: Result<(), ChangeObstacle>) {
-        let (error_code, error_message) = match &result {
-            Ok(()) => (0, None),
-            Err(Refused(error, text)) => (error.code(), Some(text.as_str())),
-            Err(Waiting(text)) => (ErrorCode::RequestTimedOut.code(), Some(text.as_str())),
-        };
-        let throttle_time_ms = 0;
-        if to.api == ApiKey::AddRaftVoter {
-            self.respond(to, &AddRaftVoterResponse { throttle_time_ms, error_code, error_message });
-        } else if to.api == ApiKey::RemoveRaftVoter {
-            let response = RemoveRaftVoterResponse { throttle_time_ms, error_code, error_message };
-            self.respond(to, &response);
-        } else {
-            // A Kafka voter ends its process if it receives INVALID_REQUEST.
-            let is_fatal = error_code == ErrorCode::InvalidRequest.code();
-            let error_code = if is_fatal { ErrorCode::RequestTimedOut.code() } else { error_code };
-            let leader = self.leader_for(to);
-            let (host, port) =
-                leader.as_ref().map_or(("", 0), |(_, at)| (&at.host, at.port.into()));
-            let (leader_id, leader_epoch) = (self.leader_id(), self.election.epoch);
-            let current_leader = CurrentLeader { leader_id, leader_epoch, host, port };
-            let response = UpdateRaftVoterResponse { throttle_time_ms, error_code, current_leader };
-            self.respond(to, &response);
-        }
-    }
-
-    /// Whether a voter change may start. The previous change and a record of this epoch must both
-    /// be committed; otherwise an earlier leader's change, unknown to this leader, could still take
-    /// effect.
-    fn may_change_voters(&self) -> bool {
-        self.is_leader()
-            && (self.are_voters_committed() || planted(Bug::QuorumOverlapsVoterChanges))
-    }
-
-    fn append_voters(&mut self, voters: &VoterSet) {
-        self.inform(format!("the voters of the metadata quorum are now {voters}"));
-
-        self.append_own(&self.next_batches().control(&[voters_record(voters)]));
-        // Joining voters have their address probed, but the voter that founded the cluster never
-        // did.
-        if let Some(own) = self.own_address().filter(is_loopback)
-            && self.other_voters(|_| true).iter().any(|(_, at)| !is_loopback(at))
-        {
-            self.warn(format!(
-                "this voter advertises {own}, which voters on other machines cannot reach: add the \
-                 controller listener to advertised.listeners, and restart it"
-            ));
-        }
-    }
-
-    pub(super) fn advance_voter_changes(&mut self) {
-        let own = self.voters().get(self.own.key.node).filter(|entry| entry.key == self.own.key);
-        if own.is_some_and(|entry| self.is_outdated(entry)) && self.may_change_voters() {
-            self.append_voters(&self.voters().with(self.own.clone()));
-        }
-        let Some(leadership) = self.leadership_mut() else { return };
-        let mut changes = core::mem::take(&mut leadership.changes);
-        changes.retain_mut(|pending| {
-            let result = self.advance_change(pending);
-            let is_waiting = matches!(result, Err(Waiting(_))) && !self.is_due(pending.expires_at);
-            if !is_waiting {
-                self.answer_change(pending.request, result);
-            }
-            is_waiting
-        });
-        self.leadership_mut().expect("a voter change does not end the role").changes = changes;
-    }
-
-    fn advance_change(&mut self, pending: &mut PendingVoterChange) -> Result<(), ChangeObstacle> {
-        if pending.appended.is_none() {
-            if !self.may_change_voters() || !self.voters().contains(self.own.key) {
-                return Err(Waiting("an election or voter change is not committed yet".into()));
-            }
-            let voters = self.changed_voters(&pending.change)?;
-            if voters == *self.voters() {
-                return Ok(());
-            }
-            if let Some(voter) = pending.change.entry() {
-                self.check_reachable(voter, pending.probe.as_ref())?;
-            }
-            self.check_available(pending, &voters)?;
-            self.append_voters(&voters);
-            pending.appended = Some(self.log.end());
-        }
-        if pending.waits_for_commit && self.commits.high_watermark < pending.appended {
+impl PendingVoterChange {
+    /// Returns the voter set to append, or `None` if the change is complete.
+    fn advance(
+        &self,
+        leader: &LeaderProgress<'_>,
+        now: Instant,
+        steps: &mut Vec<VoterChangeStep>,
+    ) -> Result<Option<VoterSet>, ChangeObstacle> {
+        if self.waits_for_commit && leader.high_watermark < self.appended {
             return Err(Waiting(
                 "the change is not committed yet; it may still take effect".into(),
             ));
         }
-        Ok(())
-    }
-
-    fn changed_voters(&self, change: &VoterChange) -> Result<VoterSet, ChangeObstacle> {
-        let voters = self.voters();
-        match change {
-            VoterChange::Add(new) => {
-                let ReplicaKey { node, directory } = new.key;
-                match voters.keys().find(|key| key.node == node || key.directory == directory) {
-                    Some(key) => {
-                        Err(Refused(ErrorCode::DuplicateVoter, format!("{key} is already a voter")))
-                    }
-                    None => Ok(voters.with(new.clone())),
-                }
-            }
-            VoterChange::Remove(key) | VoterChange::Update(QuorumVoter { key, .. })
-                if !voters.contains(*key) =>
-            {
-                Err(Refused(ErrorCode::VoterNotFound, format!("{key} is not a voter")))
-            }
-            VoterChange::Remove(key) if voters.is_only(*key) => Err(Refused(
-                ErrorCode::InvalidRequest,
-                format!("node {} is the only voter: add another one first", key.node),
-            )),
-            VoterChange::Remove(key) => Ok(voters.without(key.node)),
-            VoterChange::Update(voter) => Ok(voters.with(voter.clone())),
+        if self.appended.is_some() {
+            return Ok(None);
         }
+        if !leader.may_change || !leader.voters.contains(leader.own.key) {
+            return Err(Waiting("an election or voter change is not committed yet".into()));
+        }
+        let voters = self.change.apply(leader.voters)?;
+        if voters == *leader.voters {
+            return Ok(None);
+        }
+        self.check_reachable(leader.own, steps)?;
+        self.check_available(leader, now, &voters)?;
+        Ok(Some(voters))
     }
 
     /// Checks with a probe that the leader can reach the voter at its address. Otherwise a voter
     /// that can fetch but cannot be connected to would go unnoticed until the next election.
     fn check_reachable(
-        &mut self,
-        voter: &QuorumVoter,
-        probe: Option<&Result<(), String>>,
+        &self,
+        own: &LocalReplica,
+        steps: &mut Vec<VoterChangeStep>,
     ) -> Result<(), ChangeObstacle> {
-        let address = self.address_among(&voter.endpoints).expect("the entry was checked");
-        let (key, purpose) = (voter.key, CallPurpose::ProbeVoter(voter.key));
-        match probe {
+        let Some(QuorumVoter { key, endpoints, .. }) = self.change.entry() else { return Ok(()) };
+        let address = own.address_among(endpoints).expect("the entry was checked");
+        match &self.probe {
             Some(Ok(())) => Ok(()),
             Some(Err(problem)) => Err(Refused(
                 ErrorCode::RequestTimedOut,
@@ -303,49 +289,28 @@ impl Quorum {
                 ),
             )),
             None => {
-                if self.can_call(purpose, &address) {
-                    self.call(purpose, address.clone(), self.probe_call(key));
-                }
+                steps.push(VoterChangeStep::Probe(*key, address.clone()));
                 Err(Waiting(format!("{key} does not answer at {address}")))
-            }
-        }
-    }
-
-    pub(super) fn voter_probed(
-        &mut self,
-        call: &SentCall,
-        key: ReplicaKey,
-        result: CallResult<'_>,
-    ) {
-        self.pause(call, Duration::ZERO);
-        let Some(leadership) = self.leadership_mut() else { return };
-        let is_probed = |voter: &QuorumVoter| {
-            let (host, port) = (&call.address.host, call.address.port);
-            voter.key == key && voter.endpoints.iter().any(|at| at.host == *host && at.port == port)
-        };
-        for pending in &mut leadership.changes {
-            if pending.change.entry().is_some_and(is_probed) {
-                pending.probe = Some(probe_outcome(result));
             }
         }
     }
 
     fn check_available(
         &self,
-        pending: &PendingVoterChange,
+        leader: &LeaderProgress<'_>,
+        now: Instant,
         voters: &VoterSet,
     ) -> Result<(), ChangeObstacle> {
-        let leadership = self.leadership().ok_or_else(not_leader)?;
-        let is_recent = |at| self.now.instant.since(at) <= self.settings.fetch_timeout;
+        let is_recent = |at| now.since(at) <= leader.own.settings.fetch_timeout;
         let is_ready = |key: ReplicaKey| {
-            key == self.own.key
-                || leadership.replicas.get(&key).is_some_and(|replica| {
-                    replica.heard_at >= pending.received_at
+            key == leader.own.key
+                || leader.replicas.get(&key).is_some_and(|replica| {
+                    replica.heard_at >= self.received_at
                         && replica.knows_high_watermark
                         && replica.caught_up_at.is_some_and(is_recent)
                 })
         };
-        match &pending.change {
+        match &self.change {
             VoterChange::Add(voter) if !is_ready(voter.key) => {
                 Err(Waiting(format!("{} has not caught up with the metadata log", voter.key)))
             }

@@ -43,6 +43,13 @@ pub(super) struct QuorumVoter {
     pub(super) kraft_versions: (i16, i16),
 }
 
+impl QuorumVoter {
+    /// A voter that supports the same levels of `kraft.version` as this node.
+    pub(super) fn new(key: ReplicaKey, endpoints: Vec<Endpoint>) -> Self {
+        Self { key, endpoints, kraft_versions: KRAFT_VERSIONS }
+    }
+}
+
 /// Voters with distinct node ids, sorted by node id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct VoterSet(Vec<QuorumVoter>);
@@ -147,7 +154,7 @@ macro_rules! owned_endpoints {
     ($array:expr) => {
         $array
             .iter()
-            .map(|at| super::voters::endpoint(at.name, at.host, at.port))
+            .map(|at| $crate::consensus::voters::endpoint(at.name, at.host, at.port))
             .collect::<Vec<_>>()
     };
 }

@@ -159,8 +159,8 @@ impl QuorumLedger {
             node.run.has_started = true;
             let is_follower = matches!(&quorum.role, QuorumRole::Follower(at) if at.is_caught_up);
             if quorum.storage.is_settled() {
-                node.promises.was_voter |= quorum.standing.was_voter;
-                node.promises.is_incomplete &= !is_follower || quorum.standing.needs_repair;
+                node.promises.was_voter |= quorum.standing.was_voter();
+                node.promises.is_incomplete &= !is_follower || quorum.standing.needs_repair();
             }
         }
         if node.run.has_started && !holds(&quorum, node.promises.acknowledged) {
@@ -170,7 +170,7 @@ impl QuorumLedger {
     }
 
     fn check_election(&mut self, node: &mut QuorumNode, quorum: &Quorum, now: Instant) {
-        let (epoch, cluster_id) = (quorum.epoch(), quorum.cluster_id.unwrap());
+        let (epoch, cluster_id) = (quorum.epoch(), quorum.cluster_id().unwrap());
         assert!(epoch >= node.promises.epoch, "epochs never fall");
         if let Some(candidate) = self.votes.get(&(epoch, node.key)) {
             let voted = quorum.election.voted.map(|key| key.node);

@@ -4,6 +4,7 @@
 mod checks;
 mod faults;
 mod files;
+mod machines;
 mod node;
 mod old_voters;
 mod scenarios;

@@ -397,7 +397,7 @@ fn damaged_requests_never_panic() {
             let mut body = body.to_vec();
             body[position] = byte;
             let (now, quorum) = (target.clock(0), target.quorum(0));
-            quorum.request(now, 0, call.api(), version, 0, &body);
+            quorum.request_on(now, (0, ""), call.api(), version, 0, &body);
             quorum.tick(now);
             quorum.abandon(0);
             while let Some(event) = quorum.next_event() {

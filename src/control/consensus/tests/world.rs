@@ -245,7 +245,7 @@ impl QuorumWorld {
             }
             Delivery::Request(id, call, Some(version)) => {
                 let (_, body) = call.newest_of(&(version..=version)).unwrap();
-                quorum.request(now, id, call.api(), version, 7, body);
+                quorum.request_on(now, (id, ""), call.api(), version, 7, body);
                 node.run.needed_at = self.now;
                 self.calls.entry(id).and_modify(|call| call.is_being_served = true);
             }
@@ -410,9 +410,9 @@ impl QuorumWorld {
             let joins = node.settings.is_controller && node.settings.auto_join;
             node.run.applied == leader.log.last()
                 && quorum.leader_id() == leader.leader_id()
-                && !quorum.standing.needs_repair
+                && !quorum.standing.needs_repair()
                 && quorum.storage.busy_since().is_none()
-                && (!joins || quorum.standing.was_voter)
+                && (!joins || quorum.standing.was_voter())
         })
     }
 

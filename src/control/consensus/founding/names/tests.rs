@@ -1,10 +1,10 @@
 use super::*;
 use crate::config::{BrokerSettings, Machine, Sources};
 use crate::consensus::voters::endpoint;
-use crate::consensus::{QuorumConfig, QuorumEvent, QuorumPhase};
+use crate::consensus::{Quorum, QuorumConfig, QuorumEvent, QuorumPhase};
 use crate::io::FileName;
 use crate::protocol::{CallFailure, CallResponse, Message as _, ResponseHeader};
-use crate::types::{Timestamp, Uuid};
+use crate::types::{Now, Timestamp, Uuid};
 
 /// Test cluster of controllers 1, 2, ... with empty directories, on a network without delay. Node
 /// `n` listens at `10.0.0.n`.
@@ -49,7 +49,7 @@ impl NewControllers {
             };
             let mut quorum = Quorum::new(Now::new(Instant::new(0), Timestamp::new(0)), config);
             quorum.phase = QuorumPhase::Discovering(Box::default());
-            quorum.changed();
+            quorum.clock.changed();
             quorum
         };
         let nodes = (1..=count).map(node).collect();
@@ -69,7 +69,7 @@ impl NewControllers {
 
     fn step(&mut self, now: Now, id: usize) {
         let (quorum, records) = (&mut self.nodes[id - 1], self.records);
-        for server in quorum.settings.bootstrap_servers.clone() {
+        for server in quorum.own.settings.bootstrap_servers.clone() {
             let ips = records(&server.host, id).split_whitespace().map(|it| it.parse().unwrap());
             let ips: Vec<IpAddr> = ips.collect();
             if !ips.is_empty() {
@@ -86,7 +86,7 @@ impl NewControllers {
                     let to = (self.route)(ip, token).and_then(|to| self.nodes.get_mut(to - 1));
                     let (version, body) = call.newest();
                     let frame = to.map(|to| {
-                        to.request(now, 0, call.api(), version, 7, body);
+                        to.request_on(now, (0, ""), call.api(), version, 7, body);
                         let Some(QuorumEvent::Respond { frame, .. }) = to.events.pop_back() else {
                             panic!("an introduction is answered at once")
                         };
