@@ -9,6 +9,7 @@ use super::shares::ShareModel;
 use super::transactions::TransactionModel;
 use crate::metadata::Image;
 use crate::record::Record;
+use crate::shard::Shard;
 use crate::types::Uuid;
 
 /// Identifies a record by its writer and its position among that writer's records.
@@ -183,6 +184,8 @@ pub(super) struct Model {
     pub(super) resets: u64,
 }
 
+pub(super) type AccessCheck = fn(&mut AccessHistory, usize, &Shard, u64) -> Result<(), String>;
+
 impl Model {
     pub(super) fn has_rotten_segments(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.has_rotten_segments)
@@ -263,5 +266,12 @@ impl Model {
                 self.broken("shown", what);
             }
         }
+    }
+
+    /// Shows a shard to the model of a secured run. `now` is the brokers' time.
+    pub(super) fn show_access(&mut self, node: usize, shard: &Shard, now: u64, show: AccessCheck) {
+        let now = now / self.pace();
+        let result = self.access.as_mut().map_or(Ok(()), |it| show(it, node, shard, now));
+        self.judge("applied", result);
     }
 }

@@ -113,3 +113,25 @@ pub(crate) fn check_order(model: &Model, contents: &Contents) -> Result<u64, Str
     }
     Ok(expired)
 }
+
+/// Checks that the `promised` records of each partition are at their offsets, or may be gone.
+pub(super) fn check_promised(
+    model: &Model,
+    (contents, starts): (&Contents, &Starts),
+    how: &str,
+    promised: fn(&PartitionModel) -> &BTreeMap<i64, Identity>,
+) -> Result<(), String> {
+    for (key, partition) in model.partitions.iter().filter(|it| !model.deleted.contains(&it.0.0)) {
+        for (offset, identity) in promised(partition) {
+            let found = contents.get(key).and_then(|log| log.get(offset));
+            let is_gone =
+                found.is_none() && may_be_gone(model, (contents, starts), key, *offset, *identity);
+            if found != Some(identity) && !is_gone {
+                return Err(format!(
+                    "offset {offset} of {key:?} was {how} {identity:?}, and is {found:?}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -34,7 +34,7 @@ enum ConsumerRequest {
     Start(Key),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Consumer {
     version: i16,
     stream: Option<Stream>,
@@ -57,16 +57,9 @@ impl Consumer {
     pub(crate) fn new(view: &mut View<'_>) -> Self {
         Self {
             version: 4 + view.prng.below(15) as i16,
-            stream: None,
-            asked: None,
-            topics: BTreeMap::new(),
-            positions: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            at_end: BTreeSet::new(),
-            is_done: false,
-            session: (0, 0),
             bytes_max: 1000 + view.prng.below(60_000) as i32,
             refresh: true,
+            ..Self::default()
         }
     }
 
@@ -86,10 +79,6 @@ impl Consumer {
 
     pub(super) fn disconnected(&mut self) {
         self.stream = None;
-    }
-
-    pub(super) fn woken(&mut self, view: &mut View<'_>) -> Wants {
-        self.work(view)
     }
 
     pub(super) fn received(&mut self, view: &mut View<'_>, bytes: &[u8]) -> Wants {
@@ -227,7 +216,7 @@ impl Consumer {
         Ok(())
     }
 
-    fn work(&mut self, view: &mut View<'_>) -> Wants {
+    pub(super) fn work(&mut self, view: &mut View<'_>) -> Wants {
         let mut wants = Wants::default();
         let Some(stream) = &mut self.stream else { return wants };
         if self.asked.is_some() {

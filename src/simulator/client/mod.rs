@@ -6,6 +6,7 @@ mod deleter;
 mod member;
 mod mover;
 mod operator;
+mod periodic;
 mod prober;
 mod producer;
 mod scripted;
@@ -16,6 +17,7 @@ mod transactional;
 use crate::prng::Prng;
 use crate::protocol::{Request, Response, ResponseHeader, Writer, write_request};
 use crate::types::{NodeId, Timestamp};
+use crate::world::EPOCH_MILLIS;
 
 use super::model::Model;
 use super::security::{Entrance, VAULT};
@@ -26,6 +28,7 @@ pub(super) use self::deleter::Deleter;
 pub(super) use self::member::{Member, SESSION_MILLIS};
 pub(super) use self::mover::Mover;
 pub(super) use self::operator::{Operator, OperatorRules};
+pub(super) use self::periodic::PeriodicClient;
 pub(super) use self::prober::Prober;
 pub(super) use self::producer::Producer;
 pub(super) use self::scripted::{Script, ScriptedClient};
@@ -55,6 +58,19 @@ pub(super) struct View<'a> {
     pub(super) model: &'a mut Model,
     /// Set at the end of a run: clients finish pending work and start nothing new.
     pub(super) winding_down: bool,
+}
+
+impl<'a> View<'a> {
+    /// `now` is the brokers' time.
+    pub(super) fn new(
+        now: u64,
+        prng: &'a mut Prng,
+        model: &'a mut Model,
+        winding_down: bool,
+    ) -> Self {
+        let timestamp = Timestamp::new(EPOCH_MILLIS + (now / 1_000_000) as i64);
+        Self { now: now / model.pace(), timestamp, prng, model, winding_down }
+    }
 }
 
 /// The actions that a client asks the simulator to carry out.
@@ -133,10 +149,9 @@ fn response<'a, M: Response<'a>>(
 pub(super) enum Client {
     Producer(Box<Producer>),
     Consumer(Box<Consumer>),
-    Admin(Box<Admin>),
-    Deleter(Box<Deleter>),
+    Deleter(Box<PeriodicClient>),
+    Periodic(Box<PeriodicClient>),
     Member(Box<Member>),
-    Mover(Box<Mover>),
     Scripted(ScriptedClient),
 }
 
@@ -174,10 +189,8 @@ impl Client {
         match self {
             Self::Producer(client) => client.connected(view),
             Self::Consumer(client) => client.connected(view),
-            Self::Admin(client) => client.connected(view),
-            Self::Deleter(client) => client.connected(view),
+            Self::Deleter(client) | Self::Periodic(client) => client.connected(view),
             Self::Member(client) => client.connected(view),
-            Self::Mover(client) => client.connected(view),
             Self::Scripted(client) => client.work(view),
         }
     }
@@ -187,10 +200,8 @@ impl Client {
         match self {
             Self::Producer(client) => client.disconnected(view),
             Self::Consumer(client) => client.disconnected(),
-            Self::Admin(client) => client.disconnected(view),
-            Self::Deleter(client) => client.disconnected(),
+            Self::Deleter(client) | Self::Periodic(client) => client.disconnected(),
             Self::Member(client) => client.disconnected(),
-            Self::Mover(client) => client.disconnected(),
             Self::Scripted(client) => client.disconnected(view),
         }
     }
@@ -200,10 +211,8 @@ impl Client {
         match self {
             Self::Producer(client) => client.received(view, bytes),
             Self::Consumer(client) => client.received(view, bytes),
-            Self::Admin(client) => client.received(view, bytes),
-            Self::Deleter(client) => client.received(view, bytes),
+            Self::Deleter(client) | Self::Periodic(client) => client.received(view, bytes),
             Self::Member(client) => client.received(view, bytes),
-            Self::Mover(client) => client.received(view, bytes),
             Self::Scripted(client) => client.received(view, bytes),
         }
     }
@@ -211,12 +220,10 @@ impl Client {
     /// Called when the delay in `Wants::wake_after` has passed.
     pub(super) fn woken(&mut self, view: &mut View<'_>) -> Wants {
         match self {
-            Self::Producer(client) => client.woken(view),
-            Self::Consumer(client) => client.woken(view),
-            Self::Admin(client) => client.woken(view),
-            Self::Deleter(client) => client.woken(view),
+            Self::Producer(client) => client.work(view),
+            Self::Consumer(client) => client.work(view),
+            Self::Deleter(client) | Self::Periodic(client) => client.woken(view),
             Self::Member(client) => client.woken(view),
-            Self::Mover(client) => client.woken(view),
             Self::Scripted(client) => client.work(view),
         }
     }
@@ -226,10 +233,8 @@ impl Client {
         match self {
             Self::Producer(client) => client.is_done(),
             Self::Consumer(client) => client.is_done(),
-            Self::Admin(client) => client.is_done(),
-            Self::Deleter(client) => client.is_done(),
+            Self::Deleter(client) | Self::Periodic(client) => client.is_done(),
             Self::Member(client) => client.is_done(),
-            Self::Mover(client) => client.is_done(),
             Self::Scripted(client) => client.is_done(),
         }
     }

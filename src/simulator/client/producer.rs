@@ -146,10 +146,6 @@ impl Producer {
         self.again.make_contiguous().sort_by_key(|batch| (batch.key, batch.identities[0].number));
     }
 
-    pub(super) fn woken(&mut self, view: &mut View<'_>) -> Wants {
-        self.work(view)
-    }
-
     pub(super) fn received(&mut self, view: &mut View<'_>, bytes: &[u8]) -> Wants {
         let Some(stream) = &mut self.stream else { return Wants::default() };
         stream.receive(view.now, bytes);
@@ -273,7 +269,7 @@ impl Producer {
         Ok(())
     }
 
-    fn work(&mut self, view: &mut View<'_>) -> Wants {
+    pub(super) fn work(&mut self, view: &mut View<'_>) -> Wants {
         let mut wants = Wants::default();
         let Some(stream) = &mut self.stream else { return wants };
         if !self.asked.is_empty() && stream.is_silent(view.now) {

@@ -49,10 +49,10 @@ pub(crate) trait Script: Debug {
 /// sends more.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
-    stream: Stream,
-    wants: Wants,
+    pub(super) stream: Stream,
+    pub(super) wants: Wants,
     /// For each pending request: its index in the round, its API version and its correlation id.
-    pending: VecDeque<(usize, i16, i32)>,
+    pub(super) pending: VecDeque<(usize, i16, i32)>,
     /// Minimum time from the start of this round to the start of the next.
     pub(super) rest_nanos: u64,
 }
@@ -80,6 +80,23 @@ impl Round {
     pub(super) fn send_recorded(&mut self, bytes: &[u8]) {
         self.wants.bytes.extend_from_slice(bytes);
         self.pending.push_back((self.pending.len(), 0, 0));
+    }
+
+    /// Passes each complete response to `answered`, up to the first violation.
+    pub(super) fn receive(
+        &mut self,
+        sent: u64,
+        now: u64,
+        bytes: &[u8],
+        mut answered: impl FnMut(&ResponseFrame<'_>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        self.stream.receive(now, bytes);
+        while let Some(bytes) = &self.stream.frame() {
+            let (place, version, correlation) =
+                self.pending.pop_front().ok_or("a response to no request")?;
+            answered(&ResponseFrame { place, sent, version, correlation, bytes })?;
+        }
+        Ok(())
     }
 }
 
@@ -125,21 +142,13 @@ impl ScriptedClient {
     }
 
     pub(super) fn received(&mut self, view: &mut View<'_>, bytes: &[u8]) -> Wants {
-        self.round.stream.receive(view.now, bytes);
-        while let Some(bytes) = self.round.stream.frame() {
-            if let Err(violation) = self.response(view, &bytes) {
+        match self.round.receive(self.began, view.now, bytes, |it| self.script.answered(view, it)) {
+            Ok(()) => self.work(view),
+            Err(violation) => {
                 view.model.violated(violation);
-                return Wants::default();
+                Wants::default()
             }
         }
-        self.work(view)
-    }
-
-    fn response(&mut self, view: &mut View<'_>, bytes: &[u8]) -> Result<(), String> {
-        let (place, version, correlation) =
-            self.round.pending.pop_front().ok_or("a response to no request")?;
-        let frame = ResponseFrame { place, sent: self.began, version, correlation, bytes };
-        self.script.answered(view, &frame)
     }
 
     pub(super) fn work(&mut self, view: &mut View<'_>) -> Wants {

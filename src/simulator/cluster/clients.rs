@@ -11,14 +11,15 @@ use super::network::{SocketId, SocketUser, source_address};
 use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::client::{
-    Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
-    SESSION_MILLIS, View, Visit, Wants, secured_clients, share_clients, transactional_clients,
+    Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, PeriodicClient, Prober,
+    Producer, SESSION_MILLIS, View, Visit, Wants, secured_clients, share_clients,
+    transactional_clients,
 };
 use crate::metadata::{Image, NO_LEADER};
 use crate::model::{CLUSTER_PACE, Cleanup};
 use crate::protocol::ApiKey;
-use crate::types::{NodeId, Timestamp, TopicPartition};
-use crate::world::EPOCH_MILLIS;
+use crate::security::{Entrance, SASL_PORT, VAULT};
+use crate::types::{NodeId, TopicPartition};
 
 /// Number of client hosts; more than one, so that a network partition can separate clients.
 pub(super) const CLIENT_HOSTS: usize = 2;
@@ -121,7 +122,7 @@ impl ClusterWorld<'_> {
             all.push(Client::Consumer(Box::new(Consumer::new(view))));
             all.push(Client::scripted(Prober::default()));
             if matches!(layout.cleanup, Cleanup::Deletion | Cleanup::CompactionAndDeletion) {
-                all.push(Client::Deleter(Box::new(Deleter::new(view))));
+                all.push(Client::Deleter(PeriodicClient::new(Deleter::new(view))));
             }
         }
         for (group, is_classic) in layout.members {
@@ -129,7 +130,7 @@ impl ClusterWorld<'_> {
             all.push(Client::Member(Box::new(Member::new(all.len() as u32, group, is_classic))));
         }
         if layout.directories.len() > 1 {
-            all.push(Client::Mover(Box::new(Mover::new(layout.directories))));
+            all.push(Client::Periodic(PeriodicClient::new(Mover::new(layout.directories))));
         }
         if layout.has_transactions {
             all.extend(transactional_clients(view.model, all.len() as u32, view.prng));
@@ -195,13 +196,7 @@ impl ClusterWorld<'_> {
     }
 
     fn view(&mut self) -> (View<'_>, &mut [RoutedClient]) {
-        let view = View {
-            now: self.now / CLUSTER_PACE,
-            timestamp: Timestamp::new(EPOCH_MILLIS + (self.now / MILLISECOND) as i64),
-            prng: &mut self.prng,
-            model: &mut self.model,
-            winding_down: self.winding_down,
-        };
+        let view = View::new(self.now, &mut self.prng, &mut self.model, self.winding_down);
         (view, &mut self.clients)
     }
 
@@ -390,5 +385,20 @@ impl ClusterWorld<'_> {
         clients[index].client.disconnected(&mut view);
         let nanos = self.prng.below(100 * MILLISECOND);
         self.plan_routing(index, nanos);
+    }
+
+    /// Chooses the node and port for a client that talks to one node. The client often stays with
+    /// its `last` node, so that it is among the first to reach that node after a restart.
+    fn choose_visit(&mut self, entrance: Entrance, last: Option<usize>) -> (usize, u16) {
+        let (nodes, port): (Vec<usize>, _) = match entrance {
+            Entrance::Certificate => (self.layout.brokers().collect(), CLIENT_PORT),
+            Entrance::Login => (self.layout.brokers().collect(), SASL_PORT),
+            Entrance::Controller => (self.layout.controllers().collect(), CONTROLLER_PORT),
+        };
+        let image = self.model.image();
+        let leader = image.and_then(|it| node_index(it.topic_named(VAULT)?.partitions[0].leader));
+        let leader = leader.filter(|it| nodes.contains(it) && self.prng.percent(40));
+        let any = nodes[self.prng.below(nodes.len() as u64) as usize];
+        (last.filter(|_| self.prng.percent(50)).or(leader).unwrap_or(any), port)
     }
 }

@@ -8,10 +8,12 @@ use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::check::balanced::{self, SizedPartition};
 use crate::check::kept::Starts;
+use crate::check::uploading;
 use crate::check::{self, Contents, contents, equal, gives_way, healed, partitions_in, repaired};
 use crate::client::is_of_clients;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
 use crate::report::{RunReport, Violation};
+use crate::tier::ClusterKeys;
 use crate::types::{NodeId, TopicPartition};
 
 const CHECK_NANOS: u64 = 50 * MILLISECOND;
@@ -290,5 +292,19 @@ impl ClusterWorld<'_> {
         check::refused::check_and_remove(&self.model, &mut all)
             .map_err(Violation::of("refused"))?;
         check::promises(&self.model, &all, &starts)
+    }
+
+    /// Call only when all replicas have caught up.
+    fn check_uploading(&self, image: &Image) -> Result<(), String> {
+        for (id, state) in partitions_in(image) {
+            let leader = node_index(state.leader).and_then(|it| self.nodes[it].replica(id));
+            let keys = ClusterKeys(image.cluster_id.digest());
+            uploading::check_leader(&self.bucket.store, keys, leader.expect("it has caught up"))
+                .map_err(|what| format!("{} {what}", self.name_of(id)))?;
+        }
+        match self.layout.is_tiered && !self.bucket.is_renewed(self.now) {
+            true => Err("no broker renews the owner's object".to_owned()),
+            false => Ok(()),
+        }
     }
 }

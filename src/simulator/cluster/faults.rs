@@ -7,6 +7,7 @@ use super::layout::node_id;
 use super::network::{AffectedTraffic, Obstacle, SocketUser};
 use super::nodes::Crash;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::check::partitions_in;
 use crate::disks::Disks;
 use crate::io::FileName;
 use crate::plan::{Feature, Plan};
@@ -129,6 +130,7 @@ impl ClusterFault {
 pub(super) enum Repair {
     Network(Obstacle),
     Disks(usize),
+    Names,
 }
 
 /// The faults of a seed. Each seed omits some kinds, so that the others overlap more often.
@@ -387,6 +389,11 @@ impl ClusterWorld<'_> {
                 self.network.obstacles.retain(|other| *other != obstacle);
                 self.retransmit();
             }
+            Repair::Names => {
+                let trouble = self.names.end_trouble();
+                self.tell(|_| format!("REPAIRED {trouble:?}"));
+                self.plan_name_trouble();
+            }
             Repair::Disks(node) => {
                 self.tell(|_| format!("REPAIRED disks of node {}", node_id(node)));
                 self.nodes[node].disks.mend(CAPACITY);
@@ -397,5 +404,49 @@ impl ClusterWorld<'_> {
                 }
             }
         }
+    }
+
+    pub(super) fn plan_name_trouble(&mut self) {
+        if let Some(nanos) = self.names.next_trouble() {
+            self.after(nanos, ClusterEvent::NameTrouble);
+        }
+    }
+
+    pub(super) fn begin_name_trouble(&mut self) {
+        if self.model.cluster.as_ref().is_some_and(|cluster| cluster.is_healing) {
+            return self.plan_name_trouble();
+        }
+        let (trouble, nanos) = self.names.begin_trouble();
+        self.tell(|_| format!("FAULT {trouble:?} (nodes from 0) for {} ms", nanos / MILLISECOND));
+        self.open_faults += 1;
+        self.after(nanos, ClusterEvent::Repair(Repair::Names));
+    }
+
+    pub(super) fn plan_old_manifests(&mut self) {
+        if let Some(nanos) = self.old_manifests.next_visit(self.winding_down) {
+            self.after(nanos, ClusterEvent::OldManifests);
+        }
+    }
+
+    pub(super) fn visit_manifests(&mut self) {
+        self.plan_old_manifests();
+        let Some(image) = self.model.image() else { return };
+        for (id, _) in partitions_in(&image) {
+            if let Some((from, to)) = self.old_manifests.visit(&self.bucket.store, &image, id) {
+                self.report.cluster.old_manifests += 1;
+                let name = self.name_of(id);
+                self.tell(|_| {
+                    format!("MISTAKE the manifest of {name} goes back from {from} to {to}")
+                });
+            }
+        }
+    }
+
+    /// Whether a crash of `node` at this moment would lose its copy of a committed record.
+    fn has_unsynced_commits(&self, node: usize) -> bool {
+        self.nodes[node]
+            .shards()
+            .flat_map(|shard| shard.store().partitions())
+            .any(|it| it.durable_end().offset < it.end().offset.min(self.seen.committed.end(it.id)))
     }
 }

@@ -11,7 +11,6 @@ mod nodes;
 mod old_manifests;
 mod rot;
 mod routes;
-mod security;
 mod story;
 mod strangers;
 mod tiering;
@@ -23,7 +22,7 @@ use self::clients::RoutedClient;
 use self::ending::Expectation;
 use self::faults::Repair;
 use self::layout::ClusterLayout;
-use self::names::{NameEvent, SimNames};
+use self::names::SimNames;
 use self::network::{SimNetwork, SocketId};
 use self::nodes::SimNode;
 use self::old_manifests::OldManifests;
@@ -39,6 +38,7 @@ use crate::prng::Prng;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
+use crate::tier::BucketDone;
 
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::story::{ClusterCounts, Narrator};
@@ -68,7 +68,8 @@ enum ClusterEvent {
     Login(ShardPlace, Box<LoginCheck>),
     /// The oldest packet in flight from this socket arrives.
     Packet(SocketId),
-    Name(NameEvent),
+    Lookup(ShardPlace, String),
+    NameTrouble,
     Bucket(BucketEvent),
     OldManifests,
     Stranger,
@@ -233,7 +234,9 @@ impl<'a> ClusterWorld<'a> {
             }
             ClusterEvent::Login(place, check) => self.give(place, mechanism::answer(&check)),
             ClusterEvent::Packet(from) => self.packet_arrives(from),
-            ClusterEvent::Name(event) => self.name_event(event),
+            ClusterEvent::Lookup(place, host) => self.answer_lookup(place, host),
+            ClusterEvent::NameTrouble if self.winding_down => {}
+            ClusterEvent::NameTrouble => self.begin_name_trouble(),
             ClusterEvent::Bucket(event) => self.bucket_event(event),
             ClusterEvent::OldManifests => self.visit_manifests(),
             ClusterEvent::Stranger => self.step_stranger(),
@@ -244,6 +247,23 @@ impl<'a> ClusterWorld<'a> {
             ClusterEvent::Fault => self.next_fault(),
             ClusterEvent::Repair(repair) => self.repair(repair),
             ClusterEvent::CheckExpectation => self.check_expectation(),
+        }
+    }
+
+    fn bucket_event(&mut self, event: BucketEvent) {
+        let (sender, op, files) = match event {
+            BucketEvent::Apply(sender, op, files) => (sender, *op, files),
+            BucketEvent::Respond(place, token, result) => {
+                return self.give(place, Input::Bucket { token, result });
+            }
+        };
+        let is_stranger = self.as_stranger.is_some();
+        let result = self.bucket.apply(self.now, is_stranger, &mut self.model, op, files);
+        self.report.cluster.uploads += u64::from(matches!(result, Ok(BucketDone::Uploaded(_))));
+        self.report.cluster.remote_reads += u64::from(matches!(result, Ok(BucketDone::Parts(_))));
+        if let Some((place, token)) = sender {
+            let respond = BucketEvent::Respond(place, token, Box::new(result));
+            self.within(5 * MILLISECOND, ClusterEvent::Bucket(respond));
         }
     }
 }

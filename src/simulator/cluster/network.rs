@@ -182,7 +182,10 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: SocketAddr) {
-        let Some(node) = self.reach(place, id, to) else { return };
+        let Some(node) = self.names.node_at(to.ip()) else {
+            let failure = CallFailure::TimedOut;
+            return self.give(place, Input::NotConnected { connection: id, failure });
+        };
         let socket = self.connect((place.node, SocketUser::Shard(place, id)), node, to.port());
         self.network.sockets[socket ^ 1].dialed = Some(to);
         self.core_at(place).expect("it has its turn").sockets.insert(id.get(), socket);

@@ -207,7 +207,7 @@ impl ClusterWorld<'_> {
             // A stop during the start is not clean, as in Kafka: `BrokerServer.shutdown` then stores
             // the broker epoch -1.
             if !was_serving {
-                self.seen.crashes.crashed_at.insert(node, self.now);
+                self.seen.crashes.crashed(node, self.now);
             }
             self.give_all(node, || Input::Stop);
         }
@@ -221,7 +221,7 @@ impl ClusterWorld<'_> {
         let Some(process) = node.process.take() else { return };
         self.report.replica_transfers += process.broker.partition_transfers();
         if process.broker.shards.iter().any(Option::is_some) || !node.has_sound_disks() {
-            self.seen.crashes.crashed_at.insert(index, self.now);
+            self.seen.crashes.crashed(index, self.now);
         }
         drop(process);
         self.model
@@ -397,8 +397,17 @@ impl ClusterWorld<'_> {
                 self.model
                     .broken("recovery", format!("{place} set its own segments aside: {from}"));
             }
-            Effect::Bucket { token, op } => self.ask_bucket(place, token, op),
-            Effect::Resolve(host) => self.look_up(place, host),
+            Effect::Bucket { token, op } => {
+                let (prng, disks) = (&mut self.prng, &mut self.nodes[place.node].disks);
+                let (now, is_faulty, sender) = (self.now, !self.winding_down, (place, token));
+                for (nanos, event) in self.bucket.ask(now, is_faulty, prng, disks, sender, op) {
+                    self.after(nanos, ClusterEvent::Bucket(event));
+                }
+            }
+            Effect::Resolve(host) => {
+                let Some(nanos) = self.names.look_up(place, &host) else { return };
+                self.after(nanos, ClusterEvent::Lookup(place, host));
+            }
             Effect::Log(event) => self.tell(|_| format!("{place}: {event:?}")),
             _ => {}
         }
@@ -432,5 +441,15 @@ impl ClusterWorld<'_> {
             }
         };
         self.crash(place.node, Crash { cuts_power: false, down_nanos });
+    }
+
+    pub(super) fn answer_lookup(&mut self, place: ShardPlace, host: String) {
+        let lookup = match self.names.answer(&self.layout, place, host) {
+            Ok(lookup) => Arc::new(lookup),
+            Err(violation) => return self.model.violated(violation),
+        };
+        for shard in 0..self.process_at(place).map_or(0, |process| process.cores.len() as u16) {
+            self.give(ShardPlace { shard, ..place }, Input::Resolved(Arc::clone(&lookup)));
+        }
     }
 }

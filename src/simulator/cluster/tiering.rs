@@ -1,15 +1,14 @@
 //! The bucket of a simulated cluster. Until the run winds down it is slow, refuses requests, loses
 //! responses, applies requests long after they have timed out, and is away for seconds.
 
-use super::layout::node_index;
-use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
+use super::{MILLISECOND, ShardPlace};
 use crate::bucket::{CopiedFiles, SimBucket};
-use crate::check::{partitions_in, stranger, tiered, uploading};
+use crate::check::{stranger, tiered};
+use crate::disks::Disks;
 use crate::io::{DiskDone, DiskOp, FileName};
-use crate::metadata::Image;
+use crate::model::Model;
 use crate::prng::Prng;
-use crate::shard::Input;
-use crate::tier::{BucketDone, BucketError, BucketOp, BucketResult, ClusterKeys};
+use crate::tier::{BucketDone, BucketError, BucketOp, BucketResult};
 
 /// How long after its timeout a request may take effect.
 const LATE_NANOS_MAX: u64 = 600 * MILLISECOND;
@@ -53,97 +52,88 @@ fn folder_of<'a>(op: &'a BucketOp, name: &str) -> Option<&'a str> {
     key.strip_suffix(name)
 }
 
-impl ClusterWorld<'_> {
-    pub(super) fn ask_bucket(&mut self, place: ShardPlace, token: u64, op: Box<BucketOp>) {
-        let files = self.copy_files(place.node, &op);
-        let is_faulty = !self.winding_down;
+fn copy_files(disks: &mut Disks, op: &BucketOp) -> CopiedFiles {
+    let BucketOp::Upload(order) = op else { return CopiedFiles::default() };
+    let mut read = |path: &FileName| match disks
+        .attempt(DiskOp::ReadFile { path: path.clone(), bytes_max: u64::MAX })
+    {
+        Some(DiskDone::Bytes(bytes)) => Some(bytes),
+        _ => None,
+    };
+    CopiedFiles {
+        log: read(&order.log_file).unwrap_or_default(),
+        snapshot: read(&order.snapshot_file),
+    }
+}
+
+impl FaultyBucket {
+    /// Decides a request's fate. Returns the resulting events, each with its delay.
+    pub(super) fn ask(
+        &mut self,
+        now: u64,
+        is_faulty: bool,
+        prng: &mut Prng,
+        disks: &mut Disks,
+        (place, token): (ShardPlace, u64),
+        op: Box<BucketOp>,
+    ) -> Vec<(u64, BucketEvent)> {
+        let files = copy_files(disks, &op);
         // These requests never pause. If they began outages, the bucket would rarely be up.
         let is_poll = ["/restored", "/owner"].iter().any(|name| folder_of(&op, name).is_some());
-        if is_faulty && !is_poll && self.prng.below(300) == 0 {
-            self.bucket.away_until = self.now + self.prng.below(3000 * MILLISECOND);
+        if is_faulty && !is_poll && prng.below(300) == 0 {
+            self.away_until = now + prng.below(3000 * MILLISECOND);
         }
-        let dice = if is_faulty { self.prng.below(100) } else { u64::MAX };
+        let dice = if is_faulty { prng.below(100) } else { u64::MAX };
         let nanos_max = if dice % 16 == 0 { 300 * MILLISECOND } else { 10 * MILLISECOND };
-        let apply = |sender| ClusterEvent::Bucket(BucketEvent::Apply(sender, op, files));
-        match dice {
-            _ if self.now < self.bucket.away_until => {}
-            0..4 => {}
-            4..7 => self.within(MILLISECOND, apply(None)),
-            7..10 => self.within(LATE_NANOS_MAX, apply(None)),
-            _ => return self.within(nanos_max, apply(Some((place, token)))),
-        }
+        let apply = |sender| BucketEvent::Apply(sender, op, files);
+        let mut events = match dice {
+            _ if dice < 4 || now < self.away_until => Vec::new(),
+            4..7 => vec![(prng.below(MILLISECOND), apply(None))],
+            7..10 => vec![(prng.below(LATE_NANOS_MAX), apply(None))],
+            _ => return vec![(prng.below(nanos_max), apply(Some((place, token))))],
+        };
         // A client's retry after a lost response meets its own write.
         let error =
             if dice == 4 { BucketError::Conflict } else { BucketError::Failed("a fault".into()) };
-        self.within(
-            nanos_max,
-            ClusterEvent::Bucket(BucketEvent::Respond(place, token, Box::new(Err(error)))),
-        );
+        let respond = BucketEvent::Respond(place, token, Box::new(Err(error)));
+        events.push((prng.below(nanos_max), respond));
+        events
     }
 
-    /// Call only when all replicas have caught up.
-    pub(super) fn check_uploading(&self, image: &Image) -> Result<(), String> {
-        for (id, state) in partitions_in(image) {
-            let leader = node_index(state.leader).and_then(|it| self.nodes[it].replica(id));
-            let keys = ClusterKeys(image.cluster_id.digest());
-            uploading::check_leader(&self.bucket.store, keys, leader.expect("it has caught up"))
-                .map_err(|what| format!("{} {what}", self.name_of(id)))?;
-        }
-        match self.layout.is_tiered && self.now > self.bucket.renewed_at + RENEWED_WITHIN_NANOS {
-            true => Err("no broker renews the owner's object".to_owned()),
-            false => Ok(()),
-        }
-    }
-
-    fn copy_files(&mut self, node: usize, op: &BucketOp) -> CopiedFiles {
-        let BucketOp::Upload(order) = op else { return CopiedFiles::default() };
-        let mut read = |path: &FileName| match self.nodes[node]
-            .disks
-            .attempt(DiskOp::ReadFile { path: path.clone(), bytes_max: u64::MAX })
-        {
-            Some(DiskDone::Bytes(bytes)) => Some(bytes),
-            _ => None,
-        };
-        CopiedFiles {
-            log: read(&order.log_file).unwrap_or_default(),
-            snapshot: read(&order.snapshot_file),
-        }
-    }
-
-    pub(super) fn bucket_event(&mut self, event: BucketEvent) {
-        let (sender, op, files) = match event {
-            BucketEvent::Apply(sender, op, files) => (sender, *op, files),
-            BucketEvent::Respond(place, token, result) => {
-                return self.give(place, Input::Bucket { token, result });
-            }
-        };
+    /// Applies a request, and judges its effect on the objects.
+    pub(super) fn apply(
+        &mut self,
+        now: u64,
+        is_stranger: bool,
+        model: &mut Model,
+        op: BucketOp,
+        files: CopiedFiles,
+    ) -> BucketResult {
         let may_break_manifest = matches!(op, BucketOp::Put { .. } | BucketOp::Delete { .. })
             || matches!(&op, BucketOp::Manifest(it) if it.is_change());
         let is_of_owner = folder_of(&op, "/owner").is_some_and(|folder| {
-            self.bucket.store.objects.borrow().keys().next().is_none_or(|it| it.starts_with(folder))
+            self.store.objects.borrow().keys().next().is_none_or(|it| it.starts_with(folder))
         });
-        let is_judged = self.as_stranger.is_some() && !matches!(op, BucketOp::Get { .. });
-        let before = is_judged.then(|| stranger::versions(&self.bucket.store));
-        let result = self.bucket.store.apply(op, files);
+        let is_judged = is_stranger && !matches!(op, BucketOp::Get { .. });
+        let before = is_judged.then(|| stranger::versions(&self.store));
+        let result = self.store.apply(op, files);
         if let Some(before) = before {
-            self.model.judge("stranger", stranger::check_unchanged(&self.bucket.store, &before));
+            model.judge("stranger", stranger::check_unchanged(&self.store, &before));
         }
         match result {
             Ok(BucketDone::Written(_)) if is_of_owner => {
-                (self.bucket.renewals, self.bucket.renewed_at) =
-                    (self.bucket.renewals + 1, self.now);
+                (self.renewals, self.renewed_at) = (self.renewals + 1, now);
             }
-            Ok(_) => self.bucket.owner_reads += u64::from(is_of_owner),
+            Ok(_) => self.owner_reads += u64::from(is_of_owner),
             Err(_) => {}
         }
-        self.report.cluster.uploads += u64::from(matches!(result, Ok(BucketDone::Uploaded(_))));
-        self.report.cluster.remote_reads += u64::from(matches!(result, Ok(BucketDone::Parts(_))));
-        if let Some(image) = self.model.image().filter(|_| may_break_manifest) {
-            self.model.judge("tiered", tiered::check_named(&self.bucket.store, &image));
+        if let Some(image) = model.image().filter(|_| may_break_manifest) {
+            model.judge("tiered", tiered::check_named(&self.store, &image));
         }
-        if let Some((place, token)) = sender {
-            let respond = BucketEvent::Respond(place, token, Box::new(result));
-            self.within(5 * MILLISECOND, ClusterEvent::Bucket(respond));
-        }
+        result
+    }
+
+    pub(super) fn is_renewed(&self, now: u64) -> bool {
+        now <= self.renewed_at + RENEWED_WITHIN_NANOS
     }
 }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use super::layout::{node_id, node_index};
 use super::losses::CrashHistory;
 use super::{ClusterWorld, ShardPlace};
-use crate::check::complete::CommittedEnds;
+use crate::check::complete::{CommittedEnds, Holding};
 use crate::check::one_leader::QuorumLeaders;
 use crate::check::same_image::ImageHistory;
 use crate::check::session::LeaderDuties;
 use crate::check::stranger::LocalStarts;
 use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated, tiered};
+use crate::client::is_of_clients;
 use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
-use crate::model::CLUSTER_PACE;
+use crate::model::{AccessCheck, CLUSTER_PACE};
 use crate::types::{NodeId, Offset, TopicPartition, Uuid};
 
 #[derive(Debug, Default)]
@@ -67,9 +68,6 @@ impl ClusterWorld<'_> {
         } else {
             self.watch_standalone_image(place);
         }
-        if self.layout.acknowledges_from_memory {
-            self.note_serving_replicas(place);
-        }
         let result = decided::check(&mut self.model, &self.seen.topics);
         self.model.judge("decided", result);
         let (Some(shard), Some(image)) =
@@ -77,6 +75,9 @@ impl ClusterWorld<'_> {
         else {
             return;
         };
+        if self.layout.acknowledges_from_memory && self.nodes[place.node].is_serving() {
+            self.seen.crashes.note_serving(place.node, shard, &image, self.now);
+        }
         let (node, now) = (node_id(place.node), self.now / CLUSTER_PACE);
         self.model.shares.observe(node, place.process, shard, now);
         self.model.judge("repaired", repaired::check_alarms(&self.model, shard.store()));
@@ -215,7 +216,9 @@ impl ClusterWorld<'_> {
                 self.elected_uncleanly(id, state, node);
             }
             if self.layout.acknowledges_from_memory {
-                self.model.judge("eligible", self.check_eligible_kept(id, old, state));
+                let kept = self.seen.crashes.check_eligible_kept(id, old, state);
+                let kept = kept.map_err(|what| format!("{what} {}", self.name_of(id)));
+                self.model.judge("eligible", kept);
                 if let Some(node) = elected
                     && state.is_recovering
                 {
@@ -242,6 +245,43 @@ impl ClusterWorld<'_> {
         // Disconnect all clients. Otherwise an acknowledgement of the old leader that is still in
         // flight could add a lost record to the model again.
         (0..self.clients.len()).for_each(|client| self.disconnect_client(client));
+    }
+
+    /// Where the replicas of a partition must hold its committed records.
+    fn holding(&self, id: TopicPartition) -> Holding {
+        let image = self.layout.may_lose_records().then(|| self.model.image()).flatten();
+        let topic = image.as_ref().and_then(|image| image.topic(id.topic));
+        // Internal topics ignore `ack.durability`.
+        match topic.is_some_and(|topic| is_of_clients(&topic.name)) {
+            true => Holding::Memory,
+            false => Holding::Disk,
+        }
+    }
+
+    /// Handles the re-election of a partition's previous leader after all eligible replicas have
+    /// crashed. Removes from the model the records that this leader had not synced before its
+    /// crash.
+    fn elected_last_leader(&mut self, id: TopicPartition, state: &PartitionState, node: NodeId) {
+        let leader = node_index(node).expect("a leader was elected");
+        let Some(synced) = self.seen.crashes.kept_in_crash(leader, id) else { return };
+        let committed = self.seen.committed.end(id);
+        if self.holding(id) == Holding::Disk || synced >= committed {
+            return;
+        }
+        self.tell(|world| {
+            format!("{} may LOSE the offsets from {synced} to {committed}", world.name_of(id))
+        });
+        self.report.cluster.memory_losses += 1;
+        self.seen.committed.lose_from(id, state.leader_epoch, synced);
+        let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
+        known.acknowledged.retain(|offset, _| *offset < synced.get());
+        known.shown.retain(|offset, _| *offset < synced.get());
+        self.replace_clients_after_loss();
+    }
+
+    pub(super) fn show_access(&mut self, place: ShardPlace, show: AccessCheck) {
+        let Some(shard) = self.nodes[place.node].shard(place.shard) else { return };
+        self.model.show_access(place.node, shard, self.now, show);
     }
 }
 

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::broker::{SimBroker, Wish, shard_configs};
-use super::client::{Client, Consumer, Deleter, Member, Mover, Producer, share_clients};
+use super::client::{
+    Admin, Client, Consumer, Deleter, Member, Mover, PeriodicClient, Producer, share_clients,
+};
 use super::disks::Disks;
 use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
@@ -242,19 +244,17 @@ impl World {
         for index in 0..self.config.producers {
             let idempotent = self.prng.percent(75);
             let segment_bytes = self.settings.topic_defaults.segments.bytes_max;
-            let mut view = self.view_parts();
-            let client = Producer::new(index, idempotent, segment_bytes, &mut view.view());
+            let client = Producer::new(index, idempotent, segment_bytes, &mut self.view());
             self.add_client(Client::Producer(Box::new(client)));
         }
         for _ in 0..self.config.consumers {
-            let mut view = self.view_parts();
-            let client = Consumer::new(&mut view.view());
+            let client = Consumer::new(&mut self.view());
             self.add_client(Client::Consumer(Box::new(client)));
         }
-        self.add_client(Client::Admin(Box::default()));
+        self.add_client(Client::Periodic(PeriodicClient::new(Admin::default())));
         if matches!(self.model.cleanup, Cleanup::Deletion | Cleanup::CompactionAndDeletion) {
-            let client = Deleter::new(&mut self.view_parts().view());
-            self.add_client(Client::Deleter(Box::new(client)));
+            let client = Deleter::new(&mut self.view());
+            self.add_client(Client::Deleter(PeriodicClient::new(client)));
         }
         for (group, is_classic) in members {
             self.model.groups.entry(group).or_default();
@@ -262,7 +262,7 @@ impl World {
             self.add_client(Client::Member(Box::new(client)));
         }
         if directories.len() > 1 {
-            self.add_client(Client::Mover(Box::new(Mover::new(directories))));
+            self.add_client(Client::Periodic(PeriodicClient::new(Mover::new(directories))));
         }
         if self.config.plan.has(Feature::Transactions) {
             self.make_transactional_clients();

@@ -3,23 +3,16 @@
 use core::net::SocketAddr;
 use std::collections::VecDeque;
 
-use super::{EPOCH_MILLIS, Event, Link, RESPONSE_NANOS, World};
+use super::{Event, Link, RESPONSE_NANOS, World};
 use crate::broker::LISTENER;
 use crate::client::{Client, View, Visit, Wants};
-use crate::model::Model;
-use crate::prng::Prng;
 use crate::security::{Entrance, SASL_LISTENER, user_of};
 use crate::shard::{Input, TransferredConnection};
-use crate::types::{ConnectionId, Principal, Timestamp};
+use crate::types::{ConnectionId, Principal};
 
 impl World {
-    pub(super) fn view_parts(&mut self) -> ViewParts<'_> {
-        ViewParts {
-            now: self.now,
-            prng: &mut self.prng,
-            model: &mut self.model,
-            winding_down: self.winding_down,
-        }
+    pub(super) fn view(&mut self) -> View<'_> {
+        View::new(self.now, &mut self.prng, &mut self.model, self.winding_down)
     }
 
     pub(super) fn connect(&mut self, client: usize) {
@@ -64,13 +57,8 @@ impl World {
     }
 
     fn with_client(&mut self, index: usize, act: impl FnOnce(&mut Client, &mut View<'_>) -> Wants) {
-        let mut view = ViewParts {
-            now: self.now,
-            prng: &mut self.prng,
-            model: &mut self.model,
-            winding_down: self.winding_down,
-        };
-        let wants = act(&mut self.clients[index], &mut view.view());
+        let mut view = View::new(self.now, &mut self.prng, &mut self.model, self.winding_down);
+        let wants = act(&mut self.clients[index], &mut view);
         if let Some(nanos) = wants.wake_after {
             self.plan_wake(index, self.now + nanos);
         }
@@ -163,34 +151,9 @@ impl World {
         let Some(link) = self.links.remove(&connection) else { return };
         let client = link.client;
         self.connections[client] = None;
-        let mut view = ViewParts {
-            now: self.now,
-            prng: &mut self.prng,
-            model: &mut self.model,
-            winding_down: self.winding_down,
-        };
-        self.clients[client].disconnected(&mut view.view());
+        let mut view = View::new(self.now, &mut self.prng, &mut self.model, self.winding_down);
+        self.clients[client].disconnected(&mut view);
         let nanos = 1_000_000 + self.prng.below(5_000_000);
         self.after(nanos, Event::Connect { client });
-    }
-}
-
-/// The parts of the simulation that clients can access, from which a `View` is borrowed.
-pub(super) struct ViewParts<'a> {
-    now: u64,
-    prng: &'a mut Prng,
-    model: &'a mut Model,
-    winding_down: bool,
-}
-
-impl ViewParts<'_> {
-    pub(super) fn view(&mut self) -> View<'_> {
-        View {
-            now: self.now,
-            timestamp: Timestamp::new(EPOCH_MILLIS + (self.now / 1_000_000) as i64),
-            prng: self.prng,
-            model: self.model,
-            winding_down: self.winding_down,
-        }
     }
 }

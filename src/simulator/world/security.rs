@@ -3,9 +3,9 @@
 use super::World;
 use crate::broker::LISTENER;
 use crate::client::secured_clients;
+use crate::model::AccessCheck;
 use crate::plan::{Feature, Plan};
 use crate::security::{self, AccessHistory, SASL_LISTENER, SASL_PORT, allows_everyone};
-use crate::shard::Shard;
 
 /// Empty unless the run is secured.
 pub(super) fn settings(plan: Plan) -> Vec<String> {
@@ -20,15 +20,8 @@ impl World {
         secured_clients(false, true).into_iter().for_each(|client| self.add_client(client));
     }
 
-    /// Shows a shard to the model of a secured run.
-    pub(super) fn show_access(
-        &mut self,
-        shard: u16,
-        show: fn(&mut AccessHistory, usize, &Shard, u64) -> Result<(), String>,
-    ) {
-        let Some(history) = &mut self.model.access else { return };
+    pub(super) fn show_access(&mut self, shard: u16, show: AccessCheck) {
         let Some(shard) = self.broker.as_mut().and_then(|it| it.shard(shard)) else { return };
-        let result = show(history, 0, shard, self.now);
-        self.model.judge("applied", result);
+        self.model.show_access(0, shard, self.now, show);
     }
 }
