@@ -354,7 +354,7 @@ impl Quorum {
         true
     }
 
-    /// Fails this node, and returns true, if a response comes from a quorum that has replaced its own.
+    /// Fails this node, and returns true, if a response shows that its quorum was replaced.
     pub(super) fn ends_as_superseded(&mut self, peer: &Address, epoch: i32) -> bool {
         let reason = generations::superseded(&self.own, self.election.epoch, peer, epoch);
         reason.filter(|_| self.log.end() > 0).map(|reason| self.fail(reason)).is_some()

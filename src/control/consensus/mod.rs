@@ -4,9 +4,9 @@
 //! Inputs update the state and respond to requests. [`Quorum::tick`] then does the work that is due
 //! in the current role, and computes the next deadline.
 //!
-//! [`Quorum`] itself is the algorithm: election, leader and follower. `founding`, `joining`, `calls`
-//! and `voter_changes` are machines that own their state and know no `Quorum`. This file routes
-//! between the parts.
+//! [`Quorum`] itself is the algorithm: election, leader and follower. `founding`, `joining`,
+//! `calls` and `voter_changes` are machines that own their state and know no `Quorum`. This file
+//! routes between the parts.
 
 mod announcements;
 mod batches;

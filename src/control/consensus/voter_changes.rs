@@ -214,7 +214,7 @@ impl VoterChanges {
         }
     }
 
-    /// Advances each change as far as possible. An append ends the steps, since it outdates `leader`.
+    /// Advances each change as far as possible. An append is the last step: it outdates `leader`.
     pub(super) fn advance(
         &mut self,
         leader: &LeaderProgress<'_>,

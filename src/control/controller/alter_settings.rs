@@ -11,7 +11,7 @@ use crate::config::{
 };
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
-    MetadataRecord, resource_type, shown_setting, validate_topic_name,
+    MetadataRecord, resource_type, shown_setting, tally, validate_topic_name,
 };
 use crate::types::{NodeId, Requester};
 
@@ -85,10 +85,7 @@ pub(super) fn decide(
     alterations: &[Alteration],
     validate_only: bool,
 ) -> Decision {
-    let mut named = BTreeMap::<(i8, &str), usize>::new();
-    for alteration in alterations {
-        *named.entry((alteration.resource_type, &alteration.resource)).or_default() += 1;
-    }
+    let named = tally::of(alterations.iter().map(|it| (it.resource_type, it.resource.as_str())));
     let mut batch = Batch::new();
     let mut results = Vec::new();
     for (index, alteration) in alterations.iter().enumerate() {
@@ -372,14 +369,10 @@ fn check_broker(
 }
 
 fn difference(alteration: &Alteration, before: &Settings, after: &Settings) -> Vec<MetadataRecord> {
-    let record = |name: &String, value: Option<&String>| MetadataRecord::Setting {
-        resource_type: alteration.resource_type,
-        resource: alteration.resource.clone(),
-        name: name.clone(),
-        value: value.cloned(),
-    };
+    let Alteration { resource_type, resource, .. } = alteration;
+    let record = |name, value| MetadataRecord::setting(*resource_type, resource, name, value);
     let gone = before.keys().filter(|name| !after.contains_key(*name));
     let set = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
-    let gone = gone.map(|name| record(name, None));
+    let gone = gone.map(|name| record(name.as_str(), None));
     gone.chain(set.map(|(name, value)| record(name, Some(value)))).collect()
 }

@@ -1,12 +1,11 @@
 //! Adds partitions to topics.
 
 use core::fmt;
-use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
 use crate::metadata::{
-    Image, MetadataRecord, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic,
+    Image, MetadataRecord, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, tally,
 };
 use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex};
@@ -100,10 +99,7 @@ pub(super) fn decide(
     validate_only: bool,
     mut allowance: Allowance,
 ) -> Decision {
-    let mut named = BTreeMap::<&str, usize>::new();
-    for topic in topics {
-        *named.entry(&topic.topic).or_default() += 1;
-    }
+    let named = tally::of(topics.iter().map(|it| it.topic.as_str()));
     let mut directories = DirectoryChooser::of(image, policy);
     let mut records = Vec::new();
     let mut left = PARTITIONS_MAX as usize;

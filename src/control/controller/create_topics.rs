@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE};
 use crate::metadata::{
-    Image, InvalidTopicName, MetadataRecord, name_in_metrics, resource_type, validate_topic_name,
+    Image, InvalidTopicName, MetadataRecord, name_in_metrics, resource_type, tally,
+    validate_topic_name,
 };
 use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex, Uuid};
@@ -130,10 +131,7 @@ pub(super) fn decide(
     validate_only: bool,
     mut allowance: Allowance,
 ) -> Decision {
-    let mut names = BTreeMap::<&str, usize>::new();
-    for topic in topics {
-        *names.entry(&topic.name).or_default() += 1;
-    }
+    let names = tally::of(topics.iter().map(|it| it.name.as_str()));
     let mut batch = Batch::new();
     let mut in_metrics = BTreeMap::<String, &str>::new();
     if topics.iter().any(|topic| collides(&topic.name)) {
@@ -305,12 +303,7 @@ fn create(
         records.push(MetadataRecord::Partition { topic: id, partition, state });
     }
     for (setting, value) in &plan.settings {
-        records.push(MetadataRecord::Setting {
-            resource_type: resource_type::TOPIC,
-            resource: name.clone(),
-            name: setting.clone(),
-            value: Some(value.clone()),
-        });
+        records.push(MetadataRecord::setting(resource_type::TOPIC, &name, setting, Some(value)));
     }
     if !batch.add(records) {
         return Err(CreateTopicError::TooLarge);

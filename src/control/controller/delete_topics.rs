@@ -1,10 +1,9 @@
 //! Deletes topics.
 
 use core::fmt;
-use std::collections::BTreeMap;
 
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
-use crate::metadata::{Image, MetadataRecord};
+use crate::metadata::{Image, MetadataRecord, tally};
 use crate::types::Uuid;
 
 /// Identifies a topic by name or by id.
@@ -62,10 +61,7 @@ pub(super) fn decide(
         TopicReference::Unclear => Err(DeleteTopicError::Unclear),
     };
     let found: Vec<_> = topics.iter().map(find).collect();
-    let mut named = BTreeMap::<Uuid, usize>::new();
-    for topic in found.iter().flatten() {
-        *named.entry(topic.id).or_default() += 1;
-    }
+    let named = tally::of(found.iter().flatten().map(|topic| topic.id));
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut results = Vec::new();
     for found in found {

@@ -1,12 +1,11 @@
 //! Feature levels (KIP-584): the protocol and record versions that the whole cluster agrees on.
 
 use core::fmt;
-use std::collections::BTreeMap;
 
 use super::{Answer, Decision};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, Image, KRAFT_VERSION, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, MetadataRecord, known_features, metadata_level,
+    MILLSTREAM_REPLICATION, MetadataRecord, known_features, metadata_level, tally,
 };
 use crate::types::NodeId;
 
@@ -76,10 +75,7 @@ pub(super) fn decide(
     updates: &[FeatureUpdate],
     validate_only: bool,
 ) -> Decision {
-    let mut named = BTreeMap::<&str, usize>::new();
-    for update in updates {
-        *named.entry(&update.name).or_default() += 1;
-    }
+    let named = tally::of(updates.iter().map(|it| it.name.as_str()));
     let results: Vec<_> = updates
         .iter()
         .map(|update| match named[update.name.as_str()] {

@@ -10,7 +10,7 @@ use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 use super::topic_table::TopicTable;
-use super::{FORMAT_11_LEVEL, MILLSTREAM_REPLICATION, resource_type};
+use super::{FORMAT_11_LEVEL, MILLSTREAM_REPLICATION, resource_type, tally};
 use crate::config::Endpoint;
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -99,6 +99,10 @@ pub struct ApplyError {
     /// Position of the entry.
     pub at: LogIndex,
     pub reason: &'static str,
+}
+
+fn setting_records(kind: i8, of: &str, all: &Settings) -> impl Iterator<Item = MetadataRecord> {
+    all.iter().map(move |(name, value)| MetadataRecord::setting(kind, of, name, Some(value)))
 }
 
 impl Image {
@@ -229,11 +233,8 @@ impl Image {
 
     /// The number of partitions in each non-empty log directory.
     pub fn partitions_by_directory(&self) -> BTreeMap<Uuid, usize> {
-        let mut counts = BTreeMap::new();
-        for state in self.topics.unordered().flat_map(|topic| &topic.partitions) {
-            *counts.entry(state.log_directory).or_default() += 1;
-        }
-        counts
+        let states = self.topics.unordered().flat_map(|topic| &topic.partitions);
+        tally::of(states.map(|state| state.log_directory))
     }
 
     /// The settings set explicitly on a resource. Does not cover topics.
@@ -324,14 +325,13 @@ impl Image {
 
     pub(super) fn apply_record(&mut self, record: &MetadataRecord) -> Result<(), &'static str> {
         match record {
-            MetadataRecord::Topic { id, name } => self.add_topic(*id, name),
+            MetadataRecord::Topic { id, name } => self.add_topic(*id, name)?,
             MetadataRecord::Partition { topic, partition, state } => {
-                self.set_partition(*topic, *partition, state)
+                self.set_partition(*topic, *partition, state)?;
             }
             MetadataRecord::TopicRemoval { id } => {
                 self.remove_topic(*id);
                 Arc::make_mut(&mut self.removed).insert(*id);
-                Ok(())
             }
             MetadataRecord::Setting { resource_type: STRAY_MARK, .. } => {
                 let (id, mark) = Self::stray_mark_of(record).ok_or("marks no partition")?;
@@ -339,51 +339,28 @@ impl Image {
                     Some(mark) => Arc::make_mut(&mut self.strays).insert(id, mark),
                     None => Arc::make_mut(&mut self.strays).remove(&id),
                 };
-                Ok(())
             }
             MetadataRecord::Setting { resource_type, resource, name, value } => {
-                self.set(*resource_type, resource, name, value.as_deref())
+                self.set(*resource_type, resource, name, value.as_deref())?;
             }
             MetadataRecord::ProducerIds { next } => {
                 if *next < self.next_producer_id {
                     return Err("hands producer ids out again");
                 }
                 self.next_producer_id = *next;
-                Ok(())
             }
-            MetadataRecord::Broker(broker) => {
-                self.brokers.insert(broker.id, broker.clone());
-                Ok(())
-            }
-            MetadataRecord::LeaderEpochs { leader } => {
-                self.raise_epochs(*leader);
-                Ok(())
-            }
-            MetadataRecord::Quota { entity, name, value } => {
-                self.set_quota(entity, name, *value);
-                Ok(())
-            }
+            MetadataRecord::Broker(broker) => _ = self.brokers.insert(broker.id, broker.clone()),
+            MetadataRecord::LeaderEpochs { leader } => self.raise_epochs(*leader),
+            MetadataRecord::Quota { entity, name, value } => self.set_quota(entity, name, *value),
             MetadataRecord::Feature { name, level } => {
                 self.features.insert(name.clone(), *level);
-                Ok(())
             }
-            MetadataRecord::Joined => {
-                self.is_member = true;
-                Ok(())
-            }
-            MetadataRecord::BrokerRemoval { id } => {
-                self.brokers.remove(id);
-                Ok(())
-            }
-            MetadataRecord::Controllers(controllers) => {
-                self.controllers.clone_from(controllers);
-                Ok(())
-            }
-            MetadataRecord::Carried(record) => {
-                self.carried.apply(record);
-                Ok(())
-            }
+            MetadataRecord::Joined => self.is_member = true,
+            MetadataRecord::BrokerRemoval { id } => _ = self.brokers.remove(id),
+            MetadataRecord::Controllers(controllers) => self.controllers.clone_from(controllers),
+            MetadataRecord::Carried(record) => self.carried.apply(record),
         }
+        Ok(())
     }
 
     pub(super) fn add_topic(&mut self, id: Uuid, name: &str) -> Result<(), &'static str> {
@@ -502,21 +479,10 @@ impl Image {
                 let state = state.clone();
                 records.push(MetadataRecord::Partition { topic: id, partition, state });
             }
-            let settings = topic.settings.iter();
-            records.extend(settings.map(|(name, value)| MetadataRecord::Setting {
-                resource_type: resource_type::TOPIC,
-                resource: topic.name.to_string(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            }));
+            records.extend(setting_records(resource_type::TOPIC, &topic.name, &topic.settings));
         }
         for ((resource_type, resource), settings) in &self.settings {
-            records.extend(settings.iter().map(|(name, value)| MetadataRecord::Setting {
-                resource_type: *resource_type,
-                resource: resource.clone(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            }));
+            records.extend(setting_records(*resource_type, resource, settings));
         }
         for (entity, quotas) in &*self.quotas {
             records.extend(quotas.iter().map(|(name, value)| MetadataRecord::Quota {

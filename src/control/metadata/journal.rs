@@ -2,10 +2,10 @@
 
 use core::fmt;
 
-use flatbuffers::{FlatBufferBuilder, WIPOffset};
+use flatbuffers::{FlatBufferBuilder, ForwardsUOffset, Vector, WIPOffset};
 
 use super::kafka::{CarriedFault, CarriedRecord};
-use super::node::{Broker, DirectoryState};
+use super::node::{Broker, DirectoryState, endpoint};
 use super::quota::{QuotaEntity, QuotaValue};
 use super::record::{LogIndex, MetadataRecord, PartitionState};
 use crate::config::{Endpoint, SecurityProtocol};
@@ -34,14 +34,14 @@ fn uuid_of(id: Option<&format::Id>) -> Option<Uuid> {
 
 type Builder<'b> = FlatBufferBuilder<'b>;
 type Body = (format::Body, WIPOffset<flatbuffers::UnionWIPOffset>);
+type RecordList<'b> = WIPOffset<Vector<'b, ForwardsUOffset<format::Record<'b>>>>;
 
-fn encode_record<'b>(
-    builder: &mut Builder<'b>,
-    record: &MetadataRecord,
-) -> Option<WIPOffset<format::Record<'b>>> {
-    let (body_type, body) = encode_body(builder, record)?;
-    let body = Some(body);
-    Some(format::Record::create(builder, &format::RecordArgs { body_type, body }))
+fn encode_records<'b>(builder: &mut Builder<'b>, records: &[MetadataRecord]) -> RecordList<'b> {
+    let records = Vec::from_iter(records.iter().filter_map(|record| {
+        let (body_type, body) = encode_body(builder, record)?;
+        Some(format::Record::create(builder, &format::RecordArgs { body_type, body: Some(body) }))
+    }));
+    builder.create_vector(&records)
 }
 
 fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Option<Body> {
@@ -53,7 +53,7 @@ fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Option<Bod
             (format::Body::Topic, body.as_union_value())
         }
         MetadataRecord::Partition { topic, partition, state } => {
-            (format::Body::Partition, encode_partition(builder, *topic, *partition, state))
+            encode_partition(builder, *topic, *partition, state)
         }
         MetadataRecord::TopicRemoval { id } => {
             let args = format::TopicRemovalArgs { id: Some(&id_of(*id)) };
@@ -74,14 +74,14 @@ fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Option<Bod
             let body = format::ProducerIds::create(builder, &args);
             (format::Body::ProducerIds, body.as_union_value())
         }
-        MetadataRecord::Broker(broker) => (format::Body::Broker, encode_broker(builder, broker)),
+        MetadataRecord::Broker(broker) => encode_broker(builder, broker),
         MetadataRecord::LeaderEpochs { leader } => {
             let args = format::LeaderEpochsArgs { leader: leader.get() };
             let body = format::LeaderEpochs::create(builder, &args);
             (format::Body::LeaderEpochs, body.as_union_value())
         }
         MetadataRecord::Quota { entity, name, value } => {
-            (format::Body::Quota, encode_quota(builder, entity, name, *value))
+            encode_quota(builder, entity, name, *value)
         }
         MetadataRecord::Feature { name, level } => {
             let name = Some(builder.create_string(name));
@@ -112,7 +112,7 @@ fn encode_partition(
     topic: Uuid,
     partition: PartitionIndex,
     state: &PartitionState,
-) -> WIPOffset<flatbuffers::UnionWIPOffset> {
+) -> Body {
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<i32>>();
     let replicas = builder.create_vector(&numbers(&state.replicas));
     let in_sync_replicas = builder.create_vector(&numbers(&state.in_sync_replicas));
@@ -130,13 +130,10 @@ fn encode_partition(
         move_epoch: state.move_epoch,
         replica_generation: state.replica_generation,
     };
-    format::Partition::create(builder, &args).as_union_value()
+    (format::Body::Partition, format::Partition::create(builder, &args).as_union_value())
 }
 
-fn encode_broker(
-    builder: &mut Builder<'_>,
-    broker: &Broker,
-) -> WIPOffset<flatbuffers::UnionWIPOffset> {
+fn encode_broker(builder: &mut Builder<'_>, broker: &Broker) -> Body {
     let directories: Vec<_> = broker
         .log_directories
         .iter()
@@ -173,15 +170,10 @@ fn encode_broker(
         port,
         rack: broker.rack.as_ref().map(|rack| builder.create_string(rack)),
     };
-    format::Broker::create(builder, &args).as_union_value()
+    (format::Body::Broker, format::Broker::create(builder, &args).as_union_value())
 }
 
 fn endpoints_of(body: &format::Broker<'_>) -> Vec<Endpoint> {
-    let endpoint = |name: &str, host: &str, port| Endpoint {
-        name: name.to_owned(),
-        host: host.to_owned(),
-        port,
-    };
     match body.endpoints() {
         Some(all) => all.iter().map(|it| endpoint(it.listener(), it.host(), it.port())).collect(),
         None => vec![endpoint(SecurityProtocol::Plaintext.name(), body.host(), body.port())],
@@ -193,7 +185,7 @@ fn encode_quota(
     entity: &QuotaEntity,
     name: &str,
     value: Option<QuotaValue>,
-) -> WIPOffset<flatbuffers::UnionWIPOffset> {
+) -> Body {
     let parts: Vec<_> = entity
         .iter()
         .map(|(kind, name)| {
@@ -208,15 +200,13 @@ fn encode_quota(
         value: value.map_or(0.0, QuotaValue::get),
         removed: value.is_none(),
     };
-    format::Quota::create(builder, &args).as_union_value()
+    (format::Body::Quota, format::Quota::create(builder, &args).as_union_value())
 }
 
 impl JournalEntry {
     pub fn encode(&self) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
-        let records: Vec<_> =
-            self.records.iter().filter_map(|record| encode_record(&mut builder, record)).collect();
-        let records = Some(builder.create_vector(&records));
+        let records = Some(encode_records(&mut builder, &self.records));
         let LogIndex { term, index } = self.at;
         let entry =
             format::Entry::create(&mut builder, &format::EntryArgs { term, index, records });
@@ -281,9 +271,7 @@ pub(super) fn encode_snapshot(
     records: &[MetadataRecord],
 ) -> Vec<u8> {
     let mut builder = FlatBufferBuilder::new();
-    let records: Vec<_> =
-        records.iter().filter_map(|record| encode_record(&mut builder, record)).collect();
-    let records = Some(builder.create_vector(&records));
+    let records = Some(encode_records(&mut builder, records));
     let LogIndex { term, index } = at;
     let cluster_id = Some(&id_of(cluster_id)).copied();
     let args = format::SnapshotArgs { term, index, cluster_id: cluster_id.as_ref(), records };
@@ -354,12 +342,8 @@ fn decode_body(record: &format::Record<'_>) -> Option<MetadataRecord> {
         }
         format::Body::Setting => {
             let body = record.body_as_setting()?;
-            MetadataRecord::Setting {
-                resource_type: body.resource_type(),
-                resource: body.resource().to_owned(),
-                name: body.name().to_owned(),
-                value: body.value().map(str::to_owned),
-            }
+            let (resource, name) = (body.resource(), body.name());
+            MetadataRecord::setting(body.resource_type(), resource, name, body.value())
         }
         format::Body::ProducerIds => MetadataRecord::ProducerIds {
             next: ProducerId::new(record.body_as_producer_ids()?.next()),
@@ -408,7 +392,7 @@ fn decode_body(record: &format::Record<'_>) -> Option<MetadataRecord> {
 }
 
 fn decode_partition(body: &format::Partition<'_>) -> Option<MetadataRecord> {
-    let nodes = |numbers: Option<flatbuffers::Vector<'_, i32>>| {
+    let nodes = |numbers: Option<Vector<'_, i32>>| {
         numbers.into_iter().flatten().map(NodeId::new).collect::<Vec<_>>()
     };
     Some(MetadataRecord::Partition {

@@ -15,6 +15,7 @@ mod node;
 mod quota;
 mod record;
 mod redaction;
+pub(crate) mod tally;
 mod topic_name;
 mod topic_table;
 

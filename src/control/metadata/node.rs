@@ -91,3 +91,7 @@ pub struct ControllerNode {
     pub security_protocols: Vec<i16>,
     pub features: FeatureRanges,
 }
+
+pub(super) fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
+    Endpoint { name: name.to_owned(), host: host.to_owned(), port }
+}

@@ -114,6 +114,11 @@ impl MetadataRecord {
                 | Self::LeaderEpochs { .. } => 0,
             }
     }
+
+    pub(crate) fn setting(resource_type: i8, of: &str, name: &str, value: Option<&str>) -> Self {
+        let (resource, name, value) = (of.to_owned(), name.to_owned(), value.map(str::to_owned));
+        Self::Setting { resource_type, resource, name, value }
+    }
 }
 
 pub const NO_LEADER: NodeId = NodeId::new(-1);

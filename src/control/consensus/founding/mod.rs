@@ -233,7 +233,7 @@ impl FoundingState {
         });
         let (is_controller, root) = (own.settings.is_controller, &own.root);
         if self.inherited.is_some() {
-            let has_data = |answer: &&Introduction| matches!(answer, Introduction::Standalone(key) if *key != own.key);
+            let has_data = |it: &&_| matches!(it, Introduction::Standalone(key) if *key != own.key);
             if !is_controller || existing.is_some() || answers.iter().flatten().any(has_data) {
                 return FoundingStep::Fail(format!(
                     "{root} has the data of a standalone broker, which can only become the first \

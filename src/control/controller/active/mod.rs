@@ -357,10 +357,6 @@ fn consequence(record: &MetadataRecord) -> Option<Event> {
 }
 
 fn in_sync_min_record(resource_type: i8, resource: &str, value: Option<usize>) -> MetadataRecord {
-    MetadataRecord::Setting {
-        resource_type,
-        resource: resource.to_owned(),
-        name: IN_SYNC_MIN_SETTING.to_owned(),
-        value: value.map(|value| value.to_string()),
-    }
+    let value = value.map(|value| value.to_string());
+    MetadataRecord::setting(resource_type, resource, IN_SYNC_MIN_SETTING, value.as_deref())
 }

@@ -83,6 +83,36 @@ macro_rules! target_epoch_value {
 }
 pub(super) use target_epoch_value;
 
+/// Defines the codecs of the group epoch and a member's target for groups that assign partitions.
+macro_rules! partition_values {
+    ($epoch:ident, $target:ident) => {
+        fn group_epoch(&GroupEpoch { epoch, metadata_hash }: &GroupEpoch) -> Vec<u8> {
+            encode(0, &$epoch { epoch, metadata_hash }, 0)
+        }
+
+        fn read_group_epoch(bytes: &[u8], version: i16) -> Result<GroupEpoch, DecodeError> {
+            let value = $epoch::decode(bytes, version)?;
+            Ok(GroupEpoch { epoch: value.epoch, metadata_hash: value.metadata_hash })
+        }
+
+        fn target(partitions: &Partitions) -> Vec<u8> {
+            let lists = by_topic(partitions.iter().map(|partition| (*partition, 0)));
+            let topics = lists.iter().map(|(topic_id, partitions, _)| TargetPartitions {
+                topic_id: *topic_id,
+                partitions: partitions.into(),
+            });
+            let topics: Vec<_> = topics.collect();
+            encode(0, &$target { topic_partitions: (&topics).into() }, 0)
+        }
+
+        fn read_target(bytes: &[u8], version: i16) -> Result<Partitions, DecodeError> {
+            let topics = $target::decode(bytes, version)?.topic_partitions;
+            Ok(topics.iter().flat_map(|it| partitions(it.topic_id, it.partitions)).collect_tree())
+        }
+    };
+}
+pub(super) use partition_values;
+
 /// A topic id or subtopology id, some of its partitions, and the assignment epoch of each.
 pub(super) type PartitionList<K> = (K, Vec<i32>, Vec<i32>);
 

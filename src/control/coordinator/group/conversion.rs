@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::classic::{CONSUMER, ClassicGroup, Member, group_tombstone};
+use super::classic::{CONSUMER, ClassicGroup, Member};
 use super::consumer::{ClassicMember, ConsumerGroup, Partitions, Subscription};
-use super::draft::{Draft, Undo};
+use super::draft::{Draft, KindChange};
 use super::kind::{Group, Kind};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
@@ -37,10 +37,7 @@ impl Group {
                 Refused::new(GroupError::GroupIdNotFound, message)
             })?,
         };
-        classic.dissolve(turn);
-        if classic.recorded {
-            draft.add(group_tombstone(&self.id), None);
-        }
+        classic.dissolve(turn, draft);
         let generation = classic.generation;
         self.become_kind(draft, Kind::Consumer(ConsumerGroup::new(Arc::clone(&self.id))));
         let Kind::Consumer(consumer) = &mut self.kind else { unreachable!("it is one now") };
@@ -53,7 +50,7 @@ impl Group {
 
     fn become_kind(&mut self, draft: &mut Draft, kind: Kind) {
         let before = core::mem::replace(&mut self.kind, kind);
-        draft.undo.push(Undo::Kind(Box::new(before)));
+        draft.undo.push(KindChange::Kind(Box::new(before)));
     }
 
     /// Converts a consumer group to a classic group if all members other than those in `leaving`
@@ -124,21 +121,12 @@ impl Group {
         draft: &mut Draft,
     ) -> Result<(), Refused> {
         match &mut self.kind {
-            Kind::Streams(_) => Ok(()),
-            Kind::Classic(classic) if classic.state == GroupState::Empty => {
-                classic.dissolve(turn);
-                if classic.recorded {
-                    draft.add(group_tombstone(&self.id), None);
-                }
-                let streams = StreamsGroup::new(Arc::clone(&self.id));
-                self.become_kind(draft, Kind::Streams(streams));
-                Ok(())
-            }
-            Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) => {
-                let message = format!("Group {} is not a streams group.", self.id);
-                Err(Refused::new(GroupError::GroupIdNotFound, message))
-            }
+            Kind::Streams(_) => return Ok(()),
+            Kind::Classic(group) if group.state == GroupState::Empty => group.dissolve(turn, draft),
+            _ => return Err(Refused::not_of_kind("streams", &self.id)),
         }
+        self.become_kind(draft, Kind::Streams(StreamsGroup::new(Arc::clone(&self.id))));
+        Ok(())
     }
 
     /// Makes this a share group if its id is unused. No existing group can be converted.

@@ -20,13 +20,13 @@ use super::{
 /// Size of the records at which a [`Draft`] is full. Further requests wait for the next append.
 const DRAFT_BYTES: usize = 256 << 10;
 
-/// The inverse of a change.
+/// A change to a group's membership state: a replayed record, or the inverse of an earlier change.
 #[derive(Clone, Debug)]
-pub(super) enum Undo {
+pub(super) enum KindChange {
     Consumer(consumer::Change),
     Streams(streams::Change),
     Share(share::Change),
-    /// Restores the group as it was before a protocol conversion.
+    /// Replaces the whole state.
     Kind(Box<Kind>),
 }
 
@@ -36,7 +36,7 @@ pub(super) enum Undo {
 pub(super) struct Draft {
     records: Vec<CoordinatorRecord>,
     bytes: usize,
-    pub(super) undo: Vec<Undo>,
+    pub(super) undo: Vec<KindChange>,
     pub(super) answers: Vec<(ReplyId, Response)>,
     /// Set if a classic rebalance must start once these changes are durable.
     pub(super) rebalances: bool,
@@ -46,7 +46,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    pub(super) fn add(&mut self, record: CoordinatorRecord, undo: Option<Undo>) {
+    pub(super) fn add(&mut self, record: CoordinatorRecord, undo: Option<KindChange>) {
         self.bytes += record.key.len() + record.value.as_ref().map_or(0, Vec::len);
         self.records.push(record);
         self.undo.extend(undo);
@@ -65,7 +65,7 @@ impl Draft {
 /// A group's changes whose append is in flight, and the requests that wait for that append.
 #[derive(Debug)]
 pub(super) struct Changing {
-    pub(super) undo: Vec<Undo>,
+    pub(super) undo: Vec<KindChange>,
     answers: Vec<(ReplyId, Response)>,
     rebalances: bool,
     converts: bool,
@@ -94,12 +94,12 @@ impl Group {
     }
 
     /// Rolls back changes, newest first.
-    fn take_back(&mut self, turn: &mut Turn<'_>, undo: Vec<Undo>) {
+    fn take_back(&mut self, turn: &mut Turn<'_>, undo: Vec<KindChange>) {
         if undo.is_empty() {
             return;
         }
         self.kind.stop_timers(turn);
-        undo.into_iter().rev().for_each(|undo| self.kind.undo(undo));
+        undo.into_iter().rev().for_each(|undo| self.kind.apply(undo));
         self.kind.start_timers(turn);
         // Undoing a conversion restores a classic group whose waiting requests were rejected and
         // whose rebalance timer was cancelled, so start a new rebalance.

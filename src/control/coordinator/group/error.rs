@@ -82,4 +82,13 @@ impl Refused {
         let message = format!("Member {id} is not a member of group {group}.");
         Self::new(GroupError::UnknownMemberId, message)
     }
+
+    /// `subject` starts the message, which Kafka words differently for each API.
+    pub(super) fn not_found(subject: &str, id: &str) -> Self {
+        Self::new(GroupError::GroupIdNotFound, format!("{subject} {id} not found."))
+    }
+
+    pub(super) fn not_of_kind(kind: &str, id: &str) -> Self {
+        Self::new(GroupError::GroupIdNotFound, format!("Group {id} is not a {kind} group."))
+    }
 }

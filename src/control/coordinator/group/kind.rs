@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::classic::{self, CONSUMER, ClassicGroup, RecordedGroup};
-use super::consumer::{self, ConsumerGroup};
-use super::draft::{Changing, Undo};
+use super::classic::{self, CONSUMER, ClassicGroup};
+use super::consumer::ConsumerGroup;
+use super::draft::{Changing, KindChange};
 use super::offsets::Offsets;
-use super::share::{self, SHARE, ShareGroup, StateJob};
-use super::streams::{self, STREAMS, StreamsGroup};
+use super::share::{SHARE, ShareGroup, StateJob};
+use super::streams::{STREAMS, StreamsGroup};
 use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState, ListedGroup};
 
@@ -73,11 +73,7 @@ impl Group {
 
     /// Whether the group can be dropped from memory: it has no state and nothing in flight.
     pub(super) fn is_vacant(&self) -> bool {
-        let is_busy = match &self.kind {
-            Kind::Classic(group) => group.replacing.is_some(),
-            Kind::Consumer(_) | Kind::Streams(_) | Kind::Share(_) => false,
-        };
-        !is_busy
+        !matches!(&self.kind, Kind::Classic(group) if group.replacing.is_some())
             && !self.deleting
             && self.changing.is_none()
             && self.state_job.is_none()
@@ -90,7 +86,7 @@ impl Group {
     pub(super) fn shown_kind(&self) -> Cow<'_, Kind> {
         let Some(changing) = &self.changing else { return Cow::Borrowed(&self.kind) };
         let mut kind = self.kind.clone();
-        changing.undo.iter().rev().cloned().for_each(|undo| kind.undo(undo));
+        changing.undo.iter().rev().cloned().for_each(|undo| kind.apply(undo));
         Cow::Owned(kind)
     }
 
@@ -107,24 +103,29 @@ impl Group {
     }
 }
 
+/// Calls a method that all four kinds of groups have.
+macro_rules! by_kind {
+    ($kind:expr, $group:ident => $call:expr) => {
+        match $kind {
+            Kind::Classic($group) => $call,
+            Kind::Consumer($group) => $call,
+            Kind::Streams($group) => $call,
+            Kind::Share($group) => $call,
+        }
+    };
+}
+
 impl Kind {
     /// Whether the group has state of its own, as opposed to only committed offsets.
     pub(super) fn exists(&self) -> bool {
-        match self {
-            Self::Classic(group) => group.exists(),
-            Self::Consumer(group) => group.exists(),
-            Self::Streams(group) => group.exists(),
-            Self::Share(group) => group.exists(),
-        }
+        by_kind!(self, group => group.exists())
     }
 
     /// Whether the group has neither members nor pending member ids.
     pub(super) fn is_unused(&self) -> bool {
         match self {
             Self::Classic(group) => group.state == GroupState::Empty && group.pending.is_empty(),
-            Self::Consumer(group) => group.roster.is_empty(),
-            Self::Streams(group) => group.roster.is_empty(),
-            Self::Share(group) => group.roster.is_empty(),
+            _ => self.members_count() == 0,
         }
     }
 
@@ -149,12 +150,7 @@ impl Kind {
     /// Whether any member subscribes to the topic. True if the members are consumers whose
     /// subscriptions are unknown.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
-        match self {
-            Self::Classic(group) => group.is_subscribed(topic),
-            Self::Consumer(group) => group.is_subscribed(topic),
-            Self::Streams(group) => group.is_subscribed(topic),
-            Self::Share(group) => group.is_subscribed(topic),
-        }
+        by_kind!(self, group => group.is_subscribed(topic))
     }
 
     /// The tombstones that delete the group.
@@ -169,77 +165,77 @@ impl Kind {
 
     /// Restarts the session timers of all members.
     pub(super) fn start_timers(&self, turn: &mut Turn<'_>) {
-        match self {
-            Self::Classic(group) => group.start_timers(turn),
-            Self::Consumer(group) => group.start_timers(turn),
-            Self::Streams(group) => group.start_timers(turn),
-            Self::Share(group) => group.start_timers(turn),
-        }
+        by_kind!(self, group => group.start_timers(turn))
     }
 
     /// Cancels all timers of the group.
     pub(super) fn stop_timers(&mut self, turn: &mut Turn<'_>) {
-        match self {
-            Self::Classic(group) => group.stop_timers(turn),
-            Self::Consumer(group) => group.stop_timers(turn),
-            Self::Streams(group) => group.stop_timers(turn),
-            Self::Share(group) => group.stop_timers(turn),
-        }
+        by_kind!(self, group => group.stop_timers(turn))
     }
 
-    /// Replays a classic group's record, or its tombstone if `value` is `None`.
-    pub(super) fn replay_classic(&mut self, id: &Arc<str>, value: Option<RecordedGroup>) {
-        match (value, &self) {
-            // The group has been converted: a classic tombstone does not affect it.
-            (None, Self::Consumer(_) | Self::Streams(_) | Self::Share(_)) => {}
-            (value, _) => {
-                let mut group = ClassicGroup::new(Arc::clone(id));
-                value.into_iter().for_each(|value| group.restore(value));
-                *self = Self::Classic(group);
+    /// Replays a record. A record of another protocol converts the group, unless it is a tombstone.
+    pub(super) fn replay(&mut self, id: &Arc<str>, change: KindChange) {
+        use KindChange::{Consumer, Share, Streams};
+        let id = Arc::clone(id);
+        match (&change, &self) {
+            (KindChange::Kind(_), Self::Classic(_))
+            | (Consumer(_), Self::Consumer(_))
+            | (Streams(_), Self::Streams(_))
+            | (Share(_), Self::Share(_)) => {}
+            (KindChange::Kind(classic), _) if classic.exists() => {}
+            (Consumer(it), _) if !it.is_tombstone() => {
+                *self = Self::Consumer(ConsumerGroup::new(id))
             }
+            (Streams(it), _) if !it.is_tombstone() => *self = Self::Streams(StreamsGroup::new(id)),
+            (Share(it), _) if !it.is_tombstone() => *self = Self::Share(ShareGroup::new(id)),
+            _ => return,
+        }
+        self.apply(change);
+    }
+
+    pub(super) fn apply(&mut self, change: KindChange) {
+        match (change, self) {
+            (KindChange::Kind(new), kind) => *kind = *new,
+            (KindChange::Consumer(change), Self::Consumer(group)) => drop(group.apply(change)),
+            (KindChange::Streams(change), Self::Streams(group)) => drop(group.apply(change)),
+            (KindChange::Share(change), Self::Share(group)) => drop(group.apply(change)),
+            (change, kind) => unreachable!("{change:?} is of another kind than {kind:?}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::group::records::{self, Replayed};
+    use crate::coordinator::group::roster::TargetEpoch;
+    use crate::coordinator::group::{consumer, share, streams};
+
+    fn decoded(record: CoordinatorRecord) -> KindChange {
+        match records::decode(&record.key, record.value.as_deref()) {
+            Ok(Replayed::Members(_, change)) => change,
+            other => panic!("{other:?}"),
         }
     }
 
-    /// Replays a record of a consumer group.
-    pub(super) fn replay_consumer(&mut self, id: &Arc<str>, change: consumer::Change) {
-        if !matches!(self, Self::Consumer(_)) {
-            if change.is_tombstone() {
-                return;
+    #[test]
+    fn a_replayed_record_converts_a_group_and_only_its_own_tombstones_delete_it() {
+        let (id, target) = (Arc::from("g"), Some(TargetEpoch { epoch: 2, timestamp: None }));
+        let records = [
+            ("classic", decoded(ClassicGroup::new(Arc::clone(&id)).record())),
+            ("consumer", KindChange::Consumer(consumer::Change::TargetEpoch(target))),
+            (STREAMS, KindChange::Streams(streams::Change::TargetEpoch(target))),
+            (SHARE, KindChange::Share(share::Change::TargetEpoch(target))),
+        ];
+        for (old, first) in &records {
+            for (new, second) in &records {
+                let mut group = Group::new(Arc::clone(&id));
+                group.kind.replay(&id, first.clone());
+                let tombstones = group.kind.tombstones(&id);
+                group.kind.replay(&id, second.clone());
+                tombstones.into_iter().for_each(|it| group.kind.replay(&id, decoded(it)));
+                assert_eq!((group.listed().kind, group.kind.exists()), (*new, old != new));
             }
-            *self = Self::Consumer(ConsumerGroup::new(Arc::clone(id)));
-        }
-        self.undo(Undo::Consumer(change));
-    }
-
-    /// Replays a record of a streams group.
-    pub(super) fn replay_streams(&mut self, id: &Arc<str>, change: streams::Change) {
-        if !matches!(self, Self::Streams(_)) {
-            if change.is_tombstone() {
-                return;
-            }
-            *self = Self::Streams(StreamsGroup::new(Arc::clone(id)));
-        }
-        self.undo(Undo::Streams(change));
-    }
-
-    /// Replays a record of a share group.
-    pub(super) fn replay_share(&mut self, id: &Arc<str>, change: share::Change) {
-        if !matches!(self, Self::Share(_)) {
-            if change.is_tombstone() {
-                return;
-            }
-            *self = Self::Share(ShareGroup::new(Arc::clone(id)));
-        }
-        self.undo(Undo::Share(change));
-    }
-
-    pub(super) fn undo(&mut self, undo: Undo) {
-        match (undo, self) {
-            (Undo::Kind(before), kind) => *kind = *before,
-            (Undo::Consumer(change), Self::Consumer(group)) => drop(group.apply(change)),
-            (Undo::Streams(change), Self::Streams(group)) => drop(group.apply(change)),
-            (Undo::Share(change), Self::Share(group)) => drop(group.apply(change)),
-            (undo, kind) => unreachable!("{undo:?} is of another kind than {kind:?}"),
         }
     }
 }

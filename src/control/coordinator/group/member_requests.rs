@@ -1,6 +1,5 @@
 //! Dispatches the requests of group members, for all protocols.
 
-use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use super::turn::Turn;
 use super::{
     AppendFailure, ConsumerHeartbeat, ConsumerHeartbeatRequest, Effect, GroupError, Groups,
     JoinRefused, JoinRequest, LeaveRequest, Left, Rebalance, Refused, ReplyId, Request, Response,
-    StreamsHeartbeat, StreamsHeartbeatRequest, SyncRequest, TopicScreen,
+    StreamsHeartbeat, StreamsHeartbeatRequest, TopicScreen,
 };
 use crate::types::Now;
 
@@ -29,28 +28,8 @@ impl Groups {
     ) {
         let id: Arc<str> = request.member_of().into();
         let (groups, mut turn) = self.split(now, out);
-        match &request {
-            Request::ConsumerHeartbeat(beat) | Request::ScreenedHeartbeat(beat, _) => {
-                if let Err(refused) = beat.check(turn.settings) {
-                    return turn.respond(reply, Response::ConsumerHeartbeat(Err(refused)));
-                }
-            }
-            Request::StreamsHeartbeat(beat) => {
-                if let Err(refused) = beat.check() {
-                    return turn.respond(reply, Response::StreamsHeartbeat(Err(refused)));
-                }
-            }
-            Request::ShareHeartbeat(beat) => {
-                if let Err(refused) = beat.check() {
-                    return turn.respond(reply, Response::ShareHeartbeat(Err(refused)));
-                }
-            }
-            Request::Join(join) => {
-                if let Err(error) = join.check(turn.settings) {
-                    return refuse(&mut turn, reply, error, &join.member_id);
-                }
-            }
-            _ => {}
+        if let Some(refusal) = request.objection(turn.settings) {
+            return turn.respond(reply, refusal);
         }
         let is_new_protocol = matches!(
             request,
@@ -155,19 +134,28 @@ impl Groups {
         reply: ReplyId,
         out: &mut Vec<Effect>,
     ) {
+        if let Request::Join(request) = request {
+            return self.join(now, request, reply, out);
+        }
+        let id = request.member_of();
+        let missing =
+            if id.is_empty() { GroupError::InvalidGroupId } else { GroupError::UnknownMemberId };
+        let (group, mut turn) = self.find(now, id, out, missing);
+        let group = group.and_then(|group| group.classic().ok_or(missing));
         let response = match request {
-            Request::Join(request) => return self.join(now, request, reply, out),
-            Request::Sync(request) => return self.sync(now, request, reply, out),
+            Request::Sync(request) => match group {
+                Ok(group) => return group.sync(&mut turn, request, reply),
+                Err(error) => Response::Sync(Err(error)),
+            },
             Request::Heartbeat(request) => {
-                let missing = missing_member(&request.group);
-                let (group, mut turn) = self.find(now, &request.group, out, missing);
-                let group = group.and_then(|group| group.classic().ok_or(missing));
                 Response::Heartbeat(group.and_then(|group| group.heartbeat(&mut turn, &request)))
             }
             Request::Leave(request) => {
-                let id = request.group.clone();
-                let left = self.leave(now, request, out);
-                self.drop_if_vacant(&id);
+                let left = match group {
+                    Err(GroupError::UnknownMemberId) => Ok(unknown_members(&request)),
+                    group => group.map(|group| group.leave(&mut turn, request.members)),
+                };
+                self.drop_if_vacant(&request.group);
                 Response::Leave(left)
             }
             other => unreachable!("{other:?} is not of the classic protocol"),
@@ -194,30 +182,6 @@ impl Groups {
             .classic()
             .expect("groups of the other protocol are asked first")
             .join(&mut turn, request, reply);
-    }
-
-    fn sync(&mut self, now: Now, request: SyncRequest, reply: ReplyId, out: &mut Vec<Effect>) {
-        let missing = missing_member(&request.group);
-        let (group, mut turn) = self.find(now, &request.group, out, missing);
-        match group.and_then(|group| group.classic().ok_or(missing)) {
-            Ok(group) => group.sync(&mut turn, request, reply),
-            Err(error) => turn.respond(reply, Response::Sync(Err(error))),
-        }
-    }
-
-    fn leave(
-        &mut self,
-        now: Now,
-        request: LeaveRequest,
-        out: &mut Vec<Effect>,
-    ) -> Result<Vec<Left>, GroupError> {
-        let missing = missing_member(&request.group);
-        let (group, mut turn) = self.find(now, &request.group, out, missing);
-        match group.and_then(|group| group.classic().ok_or(missing)) {
-            Ok(group) => Ok(group.leave(&mut turn, request.members)),
-            Err(GroupError::UnknownMemberId) => Ok(unknown_members(&request)),
-            Err(error) => Err(error),
-        }
     }
 }
 
@@ -289,14 +253,27 @@ impl Group {
         }
     }
 
-    /// Handles an expired timer of a consumer group.
-    pub(super) fn consumer_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
-        let Kind::Consumer(consumer) = &mut self.kind else { return };
+    /// Handles an expired timer.
+    pub(super) fn timer_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
+        use Timer::{Member, Progress};
         let mut draft = Draft::default();
-        if let Timer::Member(_, id) | Timer::Progress(_, id) = timer {
-            self.expel(turn, &mut draft, &BTreeSet::from([Arc::clone(id)]));
-        } else if consumer.resolve(turn) {
-            consumer.take_resolved(turn, &mut draft);
+        match (&mut self.kind, timer) {
+            (Kind::Classic(group), Timer::Join(_)) => group.join_timed_out(turn),
+            (Kind::Classic(group), Timer::Sync(_)) => group.sync_timed_out(turn),
+            (Kind::Classic(group), Member(_, id)) => group.session_ended(turn, id),
+            (Kind::Classic(_), timer) => unreachable!("{timer:?} is of the other protocol"),
+            (Kind::Consumer(_), Member(_, id) | Progress(_, id)) => {
+                self.expel(turn, &mut draft, &BTreeSet::from([Arc::clone(id)]));
+            }
+            (Kind::Consumer(group), _) => {
+                if group.resolve(turn) {
+                    group.take_resolved(turn, &mut draft);
+                }
+            }
+            (Kind::Streams(it), Member(_, id) | Progress(_, id)) => it.expel(turn, &mut draft, id),
+            (Kind::Streams(group), _) => group.gathered(turn, &mut draft),
+            (Kind::Share(group), Member(_, id)) => group.expel(turn, &mut draft, id),
+            (Kind::Share(group), _) => group.prune(&turn.cluster.image, &mut draft),
         }
         self.submit(turn, draft, VecDeque::new());
     }
@@ -314,20 +291,15 @@ impl Group {
             Kind::Classic(_) | Kind::Streams(_) | Kind::Share(_) => None,
         };
         ConsumerGroup::check_expression(consumer, request)?;
-        let joins = request.epoch == 0;
-        if let Kind::Classic(classic) = &self.kind {
-            if !joins {
-                let message = match classic.exists() || self.offsets.any_durable() {
-                    true => format!("Group {} is not a consumer group.", self.id),
-                    false => format!("Consumer group {} not found.", self.id),
-                };
-                return Err(Refused::new(GroupError::GroupIdNotFound, message));
-            }
+        if request.epoch == 0 {
             self.upgrade(turn, draft)?;
         }
-        let Kind::Consumer(consumer) = &mut self.kind else {
-            let message = format!("Group {} is not a consumer group.", self.id);
-            return Err(Refused::new(GroupError::GroupIdNotFound, message));
+        let consumer = match &mut self.kind {
+            Kind::Consumer(consumer) => consumer,
+            Kind::Classic(classic) if !classic.exists() && !self.offsets.any_durable() => {
+                return Err(Refused::not_found("Consumer group", &self.id));
+            }
+            _ => return Err(Refused::not_of_kind("consumer", &self.id)),
         };
         if request.epoch >= 0 {
             return consumer.heartbeat(turn, draft, request, screen);
@@ -337,12 +309,8 @@ impl Group {
             AWAY_EPOCH => consumer.go_away(turn, draft, &id),
             _ => self.expel(turn, draft, &BTreeSet::from([id])),
         }
-        Ok(ConsumerHeartbeat {
-            member_id: request.member_id.clone(),
-            epoch: request.epoch,
-            heartbeat_interval: Duration::ZERO,
-            assignment: None,
-        })
+        let member_id = request.member_id.clone();
+        Ok(ConsumerHeartbeat { member_id, epoch: request.epoch, ..Default::default() })
     }
 
     fn streams_heartbeat(
@@ -358,25 +326,9 @@ impl Group {
         match &mut self.kind {
             Kind::Streams(group) if request.epoch < 0 => group.leave(turn, draft, request),
             Kind::Streams(group) => group.heartbeat(turn, draft, request),
-            _ => {
-                let message = match exists {
-                    true => format!("Group {} is not a streams group.", self.id),
-                    false => format!("Streams group {} not found.", self.id),
-                };
-                Err(Refused::new(GroupError::GroupIdNotFound, message))
-            }
+            _ if exists => Err(Refused::not_of_kind("streams", &self.id)),
+            _ => Err(Refused::not_found("Streams group", &self.id)),
         }
-    }
-
-    /// Handles an expired timer of a streams group.
-    pub(super) fn streams_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
-        let Kind::Streams(streams) = &mut self.kind else { return };
-        let mut draft = Draft::default();
-        match timer {
-            Timer::Member(_, id) | Timer::Progress(_, id) => streams.expel(turn, &mut draft, id),
-            _ => streams.gathered(turn, &mut draft),
-        }
-        self.submit(turn, draft, VecDeque::new());
     }
 
     /// Removes members from a consumer group, and downgrades it if only classic members remain.
@@ -428,12 +380,4 @@ fn unknown_members(request: &LeaveRequest) -> Vec<Left> {
         result: Err(GroupError::UnknownMemberId),
     });
     unknown.collect()
-}
-
-/// The error for a member's request to a group that does not exist.
-fn missing_member(group: &str) -> GroupError {
-    match group {
-        "" => GroupError::InvalidGroupId,
-        _ => GroupError::UnknownMemberId,
-    }
 }

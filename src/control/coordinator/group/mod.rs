@@ -73,7 +73,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use self::append::{Append, Appends, OffsetChange};
+use self::append::{Append, Appends};
 use self::cluster::Cluster;
 use self::kind::{Group, Kind};
 use self::pending::PendingIndex;
@@ -162,46 +162,19 @@ impl Groups {
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         assert!(!self.is_loaded, "records are replayed first");
         match records::decode(key, value)? {
-            Replayed::Offset { .. } if planted(Bug::ForgetOffsets) => {}
-            Replayed::Offset { group, topic, partition, value } => {
-                self.apply_offset(OffsetChange { group, topic, partition, value }, None);
-            }
-            Replayed::Group { group: id, value } => {
-                if value.is_some() || self.groups.contains_key(&id) {
-                    self.group(&id).kind.replay_classic(&id, value);
-                    self.members_replayed(&id);
+            Replayed::Offset(_) if planted(Bug::ForgetOffsets) => {}
+            Replayed::Offset(change) => self.apply_offset(change, None),
+            Replayed::Members(id, change) => {
+                let group = self.group(&id);
+                group.kind.replay(&id, change);
+                if !group.kind.exists() {
+                    group.forgotten();
                 }
-            }
-            Replayed::Consumer { group: id, change } => {
-                if !change.is_tombstone() || self.groups.contains_key(&id) {
-                    self.group(&id).kind.replay_consumer(&id, change);
-                    self.members_replayed(&id);
-                }
-            }
-            Replayed::Streams { group: id, change } => {
-                if !change.is_tombstone() || self.groups.contains_key(&id) {
-                    self.group(&id).kind.replay_streams(&id, change);
-                    self.members_replayed(&id);
-                }
-            }
-            Replayed::Share { group: id, change } => {
-                if !change.is_tombstone() || self.groups.contains_key(&id) {
-                    self.group(&id).kind.replay_share(&id, change);
-                    self.members_replayed(&id);
-                }
+                self.drop_if_vacant(&id);
             }
             Replayed::Other => {}
         }
         Ok(())
-    }
-
-    /// Cleans up after replaying a membership record, which may have deleted the group.
-    fn members_replayed(&mut self, id: &Arc<str>) {
-        let group = self.group(id);
-        if !group.kind.exists() {
-            group.forgotten();
-        }
-        self.drop_if_vacant(id);
     }
 
     fn group(&mut self, id: &Arc<str>) -> &mut Group {

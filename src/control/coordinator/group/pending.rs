@@ -69,10 +69,8 @@ impl Groups {
     ) -> Result<(), DecodeError> {
         assert!(!self.is_loaded, "records are replayed first");
         match records::decode(key, value)? {
-            Replayed::Offset { .. } if planted(Bug::LosePendingOffsets) => {}
-            Replayed::Offset { group, topic, partition, value } => {
-                self.apply_offset(OffsetChange { group, topic, partition, value }, Some(producer));
-            }
+            Replayed::Offset(_) if planted(Bug::LosePendingOffsets) => {}
+            Replayed::Offset(change) => self.apply_offset(change, Some(producer)),
             _ => self.replay(key, value)?,
         }
         Ok(())

@@ -5,10 +5,12 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::CoordinatorRecord;
-use super::classic::{RecordedGroup, recorded_group};
+use super::append::OffsetChange;
+use super::classic::recorded_group;
+use super::draft::KindChange;
+use super::kind::Kind;
 use super::offsets::Committed;
-use super::{consumer, share, streams};
+use super::{CoordinatorRecord, consumer, share, streams};
 pub(super) use crate::coordinator::framing::{encode, prefix};
 use crate::protocol::messages::group_records::{
     GroupMetadataKey, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue,
@@ -20,30 +22,9 @@ use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 #[derive(Debug)]
 pub(super) enum Replayed {
     /// An offset commit, or its tombstone.
-    Offset {
-        group: Arc<str>,
-        topic: String,
-        partition: PartitionIndex,
-        value: Option<Committed>,
-    },
-    /// The full state of a classic group, or its tombstone.
-    Group {
-        group: Arc<str>,
-        value: Option<RecordedGroup>,
-    },
-    /// A change to a consumer group.
-    Consumer {
-        group: Arc<str>,
-        change: consumer::Change,
-    },
-    Streams {
-        group: Arc<str>,
-        change: streams::Change,
-    },
-    Share {
-        group: Arc<str>,
-        change: share::Change,
-    },
+    Offset(OffsetChange),
+    /// A change to a group's members. A classic group's record replaces its whole state.
+    Members(Arc<str>, KindChange),
     /// A record type that this coordinator does not use.
     Other,
 }
@@ -54,29 +35,27 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Replayed, Decod
     match kind {
         LegacyOffsetCommitKey::TYPE | OffsetCommitKey::TYPE => {
             let key = OffsetCommitKey::decode(key, 0)?;
-            Ok(Replayed::Offset {
+            Ok(Replayed::Offset(OffsetChange {
                 group: key.group.into(),
                 topic: key.topic.to_owned(),
                 partition: PartitionIndex::new(key.partition),
                 value: value.map(|(version, value)| committed(version, value)).transpose()?,
-            })
+            }))
         }
         GroupMetadataKey::TYPE => {
             let group = GroupMetadataKey::decode(key, 0)?.group.into();
-            let value = value.map(|(version, value)| recorded_group(version, value)).transpose()?;
-            Ok(Replayed::Group { group, value })
+            let kind = Box::new(Kind::Classic(recorded_group(&group, value)?));
+            Ok(Replayed::Members(group, KindChange::Kind(kind)))
         }
-        kind => {
-            if let Some((group, change)) = consumer::decode(kind, key, value)? {
-                return Ok(Replayed::Consumer { group, change });
-            }
-            if let Some((group, change)) = share::decode(kind, key, value)? {
-                return Ok(Replayed::Share { group, change });
-            }
-            let streams = streams::decode(kind, key, value)?;
-            let streams = streams.map(|(group, change)| Replayed::Streams { group, change });
-            Ok(streams.unwrap_or(Replayed::Other))
-        }
+        kind => Ok(if let Some((group, change)) = consumer::decode(kind, key, value)? {
+            Replayed::Members(group, KindChange::Consumer(change))
+        } else if let Some((group, change)) = share::decode(kind, key, value)? {
+            Replayed::Members(group, KindChange::Share(change))
+        } else if let Some((group, change)) = streams::decode(kind, key, value)? {
+            Replayed::Members(group, KindChange::Streams(change))
+        } else {
+            Replayed::Other
+        }),
     }
 }
 

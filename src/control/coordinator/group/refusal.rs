@@ -1,7 +1,14 @@
 use super::{
     CommitRequest, CommittedTopic, DescribedGroup, FetchedGroup, GroupError, GroupState,
-    JoinRefused, Refused, Request, Response,
+    JoinRefused, Refused, Request, Response, Settings,
 };
+
+fn each<T, E: From<GroupError>>(
+    ids: Vec<String>,
+    error: GroupError,
+) -> Vec<(String, Result<T, E>)> {
+    ids.into_iter().map(|id| (id, Err(error.into()))).collect()
+}
 
 impl Request {
     /// The group id of a member's request. Panics for other requests.
@@ -50,23 +57,29 @@ impl Request {
                 let refused = |group| DescribedGroup::without_group(group, error, None);
                 Response::Describe(groups.into_iter().map(refused).collect())
             }
-            Self::DescribeConsumers { groups } => {
-                let refused = groups.into_iter().map(|group| (group, Err(error.into())));
-                Response::DescribeConsumers(refused.collect())
-            }
-            Self::DescribeStreams { groups } => {
-                let refused = groups.into_iter().map(|group| (group, Err(error.into())));
-                Response::DescribeStreams(refused.collect())
-            }
-            Self::DescribeShares { groups } => {
-                let refused = groups.into_iter().map(|group| (group, Err(error.into())));
-                Response::DescribeShares(refused.collect())
-            }
+            Self::DescribeConsumers { groups } => Response::DescribeConsumers(each(groups, error)),
+            Self::DescribeStreams { groups } => Response::DescribeStreams(each(groups, error)),
+            Self::DescribeShares { groups } => Response::DescribeShares(each(groups, error)),
             Self::List(_) => Response::List(Err(error)),
-            Self::Delete { groups } => {
-                Response::Delete(groups.into_iter().map(|group| (group, Err(error))).collect())
-            }
+            Self::Delete { groups } => Response::Delete(each(groups, error)),
         }
+    }
+
+    /// The response to a member's request that is invalid whatever the group's state.
+    #[inline]
+    pub(super) fn objection(&self, settings: &Settings) -> Option<Response> {
+        Some(match self {
+            Self::ConsumerHeartbeat(beat) | Self::ScreenedHeartbeat(beat, _) => {
+                Response::ConsumerHeartbeat(Err(beat.check(settings).err()?))
+            }
+            Self::StreamsHeartbeat(beat) => Response::StreamsHeartbeat(Err(beat.check().err()?)),
+            Self::ShareHeartbeat(beat) => Response::ShareHeartbeat(Err(beat.check().err()?)),
+            Self::Join(join) => {
+                let (error, member_id) = (join.check(settings).err()?, join.member_id.clone());
+                Response::Join(Err(JoinRefused { error, member_id }))
+            }
+            _ => return None,
+        })
     }
 }
 
@@ -112,14 +125,6 @@ impl CommitRequest {
 impl DescribedGroup {
     /// The placeholder description of a group that cannot be described.
     pub(super) fn without_group(group: String, error: GroupError, message: Option<String>) -> Self {
-        Self {
-            group,
-            error: Some(error),
-            message,
-            state: GroupState::Dead,
-            protocol_type: String::new(),
-            protocol: String::new(),
-            members: Vec::new(),
-        }
+        Self { group, error: Some(error), message, state: GroupState::Dead, ..Self::default() }
     }
 }

@@ -1,6 +1,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use super::change_records::by_topic;
 use super::{
     DescribedShareGroup, DescribedStreamsGroup, GroupError, Refused, ShareStateOutcome,
     StreamsHeartbeat,
@@ -98,7 +99,7 @@ pub struct Left {
 }
 
 /// A successful `ConsumerGroupHeartbeat` or `ShareGroupHeartbeat` response.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConsumerHeartbeat {
     pub member_id: String,
     /// The epoch for the next heartbeat, or the request's epoch if the member left.
@@ -161,7 +162,7 @@ pub struct DeletedOffsets {
 }
 
 /// The `DescribeGroups` result for one group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DescribedGroup {
     pub group: String,
     /// [`GroupError::GroupIdNotFound`] if the group does not exist. Clients get that error and
@@ -241,16 +242,11 @@ impl AssignedTopic {
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
         image: &Image,
     ) -> Vec<Self> {
-        let mut topics: Vec<Self> = Vec::new();
-        for partition in partitions {
-            let Some(topic) = image.topic(partition.topic) else { continue };
-            if topics.last().is_none_or(|last| last.id != topic.id) {
-                let (id, name) = (topic.id, topic.name.to_string());
-                topics.push(Self { id, name, partitions: Vec::new() });
-            }
-            topics.last_mut().expect("pushed above").partitions.push(partition.partition.get());
-        }
-        topics
+        let lists = by_topic(partitions.into_iter().map(|partition| (*partition, 0)));
+        let named = |(id, partitions, _)| {
+            Some(Self { id, name: image.topic(id)?.name.to_string(), partitions })
+        };
+        lists.into_iter().filter_map(named).collect()
     }
 }
 
@@ -266,9 +262,10 @@ pub struct ListedGroup {
 }
 
 /// A group's state, as reported to clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum GroupState {
     /// The group has no members, but may have offsets.
+    #[default]
     Empty,
     /// Members are joining for the next generation.
     PreparingRebalance,

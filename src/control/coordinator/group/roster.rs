@@ -175,9 +175,9 @@ impl<M, T: Ord + Clone> Roster<M, T> {
     ) {
         for (id, member) in &self.members {
             let (session, rebalance) = times(member);
-            turn.set_timer(Timer::Member(Arc::clone(group), Arc::clone(id)), session);
+            turn.set_timer(Timer::session(group, id), session);
             if self.ownership(id).state == MemberState::Revoking {
-                turn.set_timer(Timer::Progress(Arc::clone(group), Arc::clone(id)), rebalance);
+                turn.set_timer(Timer::progress(group, id), rebalance);
             }
         }
     }
@@ -185,6 +185,20 @@ impl<M, T: Ord + Clone> Roster<M, T> {
     /// Cancels the timers of all members.
     pub(super) fn stop_timers(&self, turn: &mut Turn<'_>, group: &Arc<str>) {
         self.members.keys().for_each(|id| turn.forget_member(group, id));
+    }
+
+    /// The stored id of a member of `group`.
+    pub(super) fn identify(&self, group: &str, id: &str) -> Result<Arc<str>, Refused> {
+        let member = self.members.get_key_value(id);
+        member.map(|(id, _)| Arc::clone(id)).ok_or_else(|| Refused::unknown_member(group, id))
+    }
+
+    pub(super) fn check_room(&self, kind: &str, id: &str, most: usize) -> Result<(), Refused> {
+        if self.len() < most || self.member(id).is_some() {
+            return Ok(());
+        }
+        let text = format!("The {kind} group has reached its maximum capacity of {most} members.");
+        Err(Refused::new(GroupError::GroupMaxSizeReached, text))
     }
 }
 
@@ -199,3 +213,41 @@ pub(super) fn put<T>(
         None => map.remove(key),
     }
 }
+
+/// Defines the methods that consumer, streams and share groups have in common, for the `Change`
+/// enum in scope. `$target` is the type of a member's target assignment.
+macro_rules! roster_changes {
+    ($group:ident, $undo:path, $target:ty) => {
+        impl $group {
+            pub(crate) fn epoch(&self) -> i32 {
+                self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+            }
+
+            /// Applies a change, and adds its record and its undo step to the draft.
+            pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {
+                let record = records::record(&self.id, &change);
+                draft.add(record, Some($undo(self.apply(change))));
+            }
+
+            /// Deletes a member's records, in the order that Kafka's coordinator expects.
+            pub(super) fn delete_member(&mut self, draft: &mut Draft, id: &Arc<str>) {
+                self.change(draft, Change::Ownership(Arc::clone(id), None));
+                self.change(draft, Change::Target(Arc::clone(id), None));
+                self.change(draft, Change::Member(Arc::clone(id), None));
+            }
+
+            /// Stores the target assignment of the current epoch, in the order of the members.
+            pub(super) fn retarget(&mut self, draft: &mut Draft, now: Timestamp, to: Vec<$target>) {
+                let ids: Vec<Arc<str>> = self.roster.members.keys().cloned().collect();
+                for (id, target) in ids.into_iter().zip(to) {
+                    if self.roster.targets.get(&id).is_none_or(|before| **before != target) {
+                        self.change(draft, Change::Target(id, Some(Arc::new(target))));
+                    }
+                }
+                let target = TargetEpoch { epoch: self.epoch(), timestamp: Some(now) };
+                self.change(draft, Change::TargetEpoch(Some(target)));
+            }
+        }
+    };
+}
+pub(super) use roster_changes;

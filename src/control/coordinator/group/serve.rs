@@ -197,12 +197,9 @@ impl Groups {
     ) -> Vec<(String, Result<T, Refused>)> {
         let described = ids.into_iter().map(|id| {
             let kind = self.visible(&id);
-            let described = kind.as_deref().and_then(&describe).ok_or_else(|| {
-                let message = match &kind {
-                    Some(_) => format!("Group {id} is not a {name} group."),
-                    None => format!("Group {id} not found."),
-                };
-                Refused::new(GroupError::GroupIdNotFound, message)
+            let described = kind.as_deref().and_then(&describe).ok_or_else(|| match &kind {
+                Some(_) => Refused::not_of_kind(name, &id),
+                None => Refused::not_found("Group", &id),
             });
             (id, described)
         });
@@ -356,15 +353,7 @@ impl Groups {
             return turn.set_timer(timer.clone(), CHANGING_WAIT);
         }
         let before = group.kind.rebalances_begun();
-        match (&mut group.kind, timer) {
-            (Kind::Consumer(_), timer) => group.consumer_due(&mut turn, timer),
-            (Kind::Streams(_), timer) => group.streams_due(&mut turn, timer),
-            (Kind::Share(_), timer) => group.share_due(&mut turn, timer),
-            (Kind::Classic(group), Timer::Join(_)) => group.join_timed_out(&mut turn),
-            (Kind::Classic(group), Timer::Sync(_)) => group.sync_timed_out(&mut turn),
-            (Kind::Classic(group), Timer::Member(_, id)) => group.session_ended(&mut turn, id),
-            (Kind::Classic(_), timer) => unreachable!("{timer:?} is of the other protocol"),
-        }
+        group.timer_due(&mut turn, timer);
         if group.kind.rebalances_begun() > before {
             self.rebalances.add(id, Rebalance::by_timer(now, timer));
         }

@@ -23,6 +23,16 @@ pub(super) enum Timer {
     Prune(Arc<str>),
 }
 
+impl Timer {
+    pub(super) fn session(group: &Arc<str>, member: &Arc<str>) -> Self {
+        Self::Member(Arc::clone(group), Arc::clone(member))
+    }
+
+    pub(super) fn progress(group: &Arc<str>, member: &Arc<str>) -> Self {
+        Self::Progress(Arc::clone(group), Arc::clone(member))
+    }
+}
+
 /// The running timers, indexed both by timer and by deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {

@@ -38,8 +38,8 @@ impl Turn<'_> {
 
     /// Cancels a member's timers.
     pub(super) fn forget_member(&mut self, group: &Arc<str>, id: &Arc<str>) {
-        self.timers.cancel(&Timer::Member(Arc::clone(group), Arc::clone(id)));
-        self.timers.cancel(&Timer::Progress(Arc::clone(group), Arc::clone(id)));
+        self.timers.cancel(&Timer::session(group, id));
+        self.timers.cancel(&Timer::progress(group, id));
     }
 
     /// Requests one append with the records of the offset `changes`, followed by `others`.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{CarriedFault, CarriedRecord, FRAME_VERSION, KeptKey, SAME_LEADER, record_type};
-use crate::config::Endpoint;
+use crate::metadata::node::endpoint;
 use crate::metadata::{
     Broker, ControllerNode, DirectoryState, Image, KRAFT_VERSION, MetadataRecord, PartitionState,
     QuotaValue, resource_type,
@@ -49,10 +49,6 @@ impl<'a> FramedRecord<'a> {
 
 fn nodes(ids: Array<'_, i32>) -> Vec<NodeId> {
     ids.iter().map(NodeId::new).collect()
-}
-
-fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
-    Endpoint { name: name.to_owned(), host: host.to_owned(), port }
 }
 
 fn broker_of(record: &wire::RegisterBrokerRecord<'_>) -> Broker {

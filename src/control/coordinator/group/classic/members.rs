@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::coordinator::group::{GroupError, JoinRequest, ReplyId};
+use crate::metadata::tally;
 
 /// Name and metadata of each protocol, the preferred one first.
 pub(crate) type Protocols = Vec<(String, Arc<[u8]>)>;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
     pub(crate) instance_id: Option<String>,
@@ -36,30 +37,14 @@ impl Member {
             client_host: request.client_host.clone(),
             session_timeout: request.session_timeout,
             rebalance_timeout: request.rebalance_timeout,
-            assignment: Arc::default(),
             is_new: true,
-            sync: None,
-            protocols: distinct(&request.protocols),
-            join: None,
+            ..Self::recorded(&request.protocols)
         }
     }
 
-    /// Creates a member that is being loaded from a group's record. Only the protocols are set; the
-    /// caller fills in the other fields.
+    /// Creates a member with only its protocols set. The caller fills in the other fields.
     pub(crate) fn recorded(protocols: &Protocols) -> Self {
-        Self {
-            id: Arc::from(""),
-            instance_id: None,
-            client_id: String::new(),
-            client_host: String::new(),
-            session_timeout: Duration::ZERO,
-            rebalance_timeout: Duration::ZERO,
-            assignment: Arc::default(),
-            is_new: false,
-            sync: None,
-            protocols: distinct(protocols),
-            join: None,
-        }
+        Self { protocols: distinct(protocols), ..Self::default() }
     }
 
     /// The member's metadata for a protocol; empty if the member does not support it.
@@ -140,9 +125,7 @@ impl Members {
     }
 
     pub(crate) fn add(&mut self, member: Member) {
-        for (name, _) in &member.protocols {
-            *self.supported.entry(name.clone()).or_default() += 1;
-        }
+        member.protocols.iter().for_each(|(name, _)| tally::add(&mut self.supported, name));
         self.joining += usize::from(member.is_joining());
         if let Some(instance_id) = &member.instance_id {
             self.by_instance.insert(instance_id.clone(), member.id.clone());
@@ -153,13 +136,7 @@ impl Members {
 
     pub(crate) fn remove(&mut self, id: &str) -> Option<Member> {
         let member = self.by_id.remove(id)?;
-        for (name, _) in &member.protocols {
-            let count = self.supported.get_mut(name).expect("all protocols are counted");
-            *count -= 1;
-            if *count == 0 {
-                self.supported.remove(name);
-            }
-        }
+        member.protocols.iter().for_each(|(name, _)| tally::take(&mut self.supported, name));
         self.joining -= usize::from(member.is_joining());
         if let Some(instance_id) = &member.instance_id
             && self.by_instance.get(instance_id) == Some(&member.id)
@@ -202,16 +179,11 @@ impl Members {
     /// The protocol that all members support and most of them prefer, with ties broken by name.
     /// `None` if there are no members.
     pub(crate) fn voted_protocol(&self) -> Option<String> {
-        let mut votes = BTreeMap::<&str, usize>::new();
-        for member in self.iter() {
+        // Members that were loaded from a corrupt record may share no protocol.
+        let votes = tally::of(self.iter().filter_map(|member| {
             let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
-            let vote = names.find(|name| self.supported[*name] == self.len());
-            // `None` is possible if the members were loaded from a corrupt record and share no
-            // protocol.
-            if let Some(vote) = vote {
-                *votes.entry(vote).or_default() += 1;
-            }
-        }
+            names.find(|name| self.supported[*name] == self.len())
+        }));
         let most = votes.values().copied().max()?;
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.to_owned())
     }

@@ -16,7 +16,8 @@ use std::sync::Arc;
 pub(super) use self::join::refuse;
 pub(super) use self::members::Member;
 use self::members::Members;
-pub(super) use self::records::{RecordedGroup, group_tombstone, recorded_group};
+pub(super) use self::records::{group_tombstone, recorded_group};
+use super::draft::Draft;
 use super::timers::Timer;
 use super::turn::Turn;
 use super::{
@@ -50,7 +51,7 @@ pub(super) struct PendingReplacement {
     held: Vec<(JoinRequest, ReplyId)>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ClassicGroup {
     pub(super) id: Arc<str>,
     pub(super) state: GroupState,
@@ -81,40 +82,7 @@ pub(super) struct ClassicGroup {
 
 impl ClassicGroup {
     pub(super) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            state: GroupState::Empty,
-            gathering: None,
-            state_timestamp: None,
-            generation: 0,
-            protocol_type: None,
-            protocol: None,
-            leader: None,
-            members: Members::default(),
-            pending: BTreeSet::new(),
-            unsynced: BTreeSet::new(),
-            assigning: None,
-            subscribed: None,
-            recorded: false,
-            replacing: None,
-        }
-    }
-
-    /// Restores the group's state from its record.
-    pub(super) fn restore(&mut self, recorded: RecordedGroup) {
-        let state = match recorded.members.is_empty() {
-            true => GroupState::Empty,
-            false => GroupState::Stable,
-        };
-        self.state = state;
-        self.state_timestamp = recorded.state_timestamp;
-        self.generation = recorded.generation;
-        self.protocol_type = recorded.protocol_type;
-        self.protocol = recorded.protocol;
-        self.leader = recorded.leader;
-        self.members = recorded.members;
-        self.subscribed = self.subscriptions();
-        self.recorded = true;
+        Self { id, ..Self::default() }
     }
 
     /// Takes over the members of a consumer protocol group, with their assignments.
@@ -129,9 +97,9 @@ impl ClassicGroup {
         self.recorded = true;
     }
 
-    /// Prepares the conversion to the consumer protocol: stops the timers and makes waiting members
-    /// rejoin.
-    pub(super) fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    /// Prepares the conversion to another protocol: stops the timers, makes waiting members rejoin,
+    /// and deletes the record.
+    pub(super) fn dissolve(&mut self, turn: &mut Turn<'_>, draft: &mut Draft) {
         self.stop_timers(turn);
         self.refuse_waiting(GroupError::RebalanceInProgress, &mut |reply, response| {
             turn.respond(reply, response);
@@ -139,6 +107,9 @@ impl ClassicGroup {
         (self.gathering, self.assigning) = (None, None);
         self.pending.clear();
         self.unsynced.clear();
+        if self.recorded {
+            draft.add(group_tombstone(&self.id), None);
+        }
     }
 
     /// Responds to all waiting requests with `error`.

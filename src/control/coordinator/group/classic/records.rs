@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::ClassicGroup;
 use super::members::{Member, Members};
-use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::records::{as_millis, encode, millis, timestamp};
+use crate::coordinator::group::{CoordinatorRecord, GroupState};
 use crate::protocol::messages::group_records::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata,
 };
@@ -15,19 +15,13 @@ use crate::types::Timestamp;
 /// The group value version that Kafka 4 writes. The next version only adds tagged fields.
 const GROUP_VERSION: i16 = 3;
 
-/// The decoded value of a group's record.
-#[derive(Debug)]
-pub(crate) struct RecordedGroup {
-    pub(crate) protocol_type: Option<String>,
-    pub(crate) generation: i32,
-    pub(crate) protocol: Option<String>,
-    pub(crate) leader: Option<Arc<str>>,
-    pub(crate) state_timestamp: Option<Timestamp>,
-    pub(crate) members: Members,
-}
-
-/// Decodes the value of a group's record.
-pub(crate) fn recorded_group(version: i16, bytes: &[u8]) -> Result<RecordedGroup, DecodeError> {
+/// Decodes the value of a group's record. A tombstone gives a group that does not exist.
+pub(crate) fn recorded_group(
+    id: &Arc<str>,
+    value: Option<(i16, &[u8])>,
+) -> Result<ClassicGroup, DecodeError> {
+    let new = ClassicGroup::new(Arc::clone(id));
+    let Some((version, bytes)) = value else { return Ok(new) };
     let value = GroupMetadataValue::decode(bytes, version)?;
     let mut members = Members::default();
     for recorded in value.members {
@@ -35,14 +29,18 @@ pub(crate) fn recorded_group(version: i16, bytes: &[u8]) -> Result<RecordedGroup
         members.remove(recorded.member_id);
         members.add(recorded_member(&recorded, value.protocol.unwrap_or_default()));
     }
-    Ok(RecordedGroup {
+    let group = ClassicGroup {
+        state: if members.is_empty() { GroupState::Empty } else { GroupState::Stable },
         protocol_type: Some(value.protocol_type.to_owned()).filter(|name| !name.is_empty()),
         generation: value.generation,
         protocol: value.protocol.map(str::to_owned),
         leader: value.leader.filter(|id| members.get(id).is_some()).map(Arc::from),
         state_timestamp: timestamp(value.current_state_timestamp),
         members,
-    })
+        recorded: true,
+        ..new
+    };
+    Ok(ClassicGroup { subscribed: group.subscriptions(), ..group })
 }
 
 fn recorded_member(recorded: &MemberMetadata<'_>, protocol: &str) -> Member {

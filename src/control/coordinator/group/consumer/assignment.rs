@@ -7,7 +7,6 @@ use super::assignors::{Assignee, Assignment, WantedTopic};
 use super::{Change, ConsumerGroup, GroupEpoch, Subscription};
 use crate::config::Assignor;
 use crate::coordinator::group::draft::Draft;
-use crate::coordinator::group::roster::TargetEpoch;
 use crate::coordinator::group::turn::Turn;
 use crate::metadata::Image;
 use crate::types::Uuid;
@@ -41,14 +40,7 @@ impl ConsumerGroup {
         }
         let assignor = self.assignor(&turn.settings.consumer.assignors);
         let assignment = self.assignment(&turn.cluster.image);
-        for (member, target) in assignment.members.iter().zip(assignment.by(assignor)) {
-            if *member.has != target || !self.roster.targets.contains_key(&member.id) {
-                let target = Some(Arc::new(target));
-                self.change(draft, Change::Target(Arc::clone(&member.id), target));
-            }
-        }
-        let (epoch, timestamp) = (self.epoch(), Some(turn.now.timestamp));
-        self.change(draft, Change::TargetEpoch(Some(TargetEpoch { epoch, timestamp })));
+        self.retarget(draft, turn.now.timestamp, assignment.by(assignor));
     }
 
     /// The assignor that most members request. Ties go to the earliest in `known`.

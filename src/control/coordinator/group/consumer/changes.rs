@@ -5,29 +5,25 @@ use std::sync::Arc;
 use super::{ConsumerGroup, GroupEpoch, Ownership, Partitions, Resolved, Subscription, records};
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::conversion::Converted;
-use crate::coordinator::group::draft::{Draft, Undo};
-use crate::coordinator::group::roster::{TargetEpoch, put};
+use crate::coordinator::group::draft::{Draft, KindChange};
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
 use crate::types::CollectTree as _;
+use crate::types::Timestamp;
 
 /// A new value for one part of the group's state; `None` deletes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Epoch(Option<GroupEpoch>),
     TargetEpoch(Option<TargetEpoch>),
-    Subscription(Arc<str>, Option<Arc<Subscription>>),
+    Member(Arc<str>, Option<Arc<Subscription>>),
     Target(Arc<str>, Option<Arc<Partitions>>),
     Ownership(Arc<str>, Option<Arc<Ownership>>),
     Expression(Arc<str>, Option<Arc<Resolved>>),
 }
 
-impl ConsumerGroup {
-    /// Applies a change, and adds its record and its undo step to the draft.
-    pub(crate) fn change(&mut self, draft: &mut Draft, change: Change) {
-        let record = records::record(&self.id, &change);
-        let undo = self.apply(change);
-        draft.add(record, Some(Undo::Consumer(undo)));
-    }
+roster_changes!(ConsumerGroup, KindChange::Consumer, Partitions);
 
+impl ConsumerGroup {
     /// Applies a change and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         match change {
@@ -40,10 +36,10 @@ impl ConsumerGroup {
             Change::TargetEpoch(value) => {
                 Change::TargetEpoch(core::mem::replace(&mut self.roster.targeted, value))
             }
-            Change::Subscription(id, value) => {
+            Change::Member(id, value) => {
                 let before = put(&mut self.roster.members, &id, value.clone());
                 self.counts.subscribed(&id, before.as_deref(), value.as_deref());
-                Change::Subscription(id, before)
+                Change::Member(id, before)
             }
             Change::Target(id, value) => {
                 let before = put(&mut self.roster.targets, &id, value);
@@ -71,7 +67,7 @@ impl ConsumerGroup {
             .map(|id| Change::Ownership(id, None))
             .chain(members().map(|id| Change::Target(id, None)))
             .chain([Change::TargetEpoch(None)])
-            .chain(members().map(|id| Change::Subscription(id, None)))
+            .chain(members().map(|id| Change::Member(id, None)))
             .chain(expressions.map(|expression| Change::Expression(expression, None)))
             .chain([Change::Epoch(None)]);
         changes.map(|change| records::record(&self.id, &change)).collect()
@@ -92,7 +88,7 @@ impl ConsumerGroup {
                 assigned,
                 ..Ownership::default()
             };
-            self.change(draft, Change::Subscription(Arc::clone(&id), Some(Arc::new(subscription))));
+            self.change(draft, Change::Member(Arc::clone(&id), Some(Arc::new(subscription))));
             targets.push(Change::Target(Arc::clone(&id), Some(Arc::new(has))));
             ownerships.push(Change::Ownership(id, Some(Arc::new(ownership))));
         }

@@ -12,6 +12,7 @@ use super::{ClassicMember, ConsumerGroup, Subscription, heartbeat};
 use crate::coordinator::group::classic::{CONSUMER, Member};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::ownership::MemberState;
+use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{
     GroupError, HeartbeatRequest, JoinRefused, JoinRequest, Joined, Refused, SyncRequest, Synced,
@@ -67,8 +68,8 @@ impl ConsumerGroup {
         self.assign_if_due(turn, draft);
         let owned = said.owned(&turn.cluster.image);
         self.reconcile(turn, draft, &id, interest.changed, Some(&owned));
-        turn.set_timer(self.session(&id), request.session_timeout);
-        turn.set_timer(self.progress(&id), request.rebalance_timeout);
+        turn.set_timer(Timer::session(&self.id, &id), request.session_timeout);
+        turn.set_timer(Timer::progress(&self.id, &id), request.rebalance_timeout);
         Ok(Joined {
             generation: self.roster.ownership(&id).epoch,
             protocol_type: Some(CONSUMER.to_owned()),
@@ -132,8 +133,8 @@ impl ConsumerGroup {
             self.expect_join(turn, &id);
             return Err(GroupError::RebalanceInProgress);
         }
-        turn.timers.cancel(&self.progress(&id));
-        turn.set_timer(self.session(&id), member.session_timeout);
+        turn.timers.cancel(&Timer::progress(&self.id, &id));
+        turn.set_timer(Timer::session(&self.id, &id), member.session_timeout);
         let version = embedded::Subscription::decode(metadata).map_or(0, |said| said.version);
         let partitions = heartbeat::partitions(&ownership.assigned);
         Ok(Synced {
@@ -151,7 +152,7 @@ impl ConsumerGroup {
     ) -> Result<(), GroupError> {
         let (id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
         let (id, member) = self.classic_member(id, instance_id, request.generation)?;
-        turn.set_timer(self.session(&id), member.session_timeout);
+        turn.set_timer(Timer::session(&self.id, &id), member.session_timeout);
         let ownership = self.roster.ownership(&id);
         let has_next = match ownership.state {
             MemberState::Stable => false,
@@ -183,7 +184,7 @@ impl ConsumerGroup {
     /// Starts the timer within which the member must rejoin, set to its rebalance timeout, unless
     /// that timer is already running.
     fn expect_join(&self, turn: &mut Turn<'_>, id: &Arc<str>) {
-        let timer = self.progress(id);
+        let timer = Timer::progress(&self.id, id);
         if !turn.timers.is_set(&timer) {
             turn.set_timer(timer, self.roster.members[id].rebalance_timeout);
         }

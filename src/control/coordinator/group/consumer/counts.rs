@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Ownership, Resolved, Subscription};
+use crate::metadata::tally::{add, take};
 use crate::types::TopicPartition;
 
 #[derive(Clone, Debug, Default)]
@@ -69,20 +70,5 @@ impl Counts {
             |resolved: Option<&'a Resolved>| resolved.into_iter().flat_map(|it| &it.topics);
         topics(after).for_each(|topic| add(&mut self.topics, topic));
         topics(before).for_each(|topic| take(&mut self.topics, topic));
-    }
-}
-
-fn add<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) {
-    match counts.get_mut(key) {
-        Some(count) => *count += 1,
-        None => drop(counts.insert(key.clone(), 1)),
-    }
-}
-
-fn take<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
-    let count = counts.get_mut(key).expect("what was added is counted");
-    *count -= 1;
-    if *count == 0 {
-        counts.remove(key);
     }
 }

@@ -137,7 +137,7 @@ impl ConsumerGroup {
             request.owned.as_ref().map(|owned| owned.iter().copied().collect_tree());
         self.reconcile(turn, draft, &id, interest.changed, reported.as_ref());
         let settings = turn.settings.of(&self.id).consumer;
-        turn.set_timer(self.session(&id), settings.session_timeout);
+        turn.set_timer(Timer::session(&self.id, &id), settings.session_timeout);
         let after = self.roster.ownership(&id);
         let shown = request.is_full() || after.assigned != before.assigned;
         Ok(ConsumerHeartbeat {
@@ -148,24 +148,8 @@ impl ConsumerGroup {
         })
     }
 
-    pub(super) fn session(&self, id: &Arc<str>) -> Timer {
-        Timer::Member(Arc::clone(&self.id), Arc::clone(id))
-    }
-
-    /// The timer for a member's rebalance timeout. Before it fires, the member must revoke
-    /// partitions or, if it uses the classic protocol, rejoin and send `SyncGroup`.
-    pub(super) fn progress(&self, id: &Arc<str>) -> Timer {
-        Timer::Progress(Arc::clone(&self.id), Arc::clone(id))
-    }
-
     pub(super) fn check_room(&self, turn: &Turn<'_>, id: &str) -> Result<(), Refused> {
-        let most = turn.settings.consumer.members_max;
-        if self.roster.len() < most || self.roster.member(id).is_some() {
-            return Ok(());
-        }
-        let message =
-            format!("The consumer group has reached its maximum capacity of {most} members.");
-        Err(Refused::new(GroupError::GroupMaxSizeReached, message))
+        self.roster.check_room("consumer", id, turn.settings.consumer.members_max)
     }
 
     /// Validates the member's identity and epoch. A static member that returns under a new member
@@ -244,8 +228,8 @@ impl ConsumerGroup {
         let target = self.roster.target(old);
         let ownership =
             Ownership { epoch: 0, previous_epoch: 0, ..(*self.roster.ownership(old)).clone() };
-        self.remove(draft, old);
-        self.change(draft, Change::Subscription(new.clone(), subscription));
+        self.delete_member(draft, old);
+        self.change(draft, Change::Member(new.clone(), subscription));
         self.change(draft, Change::Target(new.clone(), Some(target)));
         self.change(draft, Change::Ownership(new.clone(), Some(Arc::new(ownership))));
     }
@@ -286,7 +270,7 @@ impl ConsumerGroup {
         );
         let (by_name, by_expression) = (topics != after.topics, old != new);
         if before.as_deref() != Some(&after) {
-            self.change(draft, Change::Subscription(id.clone(), Some(Arc::new(after))));
+            self.change(draft, Change::Member(id.clone(), Some(Arc::new(after))));
         }
         if by_expression {
             self.forget_expression(draft, old.as_ref());
@@ -344,9 +328,9 @@ impl ConsumerGroup {
         if member.classic.is_none() {
             match after.state {
                 MemberState::Revoking => {
-                    turn.set_timer(self.progress(id), member.rebalance_timeout);
+                    turn.set_timer(Timer::progress(&self.id, id), member.rebalance_timeout);
                 }
-                _ => turn.timers.cancel(&self.progress(id)),
+                _ => turn.timers.cancel(&Timer::progress(&self.id, id)),
             }
         }
         self.change(draft, Change::Ownership(id.clone(), Some(Arc::new(after))));

@@ -20,8 +20,7 @@ impl ConsumerGroup {
         if let Some(name) = instance_id {
             self.check_instance(id, name)?;
         }
-        let member = self.roster.members.get_key_value(id);
-        member.map(|(id, _)| Arc::clone(id)).ok_or_else(|| Refused::unknown_member(&self.id, id))
+        self.roster.identify(&self.id, id)
     }
 
     /// Looks up the member that a `LeaveGroup` names, possibly by instance id alone.
@@ -36,7 +35,7 @@ impl ConsumerGroup {
     /// Handles a static member's temporary leave. Its partitions stay reserved until its session
     /// expires.
     pub(crate) fn go_away(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
-        turn.timers.cancel(&self.progress(id));
+        turn.timers.cancel(&Timer::progress(&self.id, id));
         let before = self.roster.ownership(id);
         // Reset the assignment epochs: the member that returns with this instance id starts at
         // epoch 0.
@@ -58,7 +57,7 @@ impl ConsumerGroup {
             assert!(self.roster.member(id).is_some(), "timers end with their member");
             let expression = self.roster.member(id).and_then(|member| member.expression.clone());
             turn.forget_member(&self.id, id);
-            self.remove(draft, id);
+            self.delete_member(draft, id);
             self.forget_expression(draft, expression.as_ref());
         }
         self.follow_metadata(turn, draft, !ids.is_empty());
@@ -79,12 +78,5 @@ impl ConsumerGroup {
         self.resolution = None;
         turn.timers.cancel(&Timer::Resolve(Arc::clone(&self.id)));
         self.roster.stop_timers(turn, &self.id);
-    }
-
-    /// Deletes a member's records, in the order that Kafka's coordinator expects.
-    pub(super) fn remove(&mut self, draft: &mut Draft, id: &Arc<str>) {
-        self.change(draft, Change::Ownership(Arc::clone(id), None));
-        self.change(draft, Change::Target(Arc::clone(id), None));
-        self.change(draft, Change::Subscription(Arc::clone(id), None));
     }
 }

@@ -25,7 +25,7 @@ use self::counts::Counts;
 use self::expressions::Resolution;
 pub(super) use self::records::decode;
 use super::ownership;
-use super::roster::{FIRST_EPOCH, Roster};
+use super::roster::Roster;
 use crate::config::Assignor;
 use crate::metadata::LogIndex;
 use crate::types::{Timestamp, TopicPartition};
@@ -81,7 +81,7 @@ pub(super) struct GroupEpoch {
     pub(super) metadata_hash: i64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ConsumerGroup {
     pub(super) id: Arc<str>,
     epoch: Option<GroupEpoch>,
@@ -96,19 +96,7 @@ pub(super) struct ConsumerGroup {
 
 impl ConsumerGroup {
     pub(super) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: None,
-            roster: Roster::default(),
-            expressions: BTreeMap::new(),
-            counts: Counts::default(),
-            compared_with: None,
-            resolution: None,
-        }
-    }
-
-    pub(crate) fn epoch(&self) -> i32 {
-        self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+        Self { id, ..Self::default() }
     }
 
     /// Whether the group has any record. All types are checked, because after log compaction a

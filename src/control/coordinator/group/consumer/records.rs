@@ -9,7 +9,8 @@ use super::{
 use crate::config::Assignor;
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::change_records::{
-    PartitionList, assignment_epochs, by_topic, change_records, partitions, target_epoch_value,
+    PartitionList, assignment_epochs, by_topic, change_records, partition_values, partitions,
+    target_epoch_value,
 };
 use crate::coordinator::group::ownership::MemberState;
 use crate::coordinator::group::records::{as_millis, encode, millis, timestamp};
@@ -29,22 +30,13 @@ use crate::types::{CollectTree as _, Timestamp, Uuid};
 change_records! {
     Epoch => ConsumerGroupMetadataKey, group_epoch, read_group_epoch;
     TargetEpoch => ConsumerGroupTargetAssignmentMetadataKey, target_epoch, read_target_epoch;
-    Subscription(member_id) => ConsumerGroupMemberMetadataKey, subscription, read_subscription;
+    Member(member_id) => ConsumerGroupMemberMetadataKey, subscription, read_subscription;
     Target(member_id) => ConsumerGroupTargetAssignmentMemberKey, target, read_target;
     Ownership(member_id) => ConsumerGroupCurrentMemberAssignmentKey, ownership, read_ownership;
     Expression(regular_expression) => ConsumerGroupRegularExpressionKey, resolved, read_resolved;
 }
 target_epoch_value!(ConsumerGroupTargetAssignmentMetadataValue);
-
-fn group_epoch(&GroupEpoch { epoch, metadata_hash }: &GroupEpoch) -> Vec<u8> {
-    encode(0, &ConsumerGroupMetadataValue { epoch, metadata_hash }, 0)
-}
-
-fn read_group_epoch(bytes: &[u8], version: i16) -> Result<GroupEpoch, DecodeError> {
-    let ConsumerGroupMetadataValue { epoch, metadata_hash } =
-        ConsumerGroupMetadataValue::decode(bytes, version)?;
-    Ok(GroupEpoch { epoch, metadata_hash })
-}
+partition_values!(ConsumerGroupMetadataValue, ConsumerGroupTargetAssignmentMemberValue);
 
 fn subscription(member: &Subscription) -> Vec<u8> {
     let topics: Vec<&str> = member.topics.iter().map(String::as_str).collect();
@@ -90,25 +82,6 @@ fn read_subscription(bytes: &[u8], version: i16) -> Result<Subscription, DecodeE
                 .collect(),
         }),
     })
-}
-
-fn target(partitions: &Partitions) -> Vec<u8> {
-    let topics = by_topic(partitions.iter().map(|partition| (*partition, 0)));
-    let topics: Vec<TargetPartitions<'_>> = topics
-        .iter()
-        .map(|(topic_id, partitions, _)| TargetPartitions {
-            topic_id: *topic_id,
-            partitions: partitions.into(),
-        })
-        .collect();
-    let topic_partitions = (&topics).into();
-    encode(0, &ConsumerGroupTargetAssignmentMemberValue { topic_partitions }, 0)
-}
-
-fn read_target(bytes: &[u8], version: i16) -> Result<Partitions, DecodeError> {
-    let value = ConsumerGroupTargetAssignmentMemberValue::decode(bytes, version)?;
-    let topics = value.topic_partitions.iter();
-    Ok(topics.flat_map(|topic| partitions(topic.topic_id, topic.partitions)).collect_tree())
 }
 
 fn ownership(member: &Ownership) -> Vec<u8> {
@@ -194,7 +167,7 @@ mod tests {
             Change::Epoch(Some(GroupEpoch { epoch: 7, metadata_hash: -3 })),
             Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: Some(timestamp) })),
             Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: None })),
-            Change::Subscription("m".into(), Some(Arc::new(member))),
+            Change::Member("m".into(), Some(Arc::new(member))),
             Change::Target("m".into(), Some(Arc::new(target))),
             Change::Ownership("m".into(), Some(Arc::new(ownership))),
             Change::Expression("t.*".into(), Some(Arc::new(resolved))),

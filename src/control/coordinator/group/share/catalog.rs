@@ -100,7 +100,7 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn prune(&mut self, image: &Image, draft: &mut Draft) {
+    pub(crate) fn prune(&mut self, image: &Image, draft: &mut Draft) {
         let mut topics = self.catalog.iter().flat_map(|catalog| catalog.names.keys());
         if topics.any(|id| image.topic(*id).is_none()) {
             self.edit_catalog(image, draft, |_| ());

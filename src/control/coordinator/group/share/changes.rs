@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::{ShareGroup, ShareMember, StateCatalog, records};
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::consumer::{GroupEpoch, Partitions};
-use crate::coordinator::group::draft::{Draft, Undo};
+use crate::coordinator::group::draft::{Draft, KindChange};
 use crate::coordinator::group::ownership::Ownership;
-use crate::coordinator::group::roster::{TargetEpoch, put};
-use crate::types::TopicPartition;
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
+use crate::types::{Timestamp, TopicPartition};
 
 /// A new value for one part of the group's state; `None` deletes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,14 +23,9 @@ pub(crate) enum Change {
     Catalog(Option<Arc<StateCatalog>>),
 }
 
-impl ShareGroup {
-    /// Applies a change, and adds its record and its undo step to the draft.
-    pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {
-        let record = records::record(&self.id, &change);
-        let undo = self.apply(change);
-        draft.add(record, Some(Undo::Share(undo)));
-    }
+roster_changes!(ShareGroup, KindChange::Share, Partitions);
 
+impl ShareGroup {
     /// Applies a change and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         if !matches!(change, Change::Ownership(..)) {

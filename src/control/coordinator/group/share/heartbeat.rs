@@ -1,16 +1,13 @@
 //! `ShareGroupHeartbeat` and the timers of a share group.
 
-use core::time::Duration;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::assignor::{self, Pools};
-use super::{Change, ShareGroup, ShareHeartbeatRequest, ShareMember};
+use super::{Change, SHARE, ShareGroup, ShareHeartbeatRequest, ShareMember};
 use crate::coordinator::group::consumer::{GroupEpoch, LEAVE_EPOCH, Partitions};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::kind::{Group, Kind};
 use crate::coordinator::group::ownership::Ownership;
-use crate::coordinator::group::roster::TargetEpoch;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{ConsumerHeartbeat, GroupError, Refused};
@@ -25,7 +22,9 @@ impl Group {
         request: &ShareHeartbeatRequest,
     ) -> Result<ConsumerHeartbeat, Refused> {
         if request.epoch == LEAVE_EPOCH {
-            return self.share_group("Group")?.leave(turn, draft, request);
+            let (group, member_id) = (self.share_group("Group")?, request.member_id.clone());
+            group.expel(turn, draft, &group.roster.identify(&group.id, &member_id)?);
+            return Ok(ConsumerHeartbeat { member_id, epoch: LEAVE_EPOCH, ..Default::default() });
         }
         if request.epoch == 0 {
             self.create_share_group(draft);
@@ -45,27 +44,14 @@ impl Group {
         Ok(response)
     }
 
-    /// The membership state, if this is a share group. `subject` starts the message for a group
-    /// that does not exist, which Kafka words differently for each API.
+    /// The membership state, if this is a share group. `subject` is for [`Refused::not_found`].
     pub(super) fn share_group(&mut self, subject: &str) -> Result<&mut ShareGroup, Refused> {
         let is_vacant = self.is_vacant();
-        let message = match &mut self.kind {
-            Kind::Share(group) => return Ok(group),
-            _ if is_vacant => format!("{subject} {} not found.", self.id),
-            _ => format!("Group {} is not a share group.", self.id),
-        };
-        Err(Refused::new(GroupError::GroupIdNotFound, message))
-    }
-
-    /// Handles an expired timer of a share group.
-    pub(crate) fn share_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
-        let Kind::Share(group) = &mut self.kind else { return };
-        let mut draft = Draft::default();
-        match timer {
-            Timer::Member(_, id) => group.expel(turn, &mut draft, id),
-            _ => group.prune(&turn.cluster.image, &mut draft),
+        match &mut self.kind {
+            Kind::Share(group) => Ok(group),
+            _ if is_vacant => Err(Refused::not_found(subject, &self.id)),
+            _ => Err(Refused::not_of_kind(SHARE, &self.id)),
         }
-        self.submit(turn, draft, VecDeque::new());
     }
 }
 
@@ -74,14 +60,8 @@ impl ShareGroup {
     /// response with the current one may have been lost.
     fn admit(&self, turn: &Turn<'_>, request: &ShareHeartbeatRequest) -> Result<(), Refused> {
         let (id, told) = (request.member_id.as_str(), request.epoch);
-        let most = turn.settings.share.members_max;
-        let is_member = self.roster.member(id).is_some();
-        if !is_member && self.roster.len() >= most {
-            let message =
-                format!("The share group has reached its maximum capacity of {most} members.");
-            return Err(Refused::new(GroupError::GroupMaxSizeReached, message));
-        }
-        if !is_member && told != 0 {
+        self.roster.check_room(SHARE, id, turn.settings.share.members_max)?;
+        if told != 0 && self.roster.member(id).is_none() {
             return Err(Refused::unknown_member(&self.id, id));
         }
         let Ownership { epoch, previous_epoch, .. } = *self.roster.ownership(id);
@@ -178,17 +158,10 @@ impl ShareGroup {
         {
             return;
         }
-        let ids: Vec<Arc<str>> = self.roster.members.keys().cloned().collect();
-        let before: Vec<Arc<Partitions>> = ids.iter().map(|id| self.roster.target(id)).collect();
+        let before: Vec<_> = self.roster.members.keys().map(|id| self.roster.target(id)).collect();
         let before: Vec<&Partitions> = before.iter().map(|target| &**target).collect();
         let targets = assignor::assign(&self.pools(&turn.cluster.image), &before);
-        for (id, target) in ids.into_iter().zip(targets) {
-            if self.roster.targets.get(&id).is_none_or(|before| **before != target) {
-                self.change(draft, Change::Target(id, Some(Arc::new(target))));
-            }
-        }
-        let (epoch, timestamp) = (self.epoch(), Some(turn.now.timestamp));
-        self.change(draft, Change::TargetEpoch(Some(TargetEpoch { epoch, timestamp })));
+        self.retarget(draft, turn.now.timestamp, targets);
     }
 
     /// The assignor's input: the initialized partitions of the subscribed topics.
@@ -233,8 +206,7 @@ impl ShareGroup {
         // A member in its previous epoch has missed the response with its current assignment.
         is_shown |= request.epoch != before.epoch;
         let settings = turn.settings.of(&self.id).share.members;
-        let session = Timer::Member(Arc::clone(&self.id), Arc::clone(id));
-        turn.set_timer(session, settings.session_timeout);
+        turn.set_timer(Timer::session(&self.id, id), settings.session_timeout);
         let assignment = || self.roster.ownership(id).assigned.keys().copied().collect();
         ConsumerHeartbeat {
             member_id: request.member_id.clone(),
@@ -244,32 +216,9 @@ impl ShareGroup {
         }
     }
 
-    fn leave(
-        &mut self,
-        turn: &mut Turn<'_>,
-        draft: &mut Draft,
-        request: &ShareHeartbeatRequest,
-    ) -> Result<ConsumerHeartbeat, Refused> {
-        let member_id = request.member_id.clone();
-        if self.roster.member(&member_id).is_none() {
-            return Err(Refused::unknown_member(&self.id, &member_id));
-        }
-        self.expel(turn, draft, &member_id.as_str().into());
-        let heartbeat_interval = Duration::ZERO;
-        Ok(ConsumerHeartbeat {
-            member_id,
-            epoch: LEAVE_EPOCH,
-            heartbeat_interval,
-            assignment: None,
-        })
-    }
-
-    /// Deletes a member's records, in the order that Kafka's coordinator expects.
-    fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
+    pub(crate) fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
         turn.forget_member(&self.id, id);
-        self.change(draft, Change::Ownership(Arc::clone(id), None));
-        self.change(draft, Change::Target(Arc::clone(id), None));
-        self.change(draft, Change::Member(Arc::clone(id), None));
+        self.delete_member(draft, id);
         let metadata_hash = turn.cluster.hash_of(self.subscribed_topics().into_iter());
         self.bump_epoch(draft, metadata_hash);
     }

@@ -28,7 +28,7 @@ pub use self::request::{
 pub use self::state_job::StateCall;
 pub(super) use self::state_job::StateJob;
 use super::consumer::GroupEpoch;
-use super::roster::{FIRST_EPOCH, Roster};
+use super::roster::Roster;
 use crate::metadata::LogIndex;
 use crate::types::{Instant, TopicPartition, Uuid};
 
@@ -44,7 +44,7 @@ pub(super) struct ShareMember {
     topics: Arc<BTreeSet<String>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ShareGroup {
     id: Arc<str>,
     epoch: Option<GroupEpoch>,
@@ -62,19 +62,7 @@ pub(super) struct ShareGroup {
 
 impl ShareGroup {
     pub(super) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: None,
-            roster: Roster::default(),
-            catalog: None,
-            settled_at: None,
-            initialize_from: Instant::new(0),
-            first_partition_counts: BTreeMap::new(),
-        }
-    }
-
-    pub(crate) fn epoch(&self) -> i32 {
-        self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+        Self { id, ..Self::default() }
     }
 
     /// Whether the group has any record. After log compaction, any type may be replayed first.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Change, ShareMember, StateCatalog};
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::change_records::{
-    PartitionList, by_topic, change_records, partitions, target_epoch_value,
+    PartitionList, by_topic, change_records, partition_values, partitions, target_epoch_value,
 };
 use crate::coordinator::group::consumer::{GroupEpoch, Partitions};
 use crate::coordinator::group::ownership::{MemberState, Ownership};
@@ -34,15 +34,7 @@ change_records! {
     Catalog => ShareGroupStatePartitionMetadataKey, catalog, read_catalog;
 }
 target_epoch_value!(ShareGroupTargetAssignmentMetadataValue);
-
-fn group_epoch(&GroupEpoch { epoch, metadata_hash }: &GroupEpoch) -> Vec<u8> {
-    encode(0, &ShareGroupMetadataValue { epoch, metadata_hash }, 0)
-}
-
-fn read_group_epoch(bytes: &[u8], version: i16) -> Result<GroupEpoch, DecodeError> {
-    let value = ShareGroupMetadataValue::decode(bytes, version)?;
-    Ok(GroupEpoch { epoch: value.epoch, metadata_hash: value.metadata_hash })
-}
+partition_values!(ShareGroupMetadataValue, ShareGroupTargetAssignmentMemberValue);
 
 fn member(member: &ShareMember) -> Vec<u8> {
     let topics: Vec<&str> = member.topics.iter().map(String::as_str).collect();
@@ -63,21 +55,6 @@ fn read_member(bytes: &[u8], version: i16) -> Result<ShareMember, DecodeError> {
         client_host: value.client_host.to_owned(),
         topics: Arc::new(value.subscribed_topic_names.iter().map(str::to_owned).collect_tree()),
     })
-}
-
-fn target(partitions: &Partitions) -> Vec<u8> {
-    let lists = lists(partitions.iter());
-    let topics = lists.iter().map(|(topic_id, partitions, _)| TargetPartitions {
-        topic_id: *topic_id,
-        partitions: partitions.into(),
-    });
-    let topics: Vec<_> = topics.collect();
-    encode(0, &ShareGroupTargetAssignmentMemberValue { topic_partitions: (&topics).into() }, 0)
-}
-
-fn read_target(bytes: &[u8], version: i16) -> Result<Partitions, DecodeError> {
-    let topics = ShareGroupTargetAssignmentMemberValue::decode(bytes, version)?.topic_partitions;
-    Ok(topics.iter().flat_map(|topic| partitions(topic.topic_id, topic.partitions)).collect_tree())
 }
 
 fn ownership(member: &Ownership<TopicPartition>) -> Vec<u8> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::assignor::{self, Assignee, Part, Work};
 use super::{Change, Configuration, GroupEpoch, StreamsGroup};
 use crate::coordinator::group::draft::Draft;
-use crate::coordinator::group::roster::TargetEpoch;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, Refused};
 
@@ -93,14 +92,7 @@ impl StreamsGroup {
         let standby_replicas = turn.settings.of(&self.id).streams.standby_replicas as usize;
         let (members, parts) = (members.collect(), parts.collect());
         let assigned = assignor::assign(&Work { members, parts, standby_replicas });
-        let ids: Vec<Arc<str>> = self.roster.members.keys().cloned().collect();
-        for (id, target) in ids.into_iter().zip(assigned) {
-            if self.roster.targets.get(&id).is_none_or(|before| **before != target) {
-                self.change(draft, Change::Target(id, Some(Arc::new(target))));
-            }
-        }
-        let (epoch, timestamp) = (self.epoch(), Some(turn.now.timestamp));
-        self.change(draft, Change::TargetEpoch(Some(TargetEpoch { epoch, timestamp })));
+        self.retarget(draft, turn.now.timestamp, assigned);
         None
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::{GroupEpoch, Ownership, Profile, StreamsGroup, Task, Topology, records};
 use crate::coordinator::group::CoordinatorRecord;
-use crate::coordinator::group::draft::{Draft, Undo};
-use crate::coordinator::group::roster::{TargetEpoch, put};
+use crate::coordinator::group::draft::{Draft, KindChange};
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
 use crate::types::CollectTree as _;
+use crate::types::Timestamp;
 
 /// A new value for one part of the group's state; `None` deletes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,19 +16,14 @@ pub(crate) enum Change {
     Epoch(Option<GroupEpoch>),
     Topology(Option<Arc<Topology>>),
     TargetEpoch(Option<TargetEpoch>),
-    Profile(Arc<str>, Option<Arc<Profile>>),
+    Member(Arc<str>, Option<Arc<Profile>>),
     Target(Arc<str>, Option<Arc<BTreeSet<Task>>>),
     Ownership(Arc<str>, Option<Arc<Ownership>>),
 }
 
-impl StreamsGroup {
-    /// Applies a change, and adds its record and its undo step to the draft.
-    pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {
-        let record = records::record(&self.id, &change);
-        let undo = self.apply(change);
-        draft.add(record, Some(Undo::Streams(undo)));
-    }
+roster_changes!(StreamsGroup, KindChange::Streams, BTreeSet<Task>);
 
+impl StreamsGroup {
     /// Applies a change and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         match change {
@@ -40,12 +36,12 @@ impl StreamsGroup {
             Change::TargetEpoch(value) => {
                 Change::TargetEpoch(core::mem::replace(&mut self.roster.targeted, value))
             }
-            Change::Profile(id, value) => {
+            Change::Member(id, value) => {
                 let before = put(&mut self.roster.members, &id, value);
                 if self.roster.is_empty() {
                     self.shutdown_by = None;
                 }
-                Change::Profile(id, before)
+                Change::Member(id, before)
             }
             Change::Target(id, value) => {
                 let before = put(&mut self.roster.targets, &id, value);
@@ -67,7 +63,7 @@ impl StreamsGroup {
             .map(|id| Change::Ownership(id, None))
             .chain(members().map(|id| Change::Target(id, None)))
             .chain([Change::TargetEpoch(None)])
-            .chain(members().map(|id| Change::Profile(id, None)))
+            .chain(members().map(|id| Change::Member(id, None)))
             .chain([Change::Epoch(None), Change::Topology(None)]);
         changes.map(|change| records::record(&self.id, &change)).collect()
     }

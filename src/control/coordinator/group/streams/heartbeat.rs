@@ -107,10 +107,7 @@ impl StreamsGroup {
             .tasks()
             .map(|tasks| tasks.filter(|task| before.since(task).is_some()).collect_tree());
         self.reconcile(turn, draft, &id, reported.as_ref());
-        turn.set_timer(
-            Timer::Member(Arc::clone(&self.id), Arc::clone(&id)),
-            settings.members.session_timeout,
-        );
+        turn.set_timer(Timer::session(&self.id, &id), settings.members.session_timeout);
         if request.shutdown {
             self.shutdown_by.get_or_insert_with(|| Arc::clone(&id));
         }
@@ -192,7 +189,7 @@ impl StreamsGroup {
             return false;
         }
         let rebalances = known.is_none_or(|known| after.rebalances_after(known));
-        self.change(draft, Change::Profile(Arc::clone(id), Some(Arc::new(after))));
+        self.change(draft, Change::Member(Arc::clone(id), Some(Arc::new(after))));
         rebalances
     }
 
@@ -245,7 +242,7 @@ impl StreamsGroup {
         if after == *before {
             return;
         }
-        let progress = Timer::Progress(Arc::clone(&self.id), Arc::clone(id));
+        let progress = Timer::progress(&self.id, id);
         match after.state {
             MemberState::Revoking => turn.set_timer(progress, member.rebalance_timeout),
             _ => turn.timers.cancel(&progress),

@@ -17,11 +17,7 @@ impl StreamsGroup {
         request: &StreamsHeartbeatRequest,
     ) -> Result<StreamsHeartbeat, Refused> {
         self.check_instance(request)?;
-        let member = self.roster.members.get_key_value(request.member_id.as_str());
-        let Some((id, _)) = member else {
-            return Err(Refused::unknown_member(&self.id, &request.member_id));
-        };
-        let id = Arc::clone(id);
+        let id = self.roster.identify(&self.id, &request.member_id)?;
         if request.shutdown {
             self.shutdown_by.get_or_insert_with(|| Arc::clone(&id));
         }
@@ -29,25 +25,14 @@ impl StreamsGroup {
             AWAY_EPOCH => self.go_away(turn, draft, &id),
             _ => self.expel(turn, draft, &id),
         }
-        Ok(StreamsHeartbeat {
-            member_id: request.member_id.clone(),
-            epoch: request.epoch,
-            heartbeat_interval: core::time::Duration::ZERO,
-            statuses: Vec::new(),
-            tasks: None,
-            endpoint_epoch: 0,
-            endpoints: None,
-            missing_topics: Vec::new(),
-        })
+        let member_id = request.member_id.clone();
+        Ok(StreamsHeartbeat { member_id, epoch: request.epoch, ..Default::default() })
     }
 
-    /// Deletes a member's records in the order that Kafka's coordinator expects.
     pub(super) fn remove(&mut self, draft: &mut Draft, id: &Arc<str>) {
         let member = self.roster.member(id).expect("timers end with their member");
         self.endpoint_epoch += i32::from(member.endpoint.is_some());
-        self.change(draft, Change::Ownership(Arc::clone(id), None));
-        self.change(draft, Change::Target(Arc::clone(id), None));
-        self.change(draft, Change::Profile(Arc::clone(id), None));
+        self.delete_member(draft, id);
     }
 
     /// Removes a member and bumps the group epoch, so that its tasks are reassigned.

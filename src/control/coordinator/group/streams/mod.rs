@@ -34,7 +34,7 @@ use self::tasks::{Holders, Role, Task, TaskId};
 pub use self::tasks::{MemberTasks, SubtopologyTasks};
 pub use self::topology::{CopartitionGroup, InternalTopic, Subtopology, Topology};
 use super::ownership;
-use super::roster::{FIRST_EPOCH, Roster};
+use super::roster::Roster;
 use super::timers::Timer;
 use crate::metadata::LogIndex;
 
@@ -68,7 +68,7 @@ pub(super) struct GroupEpoch {
     standby_replicas: Option<u32>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct StreamsGroup {
     id: Arc<str>,
     epoch: Option<GroupEpoch>,
@@ -89,21 +89,7 @@ pub(super) struct StreamsGroup {
 
 impl StreamsGroup {
     pub(super) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: None,
-            topology: None,
-            readers: Arc::default(),
-            roster: Roster::default(),
-            holders: Holders::default(),
-            configured: None,
-            shutdown_by: None,
-            endpoint_epoch: 0,
-        }
-    }
-
-    pub(crate) fn epoch(&self) -> i32 {
-        self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+        Self { id, ..Self::default() }
     }
 
     /// Whether the group has any record. All types are checked, because after log compaction a

@@ -38,7 +38,7 @@ change_records! {
     Epoch => StreamsGroupMetadataKey, group_epoch, read_group_epoch;
     TargetEpoch => StreamsGroupTargetAssignmentMetadataKey, target_epoch, read_target_epoch;
     Topology => StreamsGroupTopologyKey, topology, read_topology;
-    Profile(member_id) => StreamsGroupMemberMetadataKey, profile, read_profile;
+    Member(member_id) => StreamsGroupMemberMetadataKey, profile, read_profile;
     Target(member_id) => StreamsGroupTargetAssignmentMemberKey, target, read_target;
     Ownership(member_id) => StreamsGroupCurrentMemberAssignmentKey, ownership, read_ownership;
 }
@@ -328,7 +328,7 @@ mod tests {
             Change::Topology(Some(Arc::new(topology))),
             Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: Some(Timestamp::new(9)) })),
             Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: None })),
-            Change::Profile("m".into(), Some(Arc::new(member))),
+            Change::Member("m".into(), Some(Arc::new(member))),
             Change::Target("m".into(), Some(Arc::new(target))),
             Change::Ownership("m".into(), Some(Arc::new(ownership))),
         ];

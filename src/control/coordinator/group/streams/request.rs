@@ -63,7 +63,7 @@ pub enum StreamsStatus {
 }
 
 /// A successful `StreamsGroupHeartbeat` response.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StreamsHeartbeat {
     pub member_id: String,
     /// The epoch for the next heartbeat, or the request's epoch if the member left.

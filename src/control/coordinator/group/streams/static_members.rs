@@ -54,7 +54,7 @@ impl StreamsGroup {
 
     /// Handles a temporary leave. The member's tasks stay reserved until its session expires.
     pub(super) fn go_away(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
-        turn.timers.cancel(&Timer::Progress(Arc::clone(&self.id), Arc::clone(id)));
+        turn.timers.cancel(&Timer::progress(&self.id, id));
         let before = self.roster.ownership(id);
         let after = Ownership {
             epoch: AWAY_EPOCH,
@@ -74,7 +74,7 @@ impl StreamsGroup {
         let ownership =
             Ownership { epoch: 0, previous_epoch: 0, ..(*self.roster.ownership(old)).clone() };
         self.remove(draft, old);
-        self.change(draft, Change::Profile(Arc::clone(new), profile));
+        self.change(draft, Change::Member(Arc::clone(new), profile));
         self.change(draft, Change::Target(Arc::clone(new), Some(target)));
         self.change(draft, Change::Ownership(Arc::clone(new), Some(Arc::new(ownership))));
     }
