@@ -135,12 +135,6 @@ impl Buffer {
         self.len += bytes.len();
     }
 
-    /// An alias of [`Buffer::extend`].
-    #[inline]
-    pub fn extend_uncached(&mut self, bytes: &[u8]) {
-        self.extend(bytes);
-    }
-
     /// Appends `count` zeros.
     ///
     /// # Panics

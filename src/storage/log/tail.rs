@@ -159,7 +159,7 @@ impl Tail {
         while !bytes.is_empty() {
             let last = self.chunks.back_mut().expect("a chunk is open");
             let part = last.buffer.remaining().min(bytes.len());
-            last.buffer.extend_uncached(&bytes[..part]);
+            last.buffer.extend(&bytes[..part]);
             bytes = &bytes[part..];
             if last.buffer.remaining() == 0 {
                 filled = true;

@@ -342,7 +342,7 @@ impl Wal {
         let end = buffer.len() + needed;
         buffer.extend(&entry_header(meta, identity, lsn, head, body));
         buffer.extend(head);
-        buffer.extend_uncached(body);
+        buffer.extend(body);
         buffer.extend_zeros(end - buffer.len());
         stage.entries += 1;
         Logged { lsn, generation }
