@@ -107,39 +107,32 @@ impl Disk<'_> {
     }
 
     fn change(self, change: Change) -> Result<(), Obstacle> {
-        match change {
-            Change::Write(path, bytes) => {
-                self.ask(&path, DiskOp::WriteFile { path: path.clone(), bytes })?;
-            }
+        let (path, op) = match change {
+            Change::Write(path, bytes) => (path.clone(), DiskOp::WriteFile { path, bytes }),
             Change::Replace(path, bytes) => {
                 let temporary = FileName::new(&format!("{path}.tmp"));
                 self.change(Change::Write(temporary.clone(), bytes))?;
-                self.change(Change::Rename(temporary, path))?;
+                return self.change(Change::Rename(temporary, path));
             }
             Change::SyncFile(path, len) => {
                 let OpenedFile { file, len: found, .. } = self.open(&path)?;
                 if found != len {
                     self.ask(&path, DiskOp::SetLength { file: file.clone(), len })?;
                 }
-                self.ask(&path, DiskOp::Sync { file })?;
+                (path, DiskOp::Sync { file })
             }
-            Change::Rename(from, to) => {
-                self.ask(&from, DiskOp::Rename { from: from.clone(), to })?;
-            }
-            Change::Remove(path) => {
-                self.ask_if_there(&path, DiskOp::Remove { path: path.clone() })?;
-            }
-            Change::RemoveDirectory(path) => {
-                self.ask_if_there(&path, DiskOp::RemoveDirectory { path: path.clone() })?;
-            }
-            Change::CreateDirectory(path) => {
-                self.ask(&path, DiskOp::CreateDirectory { path: path.clone() })?;
-            }
-            Change::SyncDirectory(path) => {
-                self.ask(&path, DiskOp::SyncDirectory { path: path.clone() })?;
-            }
+            Change::Rename(from, to) => (from.clone(), DiskOp::Rename { from, to }),
+            Change::Remove(path) => (path.clone(), DiskOp::Remove { path }),
+            Change::RemoveDirectory(path) => (path.clone(), DiskOp::RemoveDirectory { path }),
+            Change::CreateDirectory(path) => (path.clone(), DiskOp::CreateDirectory { path }),
+            Change::SyncDirectory(path) => (path.clone(), DiskOp::SyncDirectory { path }),
+        };
+        let is_removal = matches!(op, DiskOp::Remove { .. } | DiskOp::RemoveDirectory { .. });
+        if is_removal {
+            self.ask_if_there(&path, op).map(drop)
+        } else {
+            self.ask(&path, op).map(drop)
         }
-        Ok(())
     }
 }
 

@@ -1,7 +1,5 @@
 //! The reasons why a node or a cluster cannot change between Kafka and Millstream.
 
-use core::fmt;
-
 use crate::io::DiskError;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::types::Offset;
@@ -52,7 +50,8 @@ impl ObstacleKind {
     }
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
+#[error("{problem}: {cure}")]
 pub struct Obstacle {
     pub kind: ObstacleKind,
     pub problem: String,
@@ -143,12 +142,6 @@ fn old_messages_cure(topic: &str, partition: i32, end: Option<Offset>) -> String
          you did step 2, first run `{set} cleanup.policy=compact`, then `millstream configs delete \
          --topic {topic} retention.ms retention.bytes`, and set these two again if the topic had them"
     )
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.problem, self.cure)
-    }
 }
 
 impl From<Obstacle> for Vec<Obstacle> {

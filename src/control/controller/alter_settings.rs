@@ -11,7 +11,7 @@ use crate::config::{
 };
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
-    MetadataRecord, resource_type, shown_setting, tally, validate_topic_name,
+    MetadataRecord, put, resource_type, shown_setting, tally, validate_topic_name,
 };
 use crate::types::{NodeId, Requester};
 
@@ -47,27 +47,19 @@ pub struct Alteration {
     pub author: Option<Requester>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AlterSettingsError {
-    /// The request is invalid.
+    #[error("{0}")]
     Request(String),
     /// A setting's value is invalid.
+    #[error("{0}")]
     Setting(String),
+    #[error("{0}")]
     TopicName(InvalidTopicName),
+    #[error("the topic {0} does not exist")]
     UnknownTopic(String),
-    /// The request exceeds the size limit of one command.
+    #[error("{TOO_LARGE}")]
     TooLarge,
-}
-
-impl fmt::Display for AlterSettingsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Request(reason) | Self::Setting(reason) => f.write_str(reason),
-            Self::TopicName(error) => write!(f, "{error}"),
-            Self::UnknownTopic(name) => write!(f, "the topic {name} does not exist"),
-            Self::TooLarge => f.write_str(TOO_LARGE),
-        }
-    }
 }
 
 type Settings = BTreeMap<String, String>;
@@ -122,11 +114,8 @@ fn alter(
     let before = without_authors(alteration.resource_type, &stored);
     let mut after = if alteration.replaces { Settings::new() } else { before.clone() };
     for change in &alteration.changes {
-        let name = &change.name;
-        match value_after(alteration.resource_type, change, after.get(name))? {
-            Some(value) => drop(after.insert(name.clone(), value)),
-            None => drop(after.remove(name)),
-        }
+        let value = value_after(alteration.resource_type, change, after.get(&change.name))?;
+        put(&mut after, &change.name, value);
     }
     check_settings(image, policy, alteration, (&before, &after))?;
     let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
@@ -190,17 +179,13 @@ fn check_changes(alteration: &Alteration) -> Result<(), AlterSettingsError> {
             Some(_) => {}
         }
     }
-    let changed = alteration
-        .changes
-        .first()
-        .filter(|_| alteration.resource_type == resource_type::BROKER_LOGGER);
-    match changed {
-        Some(change) => {
+    match alteration.changes.first() {
+        Some(change) if alteration.resource_type == resource_type::BROKER_LOGGER => {
             let reason =
                 format!("there is no logger {}: set the broker's log.level instead", change.name);
             Err(AlterSettingsError::Setting(reason))
         }
-        None => Ok(()),
+        _ => Ok(()),
     }
 }
 
@@ -293,32 +278,30 @@ fn check_settings(
     alteration: &Alteration,
     (before, after): (&Settings, &Settings),
 ) -> Result<(), AlterSettingsError> {
-    let result = match alteration.resource_type {
+    match alteration.resource_type {
         resource_type::TOPIC => {
             let fit = |it: &Settings| TopicSettings::resolve(it, policy.settings).is_ok();
             let after = &in_effect((before, after), fit);
-            return tiering::check_topic(image, policy, [before, after])
-                .map_err(AlterSettingsError::Setting);
+            tiering::check_topic(image, policy, [before, after])
+                .map_err(AlterSettingsError::Setting)
         }
         resource_type::GROUP => {
             let check = |it: &Settings| GroupSettings::resolve(it, policy.settings).map(drop);
             check(&in_effect((before, after), |it| check(it).is_ok()))
+                .map_err(|error| AlterSettingsError::Setting(error.to_string()))
         }
         resource_type::CLIENT_METRICS => {
             let after =
                 &in_effect((before, after), |it| ClientMetricsSettings::resolve(it).is_ok());
             let error = ClientMetricsSettings::resolve(after).err();
-            return error.map_or(Ok(()), |error| match error.name.as_str() {
+            error.map_or(Ok(()), |error| match error.name.as_str() {
                 "match" => Err(AlterSettingsError::Setting(error.to_string())),
                 _ => Err(request(error.to_string())),
-            });
+            })
         }
-        resource_type::BROKER => {
-            return check_broker(image, policy, &alteration.resource, (before, after));
-        }
+        resource_type::BROKER => check_broker(image, policy, &alteration.resource, (before, after)),
         _ => Ok(()),
-    };
-    result.map_err(|error| AlterSettingsError::Setting(error.to_string()))
+    }
 }
 
 fn check_broker(

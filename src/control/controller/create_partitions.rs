@@ -1,7 +1,5 @@
 //! Adds partitions to topics.
 
-use core::fmt;
-
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
 use crate::metadata::{
@@ -19,76 +17,42 @@ pub struct NewPartitions {
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CreatePartitionsError {
-    /// The request lists the topic twice.
+    #[error("the request names the topic twice")]
     Duplicate,
+    #[error("there is no topic of this name")]
     UnknownTopic,
-    /// The topic already has at least the requested number of partitions.
-    NoGrowth {
-        present: usize,
-        wanted: i32,
-    },
-    /// The number of assignments differs from the number of new partitions.
-    Assignments {
-        wanted: usize,
-        given: usize,
-    },
+    #[error(
+        "the topic has {present} partitions, {wanted} would not be more: partitions can \
+         only be added"
+    )]
+    NoGrowth { present: usize, wanted: i32 },
+    #[error("{wanted} partitions are new, but {given} are assigned to brokers")]
+    Assignments { wanted: usize, given: usize },
+    #[error("{0}")]
     Assignment(InvalidAssignment),
-    /// The topic is `__consumer_offsets`. Its partition count determines each group's coordinator,
-    /// so it must not change.
+    #[error(
+        "the number of partitions of {OFFSETS_TOPIC} says where each group is: with another \
+         one groups would lose their offsets"
+    )]
     Groups,
-    /// The topic is `__transaction_state`. Its partition count determines each transactional id's
-    /// coordinator, so it must not change.
+    #[error(
+        "the number of partitions of {TRANSACTIONS_TOPIC} decides where each transactional \
+         id is stored: with another number, open transactions would never end"
+    )]
     Transactions,
-    /// The topic is `__share_group_state`. Its partition count determines each share partition's
-    /// coordinator, so it must not change.
+    #[error(
+        "the number of partitions of {SHARE_STATE_TOPIC} decides where each share \
+         partition is stored: with another number, share groups would lose their progress"
+    )]
     ShareStates,
-    /// No log directory accepts new partitions.
+    #[error("{ALL_CORDONED}")]
     AllCordoned,
-    /// The request would create more than `PARTITIONS_MAX` partitions.
+    #[error("one request may create {PARTITIONS_MAX} partitions in all: use several requests")]
     TooMany,
-    /// The client has exceeded its mutation quota.
+    #[error("{0}")]
     Exhausted(Exhausted),
-}
-
-impl fmt::Display for CreatePartitionsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Duplicate => f.write_str("the request names the topic twice"),
-            Self::UnknownTopic => f.write_str("there is no topic of this name"),
-            Self::NoGrowth { present, wanted } => write!(
-                f,
-                "the topic has {present} partitions, {wanted} would not be more: partitions can \
-                 only be added"
-            ),
-            Self::Assignments { wanted, given } => {
-                write!(f, "{wanted} partitions are new, but {given} are assigned to brokers")
-            }
-            Self::Assignment(error) => write!(f, "{error}"),
-            Self::Groups => write!(
-                f,
-                "the number of partitions of {OFFSETS_TOPIC} says where each group is: with another \
-                 one groups would lose their offsets"
-            ),
-            Self::Transactions => write!(
-                f,
-                "the number of partitions of {TRANSACTIONS_TOPIC} decides where each transactional \
-                 id is stored: with another number, open transactions would never end"
-            ),
-            Self::ShareStates => write!(
-                f,
-                "the number of partitions of {SHARE_STATE_TOPIC} decides where each share \
-                 partition is stored: with another number, share groups would lose their progress"
-            ),
-            Self::AllCordoned => f.write_str(ALL_CORDONED),
-            Self::TooMany => write!(
-                f,
-                "one request may create {PARTITIONS_MAX} partitions in all: use several requests"
-            ),
-            Self::Exhausted(exhausted) => write!(f, "{exhausted}"),
-        }
-    }
 }
 
 pub(super) fn decide(
@@ -109,14 +73,11 @@ pub(super) fn decide(
         }
         let topic = image.topic_named(&wanted.topic);
         let topic = topic.ok_or(CreatePartitionsError::UnknownTopic)?;
-        if wanted.topic == OFFSETS_TOPIC {
-            return Err(CreatePartitionsError::Groups);
-        }
-        if wanted.topic == TRANSACTIONS_TOPIC {
-            return Err(CreatePartitionsError::Transactions);
-        }
-        if wanted.topic == SHARE_STATE_TOPIC {
-            return Err(CreatePartitionsError::ShareStates);
+        match wanted.topic.as_str() {
+            OFFSETS_TOPIC => return Err(CreatePartitionsError::Groups),
+            TRANSACTIONS_TOPIC => return Err(CreatePartitionsError::Transactions),
+            SHARE_STATE_TOPIC => return Err(CreatePartitionsError::ShareStates),
+            _ => {}
         }
         let replicas = plan(image, policy, prng, topic, wanted, left)?;
         allowance.take(replicas.len()).map_err(CreatePartitionsError::Exhausted)?;

@@ -1,6 +1,5 @@
 //! Creates topics from a partition count or from explicit replica assignments.
 
-use core::fmt;
 use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
@@ -10,7 +9,7 @@ use crate::metadata::{
     validate_topic_name,
 };
 use crate::prng::Prng;
-use crate::types::{NodeId, PartitionIndex, Uuid};
+use crate::types::{CollectTree as _, NodeId, PartitionIndex, Uuid};
 
 /// The topic name under which requests address the metadata log.
 pub const METADATA_LOG: &str = "__cluster_metadata";
@@ -40,87 +39,52 @@ pub struct CreatedTopic {
     pub settings: BTreeMap<String, String>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CreateTopicError {
+    #[error("Topic '{0}' already exists.")]
     Exists(String),
+    #[error("{0}")]
     Name(InvalidTopicName),
     /// The name is reserved for the metadata log.
+    #[error("Creation of internal topic {0} is prohibited.")]
     Reserved(String),
-    /// The name differs from an existing topic's name only in `.` versus `_`.
-    Collides {
-        name: String,
-        other: String,
-    },
-    /// The request lists the topic twice.
+    #[error(
+        "Topic '{name}' collides with existing topic '{other}': '.' and '_' are one in \
+         the names of metrics"
+    )]
+    Collides { name: String, other: String },
+    #[error("the request names the topic '{0}' twice")]
     Duplicate(String),
-    /// The partition count is out of range.
+    #[error(
+        "{0} partitions are not possible: ask for 1 to {PARTITIONS_MAX}, or -1 for the \
+         default"
+    )]
     Partitions(i32),
-    /// The replication factor is below 1 or above the number of brokers.
-    ReplicationFactor {
-        wanted: i16,
-        brokers: usize,
-    },
-    /// No log directory accepts new partitions.
+    #[error("{wanted} replicas are not possible: {brokers} broker(s) are registered")]
+    ReplicationFactor { wanted: i16, brokers: usize },
+    #[error("{ALL_CORDONED}")]
     AllCordoned,
-    /// A partition's replica assignment is invalid.
+    #[error("{0}")]
     Assignment(InvalidAssignment),
-    /// The assigned partitions are not numbered consecutively from 0.
+    #[error("the assigned partitions are not numbered 0, 1, 2 and so on, each once")]
     Numbering,
-    /// A topic setting is invalid.
+    #[error("{0}")]
     Setting(String),
-    /// The request would create more than `PARTITIONS_MAX` partitions.
+    #[error(
+        "one request may create {PARTITIONS_MAX} partitions in all: create the topics in \
+         several requests"
+    )]
     TooMany,
-    /// The request's records exceed the size limit of one command.
+    #[error("{TOO_LARGE}")]
     TooLarge,
-    /// The client has exceeded its mutation quota.
+    #[error("{0}")]
     Exhausted(Exhausted),
     /// The request gives both explicit assignments and a partition count or replication factor.
+    #[error("{0}")]
     Request(&'static str),
     /// The cluster's controller rejected the topic with a Kafka error code.
-    Remote {
-        code: i16,
-        message: String,
-    },
-}
-
-impl fmt::Display for CreateTopicError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exists(name) => write!(f, "Topic '{name}' already exists."),
-            Self::Name(error) => write!(f, "{error}"),
-            Self::Reserved(name) => {
-                write!(f, "Creation of internal topic {name} is prohibited.")
-            }
-            Self::Collides { name, other } => write!(
-                f,
-                "Topic '{name}' collides with existing topic '{other}': '.' and '_' are one in \
-                 the names of metrics"
-            ),
-            Self::Duplicate(name) => write!(f, "the request names the topic '{name}' twice"),
-            Self::Partitions(count) => write!(
-                f,
-                "{count} partitions are not possible: ask for 1 to {PARTITIONS_MAX}, or -1 for the \
-                 default"
-            ),
-            Self::ReplicationFactor { wanted, brokers } => {
-                write!(f, "{wanted} replicas are not possible: {brokers} broker(s) are registered")
-            }
-            Self::AllCordoned => f.write_str(ALL_CORDONED),
-            Self::TooMany => write!(
-                f,
-                "one request may create {PARTITIONS_MAX} partitions in all: create the topics in \
-                 several requests"
-            ),
-            Self::TooLarge => f.write_str(TOO_LARGE),
-            Self::Exhausted(exhausted) => write!(f, "{exhausted}"),
-            Self::Assignment(error) => write!(f, "{error}"),
-            Self::Numbering => {
-                f.write_str("the assigned partitions are not numbered 0, 1, 2 and so on, each once")
-            }
-            Self::Request(reason) => f.write_str(reason),
-            Self::Setting(reason) | Self::Remote { message: reason, .. } => f.write_str(reason),
-        }
-    }
+    #[error("{message}")]
+    Remote { code: i16, message: String },
 }
 
 pub(super) fn decide(
@@ -139,26 +103,23 @@ pub(super) fn decide(
         in_metrics.extend(known.map(|name| (name_in_metrics(name), name)));
     }
     let mut directories = DirectoryChooser::of(image, policy);
-    let mut results = Vec::new();
     let mut partitions_left = PARTITIONS_MAX as usize;
-    for topic in topics {
-        let result = if names[topic.name.as_str()] > 1 {
-            Err(CreateTopicError::Duplicate(topic.name.clone()))
-        } else {
-            check_name(image, &in_metrics, &topic.name)
-                .and_then(|()| plan(image, policy, prng, topic, partitions_left))
-                .and_then(|plan| within(&mut partitions_left, plan))
-                .and_then(|plan| {
-                    let taken = allowance.take(plan.replicas.len());
-                    taken.map_err(CreateTopicError::Exhausted).map(|()| plan)
-                })
-                .and_then(|plan| create(image, &mut directories, prng, topic, &plan, &mut batch))
-        };
-        if result.is_ok() && collides(&topic.name) {
+    let results = topics.iter().map(|topic| {
+        if names[topic.name.as_str()] > 1 {
+            return Err(CreateTopicError::Duplicate(topic.name.clone()));
+        }
+        check_name(image, &in_metrics, &topic.name)?;
+        let plan = plan(image, policy, prng, topic, partitions_left)?;
+        let count = plan.replicas.len();
+        partitions_left = partitions_left.checked_sub(count).ok_or(CreateTopicError::TooMany)?;
+        allowance.take(count).map_err(CreateTopicError::Exhausted)?;
+        let created = create(image, &mut directories, prng, topic, &plan, &mut batch)?;
+        if collides(&topic.name) {
             in_metrics.insert(name_in_metrics(&topic.name), &topic.name);
         }
-        results.push(result);
-    }
+        Ok(created)
+    });
+    let mut results: Vec<_> = results.collect();
     let mut records = batch.records;
     if validate_only {
         records.clear();
@@ -190,14 +151,6 @@ fn check_name(
         }
         None => Ok(()),
     }
-}
-
-/// Deducts the topic's partitions from the number that the request may still create. The limit
-/// mirrors Kafka's limit per batch.
-fn within(partitions_left: &mut usize, plan: Plan) -> Result<Plan, CreateTopicError> {
-    let left = partitions_left.checked_sub(plan.replicas.len());
-    *partitions_left = left.ok_or(CreateTopicError::TooMany)?;
-    Ok(plan)
 }
 
 /// A validated new topic: the replicas of each partition, and the topic's settings.
@@ -268,14 +221,8 @@ fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, CreateT
              factor at -1",
         ));
     }
-    let mut by_index = BTreeMap::new();
-    for (index, replicas) in &topic.assignments {
-        if by_index.insert(*index, replicas.clone()).is_some() {
-            return Err(CreateTopicError::Numbering);
-        }
-    }
-    let consecutive = by_index.keys().copied().eq(0..topic.assignments.len() as i32);
-    if !consecutive {
+    let by_index: BTreeMap<i32, Vec<NodeId>> = topic.assignments.iter().cloned().collect_tree();
+    if !by_index.keys().copied().eq(0..topic.assignments.len() as i32) {
         return Err(CreateTopicError::Numbering);
     }
     let mut factor = None;

@@ -1,7 +1,5 @@
 //! Deletes topics.
 
-use core::fmt;
-
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
 use crate::metadata::{Image, MetadataRecord, tally};
 use crate::types::Uuid;
@@ -22,31 +20,20 @@ pub struct DeletedTopic {
     pub partitions: usize,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DeleteTopicError {
+    #[error("there is no topic of this name")]
     UnknownName,
+    #[error("there is no topic of this id")]
     UnknownId,
-    /// The request lists the topic twice.
+    #[error("the request names the topic twice")]
     Duplicate,
-    /// The request gives both a name and an id, or neither.
+    #[error("a topic is named either by its name or by its id")]
     Unclear,
-    /// `delete.topic.enable` is false.
+    #[error("topics cannot be deleted while delete.topic.enable is false")]
     Disabled,
-    /// The client has exceeded its mutation quota.
+    #[error("{0}")]
     Exhausted(Exhausted),
-}
-
-impl fmt::Display for DeleteTopicError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Exhausted(exhausted) => return write!(f, "{exhausted}"),
-            Self::UnknownName => "there is no topic of this name",
-            Self::UnknownId => "there is no topic of this id",
-            Self::Duplicate => "the request names the topic twice",
-            Self::Unclear => "a topic is named either by its name or by its id",
-            Self::Disabled => "topics cannot be deleted while delete.topic.enable is false",
-        })
-    }
 }
 
 pub(super) fn decide(

@@ -1,7 +1,5 @@
 //! Feature levels (KIP-584): the protocol and record versions that the whole cluster agrees on.
 
-use core::fmt;
-
 use super::{Answer, Decision};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, Image, KRAFT_VERSION, METADATA_VERSION,
@@ -19,39 +17,21 @@ pub struct FeatureUpdate {
     pub downgrade: Option<bool>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FeatureUpdateError {
-    /// The request lists the feature twice.
+    #[error("the request names the feature {0} twice")]
     Duplicate(String),
-    /// This release does not know the feature.
+    #[error("this release does not know the feature {0}")]
     Unknown(String),
     /// The level cannot be set; holds the reason.
+    #[error("{0}")]
     Level(String),
-    /// The level is below the current one, and the request does not allow a downgrade.
-    Downgrade {
-        name: String,
-        /// The current level.
-        present: i16,
-    },
-    /// The feature cannot be disabled.
+    #[error("{name} is at level {present}: a lower one needs a request for a downgrade")]
+    Downgrade { name: String, present: i16 },
+    #[error("the feature {0} cannot be disabled")]
     Required(String),
+    #[error("unknown upgrade type for the feature {0}")]
     Kind(String),
-}
-
-impl fmt::Display for FeatureUpdateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Duplicate(name) => write!(f, "the request names the feature {name} twice"),
-            Self::Unknown(name) => write!(f, "this release does not know the feature {name}"),
-            Self::Level(reason) => f.write_str(reason),
-            Self::Downgrade { name, present } => write!(
-                f,
-                "{name} is at level {present}: a lower one needs a request for a downgrade"
-            ),
-            Self::Required(name) => write!(f, "the feature {name} cannot be disabled"),
-            Self::Kind(name) => write!(f, "unknown upgrade type for the feature {name}"),
-        }
-    }
 }
 
 /// Returns records that set each feature without a level to its default level, at the startup of a
@@ -76,19 +56,18 @@ pub(super) fn decide(
     validate_only: bool,
 ) -> Decision {
     let named = tally::of(updates.iter().map(|it| it.name.as_str()));
-    let results: Vec<_> = updates
-        .iter()
-        .map(|update| match named[update.name.as_str()] {
-            1 => check(image, update).and_then(|()| {
-                let Some(reason) = obstacle_in_cluster(image, voters, updates, update) else {
-                    return Ok(());
-                };
-                let FeatureUpdate { name, level, .. } = update;
-                Err(FeatureUpdateError::Level(format!("cannot set {name} to {level}: {reason}")))
-            }),
-            _ => Err(FeatureUpdateError::Duplicate(update.name.clone())),
-        })
-        .collect();
+    let judge = |update: &FeatureUpdate| {
+        let FeatureUpdate { name, level, .. } = update;
+        if named[name.as_str()] > 1 {
+            return Err(FeatureUpdateError::Duplicate(name.clone()));
+        }
+        check(image, update)?;
+        let Some(reason) = obstacle_in_cluster(image, voters, updates, update) else {
+            return Ok(());
+        };
+        Err(FeatureUpdateError::Level(format!("cannot set {name} to {level}: {reason}")))
+    };
+    let results: Vec<_> = updates.iter().map(judge).collect();
     let mut records = Vec::new();
     if !validate_only && results.iter().all(Result::is_ok) {
         let changed = updates
@@ -116,7 +95,7 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError
         let reason = format!("{name} has no level {level}: expected {level_min} to {level_max}");
         return Err(FeatureUpdateError::Level(reason));
     }
-    let present = image.features.get(name).copied().unwrap_or(0);
+    let present = image.feature_level(name);
     // Below `HOST_RANGES`, no record of a standalone broker depends on the level.
     let binds = image.is_member || present >= metadata_level::HOST_RANGES;
     if name == METADATA_VERSION && binds && metadata_level::loses_metadata(present, update.level) {

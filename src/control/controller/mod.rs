@@ -25,8 +25,6 @@ mod striping;
 mod tests;
 mod tiering;
 
-use core::fmt;
-
 use crate::config::BrokerSettings;
 use crate::metadata::{Image, MetadataRecord};
 use crate::prng::Prng;
@@ -63,7 +61,11 @@ pub const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 pub struct Allowance(i64);
 
 /// A client has used up its [`Allowance`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "the client has created and deleted as many partitions as its quota \
+     controller_mutation_rate allows: wait as long as the answer says"
+)]
 pub struct Exhausted;
 
 impl Allowance {
@@ -83,21 +85,11 @@ impl Allowance {
     }
 }
 
-impl fmt::Display for Exhausted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "the client has created and deleted as many partitions as its quota \
-             controller_mutation_rate allows: wait as long as the answer says",
-        )
-    }
-}
-
-/// A request to the controller.
+/// A request to the controller. With `validate_only`, it is checked but not applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
-        /// Validate the request without applying it.
         validate_only: bool,
         allowance: Allowance,
     },
@@ -107,24 +99,20 @@ pub enum Command {
     },
     CreatePartitions {
         topics: Vec<NewPartitions>,
-        /// Validate the request without applying it.
         validate_only: bool,
         allowance: Allowance,
     },
     AlterSettings {
         alterations: Vec<Alteration>,
-        /// Validate the request without applying it.
         validate_only: bool,
     },
     AlterQuotas {
         alterations: Vec<QuotaAlteration>,
-        /// Validate the request without applying it.
         validate_only: bool,
     },
     /// Changes feature levels. Either all updates are applied or none.
     UpdateFeatures {
         updates: Vec<FeatureUpdate>,
-        /// Validate the request without applying it.
         validate_only: bool,
     },
     /// Changes ACLs, SCRAM credentials or delegation tokens.
@@ -141,7 +129,6 @@ pub enum Command {
         /// belongs to an outdated move.
         move_epoch: i32,
     },
-    /// Allocates a block of producer ids.
     AllocateProducerIds,
     SwapBucketSetting(Box<BucketSwap>),
     StartBroker {

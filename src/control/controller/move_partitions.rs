@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::placement::PARTITIONS_MAX;
 use super::{Answer, Decision, Policy};
 use crate::metadata::{Broker, DirectoryState, Image, MetadataRecord, PartitionState};
-use crate::types::{NodeId, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{NodeId, TopicPartition, Uuid};
 
 /// A request to move partitions of one topic to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,11 +45,9 @@ pub(super) fn decide(image: &Image, policy: &Policy<'_>, moves: &[PartitionMoves
     let mut decide = |wanted: &PartitionMoves, partition: i32| {
         let directory = directories.iter().find(|it| it.path == wanted.directory);
         let directory = directory.ok_or(MovePartitionError::UnknownDirectory)?;
-        let topic = image.topic_named(&wanted.topic);
-        let topic = topic.ok_or(MovePartitionError::UnknownPartition)?.id;
-        let id = TopicPartition { topic, partition: PartitionIndex::new(partition) };
-        let state = image.partition(id).filter(|state| state.log_directory != Uuid::ZERO);
-        let state = state.ok_or(MovePartitionError::UnknownPartition)?;
+        let found = image.partition_named(&wanted.topic, partition);
+        let local = found.filter(|(_, state)| state.log_directory != Uuid::ZERO);
+        let (id, state) = local.ok_or(MovePartitionError::UnknownPartition)?;
         if !directory.is_online || image.is_offline(state) {
             return Err(MovePartitionError::Offline);
         }
@@ -83,15 +81,9 @@ pub(super) fn end_lost<'a>(
     broker: &'a Broker,
 ) -> impl Iterator<Item = MetadataRecord> + 'a {
     let is_known = |id| broker.log_directories.iter().any(|directory| directory.id == id);
-    image.topics().flat_map(move |topic| {
-        let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-        let lost = states
-            .filter(move |(_, state)| state.next_log_directory.is_some_and(|id| !is_known(id)));
-        lost.map(|(partition, state)| {
-            let id = TopicPartition { topic: topic.id, partition };
-            record(id, PartitionState { next_log_directory: None, ..state.clone() })
-        })
-    })
+    let states = image.topics().flat_map(|topic| topic.states());
+    let lost = states.filter(move |(_, it)| it.next_log_directory.is_some_and(|id| !is_known(id)));
+    lost.map(|(id, state)| record(id, PartitionState { next_log_directory: None, ..state.clone() }))
 }
 
 /// Returns the record that switches the partition to the target directory, unless the move has

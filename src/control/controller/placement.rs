@@ -1,7 +1,6 @@
 //! Chooses the brokers and log directories of new partitions.
 
 use core::cmp::Reverse;
-use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Policy;
@@ -51,52 +50,23 @@ pub(super) fn first_directory(image: &Image, broker: NodeId) -> Uuid {
 }
 
 /// The reason why a partition's replica list is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidAssignment {
-    /// The list has no replicas.
+    #[error("a partition is assigned to no broker")]
     Empty,
-    /// The list has the same broker twice.
+    #[error("a partition is assigned to the broker {0} twice")]
     Twice(NodeId),
+    #[error("a partition is assigned to the broker {0}, which is not registered")]
     UnknownBroker(NodeId),
-    /// All listed brokers are fenced or shutting down, so none could lead.
+    #[error("all brokers of a partition are fenced or shutting down")]
     AllOffline,
-    /// The controller cannot place `factor` replicas on the brokers that are not cordoned.
-    TooFewBrokers {
-        factor: usize,
-        usable: usize,
-        active: usize,
-    },
-    /// The topic's other partitions have a different number of replicas.
-    Factor {
-        expected: usize,
-        given: usize,
-    },
-}
-
-impl fmt::Display for InvalidAssignment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("a partition is assigned to no broker"),
-            Self::AllOffline => {
-                f.write_str("all brokers of a partition are fenced or shutting down")
-            }
-            Self::TooFewBrokers { factor, usable, active } => write!(
-                f,
-                "{factor} replicas are not possible: {usable} broker(s) are registered and not \
-                 cordoned (cordoned.log.dirs), and {active} of them are running"
-            ),
-            Self::Twice(broker) => {
-                write!(f, "a partition is assigned to the broker {broker} twice")
-            }
-            Self::UnknownBroker(broker) => {
-                write!(f, "a partition is assigned to the broker {broker}, which is not registered")
-            }
-            Self::Factor { expected, given } => write!(
-                f,
-                "a partition is assigned to {given} brokers, but the topic has {expected} replicas"
-            ),
-        }
-    }
+    #[error(
+        "{factor} replicas are not possible: {usable} broker(s) are registered and not \
+         cordoned (cordoned.log.dirs), and {active} of them are running"
+    )]
+    TooFewBrokers { factor: usize, usable: usize, active: usize },
+    #[error("a partition is assigned to {given} brokers, but the topic has {expected} replicas")]
+    Factor { expected: usize, given: usize },
 }
 
 /// Validates a replica list given by a client. `factor` is the required length, if known.

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use super::refusal::{DENIAL_REMEDY, MARGIN, RegistrationRefusal};
 use super::requests;
-use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION};
+use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION, metadata_level};
 use crate::protocol::messages::assign_replicas_to_dirs::AssignReplicasToDirsResponse;
 use crate::protocol::messages::broker_heartbeat::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse,
@@ -26,9 +26,6 @@ const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
 /// How long a stopping broker waits without any controller response before it abandons the
 /// controlled shutdown.
 const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The first `metadata.version` levels with controller registration and with log directories.
-const CONTROLLERS_FROM: i16 = 15;
-const DIRECTORIES_FROM: i16 = 17;
 
 /// The node's state, from which [`Lifecycle`] chooses the next request to the controller.
 pub struct NodeFacts<'a> {
@@ -138,7 +135,7 @@ impl Lifecycle {
     /// registration of controllers.
     pub fn cannot_register_in(&self, image: &Image) -> bool {
         self.broker.is_none()
-            && (1..CONTROLLERS_FROM).contains(&image.feature_level(METADATA_VERSION))
+            && (1..metadata_level::CONTROLLERS).contains(&image.feature_level(METADATA_VERSION))
     }
 
     /// The time until which the controller will not fence the broker for missed heartbeats. Zero
@@ -184,7 +181,7 @@ impl Lifecycle {
         }
         let registers = self.controller.is_some()
             && !self.is_controller_registered
-            && version >= CONTROLLERS_FROM;
+            && version >= metadata_level::CONTROLLERS;
         // Register the controller first, so that an operator can add it as a voter. After an error,
         // the heartbeat goes first.
         let registers_first = registers && self.retry_after.is_zero();
@@ -198,7 +195,7 @@ impl Lifecycle {
             return self.controller.as_ref().map(requests::register_controller);
         }
         let (node, epoch, local) = (self.broker.as_ref()?.id, self.epoch?, facts.local?);
-        if version < DIRECTORIES_FROM
+        if version < metadata_level::DIRECTORIES
             || self.assigned.replace(local.at.index) == Some(local.at.index)
         {
             return None;

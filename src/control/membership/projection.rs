@@ -129,9 +129,8 @@ impl Projection<'_> {
         let resource = (resource_type::TOPIC, &*topic.name);
         setting_changes(resource, known.map(|it| &it.settings), Some(&topic.settings), out);
         let mut states = known.iter().flat_map(|known| &known.partitions);
-        for (partition, decided) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+        for (id @ TopicPartition { partition, .. }, decided) in topic.states() {
             let before = states.next();
-            let id = TopicPartition { topic: topic.id, partition };
             // If a replica was set aside, use a new generation: the write-ahead log may hold its
             // old data.
             let replica_generation = self.local.stray_mark(id).map_or(0, |(_, marked)| marked + 1);

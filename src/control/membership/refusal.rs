@@ -50,10 +50,7 @@ impl RegistrationRefusal<'_> {
     /// its session may not have expired yet.
     fn may_be_restart(&self) -> bool {
         let own = self.broker;
-        let is_same = |known: &Broker| {
-            known.endpoints == own.endpoints
-                || known.online_directories().any(|id| own.online_directories().any(|it| it == id))
-        };
+        let is_same = |it: &Broker| it.endpoints == own.endpoints || it.shares_directory(own);
         self.code == ErrorCode::DuplicateBrokerRegistration
             && self.lasted <= self.session_timeout + MARGIN
             && self.cluster.brokers.get(&own.id).is_some_and(is_same)
@@ -68,8 +65,7 @@ impl RegistrationRefusal<'_> {
             }
             ErrorCode::UnsupportedVersion => cluster.unsupported_feature(own),
             ErrorCode::InvalidRegistration if !cluster.brokers.contains_key(&own.id) => {
-                let mut taken = cluster.brokers.values().flat_map(Broker::online_directories);
-                let is_copy = taken.any(|id| own.online_directories().any(|it| it == id));
+                let is_copy = cluster.brokers.values().any(|it| it.shares_directory(own));
                 let lacking = cluster.lacking_listeners(own);
                 (!is_copy && !lacking.is_empty()).then(|| add_listeners_advice(&lacking))
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::consensus::METADATA_TOPIC;
-use crate::metadata::{Broker, ControllerNode, Topic};
+use crate::metadata::{Broker, ControllerNode, Topic, described};
 use crate::protocol::messages::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
@@ -18,27 +18,9 @@ use crate::types::{BrokerEpoch, ClusterId, NodeId, Offset, Uuid};
 /// Maximum directory assignments per request; Kafka's controller rejects more.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// Converts a node's listeners and features into the message types of the module `$api`.
-macro_rules! described {
-    ($api:ident, $node:expr) => {{
-        let listeners = $node.endpoints.iter().enumerate().map(|(index, it)| $api::Listener {
-            name: &it.name,
-            host: &it.host,
-            port: it.port,
-            security_protocol: $node.security_protocols.get(index).copied().unwrap_or(0),
-        });
-        let features = $node.features.iter().map(|(name, levels)| $api::Feature {
-            name,
-            min_supported_version: levels.0,
-            max_supported_version: levels.1,
-        });
-        (listeners.collect::<Vec<_>>(), features.collect::<Vec<_>>())
-    }};
-}
-
 /// Builds a `BrokerRegistration` request. `broker.epoch` is the previous run's epoch, or -1.
 pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
-    let (listeners, features) = described!(broker_registration, broker);
+    let (listeners, features) = described!(broker, broker_registration, Listener, Feature);
     let mut directories: Vec<Uuid> = broker.online_directories().collect();
     directories.sort_unstable();
     let request = broker_registration::BrokerRegistrationRequest {
@@ -56,7 +38,7 @@ pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
 }
 
 pub(super) fn register_controller(node: &ControllerNode) -> Call {
-    let (listeners, features) = described!(controller_registration, node);
+    let (listeners, features) = described!(node, controller_registration, Listener, Feature);
     let request = controller_registration::ControllerRegistrationRequest {
         controller_id: node.id.get(),
         incarnation_id: node.incarnation,

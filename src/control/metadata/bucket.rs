@@ -27,11 +27,6 @@ impl Image {
 
 impl MetadataRecord {
     pub fn bucket_setting(name: &str, value: String) -> Self {
-        Self::Setting {
-            resource_type: resource_type::BUCKET,
-            resource: String::new(),
-            name: name.to_owned(),
-            value: Some(value),
-        }
+        Self::setting(resource_type::BUCKET, "", name, Some(&value))
     }
 }

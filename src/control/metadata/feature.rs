@@ -10,7 +10,6 @@ pub struct Feature {
     pub name: &'static str,
     /// The lowest supported level; 0 means disabled.
     pub level_min: i16,
-    /// The highest supported level.
     pub level_max: i16,
 }
 

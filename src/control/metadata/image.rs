@@ -10,7 +10,7 @@ use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 use super::topic_table::TopicTable;
-use super::{FORMAT_11_LEVEL, MILLSTREAM_REPLICATION, resource_type, tally};
+use super::{FORMAT_11_LEVEL, MILLSTREAM_REPLICATION, put, resource_type, tally};
 use crate::config::Endpoint;
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -195,7 +195,6 @@ impl Image {
         all.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
     }
 
-    /// A broker's endpoint for a listener.
     pub fn endpoint(&self, node: NodeId, listener: &str) -> Option<&Endpoint> {
         self.brokers.get(&node)?.endpoint(listener)
     }
@@ -335,10 +334,7 @@ impl Image {
             }
             MetadataRecord::Setting { resource_type: STRAY_MARK, .. } => {
                 let (id, mark) = Self::stray_mark_of(record).ok_or("marks no partition")?;
-                match mark {
-                    Some(mark) => Arc::make_mut(&mut self.strays).insert(id, mark),
-                    None => Arc::make_mut(&mut self.strays).remove(&id),
-                };
+                put(Arc::make_mut(&mut self.strays), &id, mark);
             }
             MetadataRecord::Setting { resource_type, resource, name, value } => {
                 self.set(*resource_type, resource, name, value.as_deref())?;
@@ -419,10 +415,7 @@ impl Image {
             self.settings.entry((resource_type, resource.to_owned())).or_default()
         };
         let settings = Arc::make_mut(settings);
-        match value {
-            Some(value) => drop(settings.insert(name.to_owned(), value.to_owned())),
-            None => drop(settings.remove(name)),
-        }
+        put(settings, name, value.map(str::to_owned));
         if settings.is_empty() && resource_type != resource_type::TOPIC {
             self.settings.remove(&(resource_type, resource.to_owned()));
         }
@@ -437,10 +430,7 @@ impl Image {
     ) {
         let all = Arc::make_mut(&mut self.quotas);
         let quotas = all.entry(entity.clone()).or_default();
-        match value {
-            Some(value) => drop(quotas.insert(name.to_owned(), value)),
-            None => drop(quotas.remove(name)),
-        }
+        put(quotas, name, value);
         if quotas.is_empty() {
             all.remove(entity);
         }
@@ -469,9 +459,7 @@ impl Image {
     /// The records that rebuild this image from an empty one.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::from_iter(self.is_member.then_some(MetadataRecord::Joined));
-        for broker in self.brokers.values() {
-            records.push(MetadataRecord::Broker(broker.clone()));
-        }
+        records.extend(self.brokers.values().cloned().map(MetadataRecord::Broker));
         for topic in self.topics() {
             let (id, name) = (topic.id, topic.name.to_string());
             records.push(MetadataRecord::Topic { id, name });
@@ -494,11 +482,9 @@ impl Image {
         records.extend(self.removed.iter().map(|id| MetadataRecord::TopicRemoval { id: *id }));
         records
             .extend(self.stray_marks().map(|(id, mark)| Self::stray_mark_record(id, Some(mark))));
-        let features = self.features.iter();
-        records.extend(
-            features
-                .map(|(name, level)| MetadataRecord::Feature { name: name.clone(), level: *level }),
-        );
+        for (name, level) in &self.features {
+            records.push(MetadataRecord::Feature { name: name.clone(), level: *level });
+        }
         records.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
         let carried = self.carried.iter().skip(usize::from(planted(Bug::SnapshotDropsCarried)));
         records.extend(carried.cloned().map(MetadataRecord::Carried));

@@ -1,7 +1,5 @@
 //! Encodes the entries and snapshots of a broker's journal (`schema/internal/metadata.fbs`).
 
-use core::fmt;
-
 use flatbuffers::{FlatBufferBuilder, ForwardsUOffset, Vector, WIPOffset};
 
 use super::kafka::{CarriedFault, CarriedRecord};
@@ -134,30 +132,22 @@ fn encode_partition(
 }
 
 fn encode_broker(builder: &mut Builder<'_>, broker: &Broker) -> Body {
-    let directories: Vec<_> = broker
-        .log_directories
-        .iter()
-        .map(|directory| {
-            let args = format::LogDirectoryArgs {
-                id: Some(&id_of(directory.id)),
-                path: Some(builder.create_string(&directory.path)),
-                offline: !directory.is_online,
-            };
-            format::LogDirectory::create(builder, &args)
-        })
-        .collect();
-    let endpoints: Vec<_> = broker
-        .endpoints
-        .iter()
-        .map(|Endpoint { name, host, port }| {
-            let args = format::EndpointArgs {
-                listener: Some(builder.create_string(name)),
-                host: Some(builder.create_string(host)),
-                port: *port,
-            };
-            format::Endpoint::create(builder, &args)
-        })
-        .collect();
+    let directories = Vec::from_iter(broker.log_directories.iter().map(|directory| {
+        let args = format::LogDirectoryArgs {
+            id: Some(&id_of(directory.id)),
+            path: Some(builder.create_string(&directory.path)),
+            offline: !directory.is_online,
+        };
+        format::LogDirectory::create(builder, &args)
+    }));
+    let endpoints = Vec::from_iter(broker.endpoints.iter().map(|Endpoint { name, host, port }| {
+        let args = format::EndpointArgs {
+            listener: Some(builder.create_string(name)),
+            host: Some(builder.create_string(host)),
+            port: *port,
+        };
+        format::Endpoint::create(builder, &args)
+    }));
     let (host, port) =
         broker.endpoints.first().map_or(("", 0), |first| (first.host.as_str(), first.port));
     let args = format::BrokerArgs {
@@ -186,14 +176,11 @@ fn encode_quota(
     name: &str,
     value: Option<QuotaValue>,
 ) -> Body {
-    let parts: Vec<_> = entity
-        .iter()
-        .map(|(kind, name)| {
-            let kind = Some(builder.create_string(kind));
-            let name = name.as_ref().map(|name| builder.create_string(name));
-            format::QuotaPart::create(builder, &format::QuotaPartArgs { kind, name })
-        })
-        .collect();
+    let parts = Vec::from_iter(entity.iter().map(|(kind, name)| {
+        let kind = Some(builder.create_string(kind));
+        let name = name.as_ref().map(|name| builder.create_string(name));
+        format::QuotaPart::create(builder, &format::QuotaPartArgs { kind, name })
+    }));
     let args = format::QuotaArgs {
         entity: Some(builder.create_vector(&parts)),
         name: Some(builder.create_string(name)),
@@ -239,29 +226,18 @@ const TRAILER_BYTES: usize = size_of::<format::SnapshotTrailer>();
 const CRC_BYTES: usize = 4;
 
 /// The reason why a snapshot of the journal cannot be read. Its text follows the file's name.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotFault {
+    #[error("is damaged")]
     Damaged,
+    #[error("{0}")]
     Version(UnknownVersion),
     /// The snapshot is intact, and has a carried record that only a later release knows.
-    UnknownRecord {
-        record_type: u32,
-        version: i16,
-    },
-}
-
-impl fmt::Display for SnapshotFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged => f.write_str("is damaged"),
-            Self::Version(version) => version.fmt(f),
-            Self::UnknownRecord { record_type, version } => write!(
-                f,
-                "has a metadata record of type {record_type}, version {version}, which this release \
-                 does not know: start the release that wrote it, or a later one"
-            ),
-        }
-    }
+    #[error(
+        "has a metadata record of type {record_type}, version {version}, which this release \
+         does not know: start the release that wrote it, or a later one"
+    )]
+    UnknownRecord { record_type: u32, version: i16 },
 }
 
 /// Encodes a snapshot that covers all entries up to `at`.
@@ -273,8 +249,7 @@ pub(super) fn encode_snapshot(
     let mut builder = FlatBufferBuilder::new();
     let records = Some(encode_records(&mut builder, records));
     let LogIndex { term, index } = at;
-    let cluster_id = Some(&id_of(cluster_id)).copied();
-    let args = format::SnapshotArgs { term, index, cluster_id: cluster_id.as_ref(), records };
+    let args = format::SnapshotArgs { term, index, cluster_id: Some(&id_of(cluster_id)), records };
     let snapshot = format::Snapshot::create(&mut builder, &args);
     builder.finish(snapshot, Some(SNAPSHOT_IDENTIFIER));
     let mut bytes = builder.finished_data().to_vec();

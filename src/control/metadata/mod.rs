@@ -11,6 +11,7 @@ mod feature;
 mod image;
 mod journal;
 mod kafka;
+mod maps;
 mod node;
 mod quota;
 mod record;
@@ -33,6 +34,8 @@ pub use self::kafka::{
     CarriedFault, CarriedMessage, CarriedRecord, CarriedRecords, Loader, RecordEncoder,
     WithheldRecord, check_formatted_records, formatted_carried_records, metadata_level,
 };
+pub(crate) use self::maps::put;
+pub(crate) use self::node::described;
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
 };

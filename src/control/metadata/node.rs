@@ -55,6 +55,10 @@ impl Broker {
         self.log_directories.iter().filter(|it| it.is_online).map(|it| it.id)
     }
 
+    pub(crate) fn shares_directory(&self, other: &Self) -> bool {
+        self.online_directories().any(|id| other.online_directories().any(|it| it == id))
+    }
+
     /// Whether a replica in `directory` can be served. An unreported directory counts as online.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         directory == Uuid::ZERO
@@ -95,3 +99,22 @@ pub struct ControllerNode {
 pub(super) fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
 }
+
+/// Converts a node's listeners and features into the message types of the module `$api`.
+macro_rules! described {
+    ($node:expr, $api:ident, $listener:ident, $feature:ident) => {{
+        let listeners = $node.endpoints.iter().enumerate().map(|(index, it)| $api::$listener {
+            name: &it.name,
+            host: &it.host,
+            port: it.port,
+            security_protocol: $node.security_protocols.get(index).copied().unwrap_or(0),
+        });
+        let features = $node.features.iter().map(|(name, levels)| $api::$feature {
+            name,
+            min_supported_version: levels.0,
+            max_supported_version: levels.1,
+        });
+        (listeners.collect::<Vec<_>>(), features.collect::<Vec<_>>())
+    }};
+}
+pub(crate) use described;

@@ -23,7 +23,6 @@ pub enum MetadataRecord {
         partition: PartitionIndex,
         state: PartitionState,
     },
-    /// Deletes a topic.
     TopicRemoval {
         id: Uuid,
     },
@@ -33,7 +32,6 @@ pub enum MetadataRecord {
         resource_type: i8,
         /// The resource's name.
         resource: String,
-        /// The setting's name.
         name: String,
         value: Option<String>,
     },
@@ -49,7 +47,6 @@ pub enum MetadataRecord {
     /// Sets an entity's quota, or removes it if `value` is `None`.
     Quota {
         entity: QuotaEntity,
-        /// The quota's name.
         name: String,
         value: Option<QuotaValue>,
     },
@@ -115,7 +112,7 @@ impl MetadataRecord {
             }
     }
 
-    pub(crate) fn setting(resource_type: i8, of: &str, name: &str, value: Option<&str>) -> Self {
+    pub fn setting(resource_type: i8, of: &str, name: &str, value: Option<&str>) -> Self {
         let (resource, name, value) = (of.to_owned(), name.to_owned(), value.map(str::to_owned));
         Self::Setting { resource_type, resource, name, value }
     }

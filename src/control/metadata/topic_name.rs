@@ -1,37 +1,22 @@
 //! Validation of topic names.
 
-use core::fmt;
-
 /// Maximum length of a topic name. With the partition number appended, a directory name stays
 /// within the limit of 255 bytes.
 pub(super) const NAME_BYTES_MAX: usize = 249;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidTopicName {
+    #[error("the topic name is empty")]
     Empty,
-    /// The name is `.` or `..`.
+    #[error("a topic cannot be named '.' or '..'")]
     Dots,
-    /// The name is longer than 249 bytes.
+    #[error("the topic name is longer than {NAME_BYTES_MAX} characters")]
     TooLong,
-    /// The name has a character other than ASCII letters, digits, `.`, `_` and `-`.
+    #[error(
+        "the topic name is illegal: it contains {0:?}; allowed are ASCII letters \
+         and digits, '.', '_' and '-'"
+    )]
     Character(char),
-}
-
-impl fmt::Display for InvalidTopicName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("the topic name is empty"),
-            Self::Dots => f.write_str("a topic cannot be named '.' or '..'"),
-            Self::TooLong => {
-                write!(f, "the topic name is longer than {NAME_BYTES_MAX} characters")
-            }
-            Self::Character(character) => write!(
-                f,
-                "the topic name is illegal: it contains {character:?}; allowed are ASCII letters \
-                 and digits, '.', '_' and '-'"
-            ),
-        }
-    }
 }
 
 /// Validates a topic name.

@@ -248,11 +248,8 @@ impl Inventory<'_> {
         let namesake = self.cluster.topic_named(name);
         records.extend(namesake.map(|topic| MetadataRecord::TopicRemoval { id: topic.id }));
         records.push(MetadataRecord::Topic { id, name: name.to_owned() });
-        records.extend(KEEP_EVERYTHING.map(|(setting, value)| MetadataRecord::Setting {
-            resource_type: resource_type::TOPIC,
-            resource: name.to_owned(),
-            name: setting.to_owned(),
-            value: Some(value.to_owned()),
-        }));
+        for (key, value) in KEEP_EVERYTHING {
+            records.push(MetadataRecord::setting(resource_type::TOPIC, name, key, Some(value)));
+        }
     }
 }

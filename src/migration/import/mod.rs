@@ -195,11 +195,8 @@ fn read_metadata_log(
     log.damage().map_or(Ok(()), |damage| Err(damaged(damage)))?;
     if log.has_corrupt_vote() {
         let cure = "delete it once the other controllers, if there are any, have a leader";
-        return Err(Obstacle::new(
-            ObstacleKind::Damage,
-            format!("{path}/quorum-state is corrupt"),
-            cure,
-        ));
+        let problem = format!("{path}/quorum-state is corrupt");
+        return Err(Obstacle::new(ObstacleKind::Damage, problem, cure));
     }
     let records = log.records();
     if is_leaving_zookeeper(&records) {

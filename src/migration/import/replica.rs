@@ -99,7 +99,7 @@ impl LogEnd {
 pub(super) fn damaged(segment: &Segment, position: u64) -> Obstacle {
     Obstacle::new(
         ObstacleKind::Damage,
-        format!("{} is damaged at byte {position}, although Kafka had synced it", segment.path()),
+        format!("{} is damaged at byte {position}, although Kafka had synced it", segment.path),
         "restore the file; or, only if another broker leads the partition, move its directory out \
          of the log directories and let Kafka copy it again",
     )
@@ -231,7 +231,7 @@ impl Examination<'_> {
 
     fn old_format(&self, segment: &Segment, format: u8) -> Obstacle {
         let (KafkaReplica { topic, id, .. }, place) =
-            (self.replica, format!("in {}", segment.path()));
+            (self.replica, format!("in {}", segment.path));
         let end = self.files.segments.iter().map(|it| it.base).find(|base| *base > segment.base);
         Obstacle::old_message_format((topic, id.partition.get()), format, &place, end)
     }

@@ -19,7 +19,7 @@ pub(super) struct Segment {
     pub(super) base: Offset,
     pub(super) bytes: u64,
     /// The log file's path before any change. It may end in `.swap`.
-    path: FileName,
+    pub(super) path: FileName,
 }
 
 /// Why a walk through a segment has ended.
@@ -170,10 +170,6 @@ impl PartitionFiles {
 }
 
 impl Segment {
-    pub(super) fn path(&self) -> &FileName {
-        &self.path
-    }
-
     /// Reads only the header of the first batch.
     pub(super) fn first_header(
         &self,

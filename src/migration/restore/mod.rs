@@ -286,16 +286,14 @@ impl RestorePlan {
         }
         self.missing_offsets = self.missing_offsets.saturating_sub(backups.len());
         for BackedUpOffsets { group, topic, offsets } in backups.into_values().flatten() {
-            let Ok(at) = self.topics.binary_search_by(|it| it.name.cmp(&topic)) else {
-                continue;
-            };
+            let Some(restored) = moment::named(&self.topics, &topic) else { continue };
             // These offsets are the newest, and may belong to a later topic of this name.
             let current = newest.and_then(|image| image.topic_named(&topic));
-            if current.is_some_and(|it| it.id != self.topics[at].id) {
+            if current.is_some_and(|it| it.id != restored.id) {
                 continue;
             }
             for (partition, offset) in offsets {
-                let restored = self.topics[at].partitions.get(partition.get() as usize);
+                let restored = restored.partitions.get(partition.get() as usize);
                 let Some(end) = restored.map(RestoredPartition::end) else { continue };
                 self.lowered += usize::from(offset > end);
                 let of_group = self.offsets.entry(group.clone()).or_default();
@@ -417,19 +415,15 @@ impl RestorePlan {
             role.record(self.cluster_id),
         ];
         for topic in self.image.topics() {
-            let Ok(at) = self.topics.binary_search_by(|it| it.name.as_str().cmp(&topic.name))
-            else {
+            let Some(restored) = moment::named(&self.topics, &topic.name) else {
                 records.push(MetadataRecord::TopicRemoval { id: topic.id });
                 continue;
             };
-            let keeping = KEEPING.iter().filter(|_| self.topics[at].replaced_settings.is_some());
-            records.extend(keeping.map(|(name, value)| MetadataRecord::Setting {
-                resource_type: resource_type::TOPIC,
-                resource: topic.name.to_string(),
-                name: (*name).to_owned(),
-                value: Some((*value).to_owned()),
+            let keeping = KEEPING.iter().filter(|_| restored.replaced_settings.is_some());
+            records.extend(keeping.map(|(name, value)| {
+                MetadataRecord::setting(resource_type::TOPIC, &topic.name, name, Some(value))
             }));
-            records.extend((0..self.topics[at].partitions.len() as i32).map(|index| {
+            records.extend((0..restored.partitions.len() as i32).map(|index| {
                 let partition = PartitionIndex::new(index);
                 MetadataRecord::Partition { topic: topic.id, partition, state: state.clone() }
             }));

@@ -31,7 +31,7 @@ pub struct RestoredMoment {
     pub damaged: BTreeSet<String>,
 }
 
-fn named<'a>(topics: &'a [RestoredTopic], name: &str) -> Option<&'a RestoredTopic> {
+pub(super) fn named<'a>(topics: &'a [RestoredTopic], name: &str) -> Option<&'a RestoredTopic> {
     topics.binary_search_by(|it| it.name.as_str().cmp(name)).ok().map(|at| &topics[at])
 }
 

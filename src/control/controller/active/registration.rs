@@ -148,12 +148,7 @@ impl ActiveController {
 
     fn warn_of_emptied_disk(&mut self, broker: &Broker) {
         let (image, id) = (self.head(), broker.id);
-        let is_new = |known: &Broker| {
-            !known.log_directories.is_empty()
-                && known
-                    .online_directories()
-                    .all(|old| broker.online_directories().all(|it| it != old))
-        };
+        let is_new = |it: &Broker| !it.log_directories.is_empty() && !it.shares_directory(broker);
         let states = image.topics().flat_map(|topic| &topic.partitions);
         let lost = states.filter(|state| state.replicas == [id]).count();
         if lost > 0 && image.brokers.get(&id).is_some_and(is_new) {

@@ -54,7 +54,7 @@ pub struct BrokerStanding {
     pub may_shut_down: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum BrokerContact {
     Connected(ConnectionId),
     ProbeAt(Instant),
@@ -67,6 +67,7 @@ enum BrokerContact {
         best: ProbeResult,
     },
     /// The broker has no address to probe.
+    #[default]
     Unknown,
 }
 
@@ -83,7 +84,7 @@ impl BrokerContact {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BrokerSession {
     expires: Instant,
     /// The response to the broker's latest request is held until the metadata log is committed up
@@ -120,16 +121,7 @@ impl BrokerSession {
     }
 
     fn new(expires: Instant, contact: BrokerContact) -> Self {
-        Self {
-            expires,
-            contact,
-            is_challenged: false,
-            rival: None,
-            awaited_until: None,
-            response_at: Offset::ZERO,
-            last_applied: Offset::new(-1),
-            handed_over: None,
-        }
+        Self { expires, contact, last_applied: Offset::new(-1), ..Self::default() }
     }
 }
 

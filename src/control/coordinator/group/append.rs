@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::offsets::Committed;
 use super::{
     AppendFailure, AppendId, CommittedTopic, DeletedOffsets, GroupError, JoinRequest, ReplyId,
-    Response, TransactionalProducer, commit,
+    Response, TransactionalProducer,
 };
 use crate::types::{Instant, PartitionIndex};
 
@@ -92,7 +92,9 @@ impl Purpose {
             Self::Commit { reply, topics, .. } => {
                 let (reply, mut topics) = (reply.take()?, core::mem::take(topics));
                 if let Err(failure) = result {
-                    commit::fail(&mut topics, failure);
+                    for (_, answer) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                        *answer = answer.and(Err(failure.of_commit()));
+                    }
                 }
                 Some((reply, Response::Commit(topics)))
             }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::append::{OffsetChange, Purpose};
 use super::kind::{Group, Kind};
-use super::offsets::Committed;
+use super::offsets::{Committed, Offsets};
 use super::turn::Turn;
 use super::{
-    APPEND_BYTES_MAX, AppendFailure, CommitPartition, CommitRequest, CommittedTopic,
-    DeleteOffsetsRequest, DeletedOffsets, FetchTopic, FetchedPartition, FetchedTopic, GroupError,
-    GroupState, ReplyId, Response, TransactionalProducer,
+    APPEND_BYTES_MAX, CommitPartition, CommitRequest, DeleteOffsetsRequest, DeletedOffsets,
+    FetchTopic, FetchedPartition, FetchedTopic, GroupError, GroupState, ReplyId, Response,
+    TransactionalProducer,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -130,43 +130,6 @@ impl Group {
         }
     }
 
-    /// The committed offsets of the requested topics.
-    pub(super) fn fetch(&self, topics: Vec<FetchTopic>, require_stable: bool) -> Vec<FetchedTopic> {
-        let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
-            let find = |partition| {
-                if require_stable && self.offsets.is_unstable(&name, partition) {
-                    return unstable(partition);
-                }
-                let committed = self.offsets.get(&name, partition);
-                let committed = committed.filter(|offset| is_same_topic(offset.topic_id, id));
-                fetched(partition, committed)
-            };
-            let partitions = partitions.into_iter().map(find).collect();
-            FetchedTopic { name, id, partitions }
-        });
-        fetched.collect()
-    }
-
-    /// Returns all committed offsets. As in Kafka, a partition whose only offset is still pending
-    /// is not listed.
-    pub(super) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
-        let mut topics: Vec<FetchedTopic> = Vec::new();
-        for (topic, partition, committed) in self.offsets.durable() {
-            if topics.last().is_none_or(|last| last.name != topic) {
-                let (name, partitions) = (topic.to_owned(), Vec::new());
-                topics.push(FetchedTopic { name, id: Uuid::ZERO, partitions });
-            }
-            let last = topics.last_mut().expect("pushed above");
-            last.partitions.push(
-                match require_stable && self.offsets.is_unstable(topic, partition) {
-                    true => unstable(partition),
-                    false => fetched(partition, Some(committed)),
-                },
-            );
-        }
-        topics
-    }
-
     /// Appends tombstones for the offsets, and responds when they are durable.
     pub(super) fn delete_offsets(
         &mut self,
@@ -226,6 +189,43 @@ impl Group {
     }
 }
 
+impl Offsets {
+    /// The committed offsets of the requested topics.
+    pub(super) fn fetch(&self, topics: Vec<FetchTopic>, require_stable: bool) -> Vec<FetchedTopic> {
+        let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
+            let find = |partition| {
+                if require_stable && self.is_unstable(&name, partition) {
+                    return unstable(partition);
+                }
+                let committed = self.get(&name, partition);
+                let committed = committed.filter(|offset| is_same_topic(offset.topic_id, id));
+                fetched(partition, committed)
+            };
+            let partitions = partitions.into_iter().map(find).collect();
+            FetchedTopic { name, id, partitions }
+        });
+        fetched.collect()
+    }
+
+    /// Returns all committed offsets. As in Kafka, a partition whose only offset is still pending
+    /// is not listed.
+    pub(super) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
+        let mut topics: Vec<FetchedTopic> = Vec::new();
+        for (topic, partition, committed) in self.durable() {
+            if topics.last().is_none_or(|last| last.name != topic) {
+                let (name, partitions) = (topic.to_owned(), Vec::new());
+                topics.push(FetchedTopic { name, id: Uuid::ZERO, partitions });
+            }
+            let last = topics.last_mut().expect("pushed above");
+            last.partitions.push(match require_stable && self.is_unstable(topic, partition) {
+                true => unstable(partition),
+                false => fetched(partition, Some(committed)),
+            });
+        }
+        topics
+    }
+}
+
 /// Estimates the size of a commit's records. Each record repeats the group and topic name, so the
 /// records can be many times larger than the request.
 fn record_bytes(request: &CommitRequest, metadata_max: usize) -> usize {
@@ -259,21 +259,4 @@ fn fetched(partition: PartitionIndex, committed: Option<&Committed>) -> FetchedP
 
 fn unstable(partition: PartitionIndex) -> FetchedPartition {
     FetchedPartition { is_unstable: true, ..fetched(partition, None) }
-}
-
-/// The `OffsetFetch` result for a group that does not exist.
-pub(super) fn fetch_nothing(topics: Option<Vec<FetchTopic>>) -> Vec<FetchedTopic> {
-    let fetched = topics.into_iter().flatten().map(|FetchTopic { name, id, partitions }| {
-        let partitions = partitions.into_iter().map(|partition| fetched(partition, None));
-        FetchedTopic { name, id, partitions: partitions.collect() }
-    });
-    fetched.collect()
-}
-
-/// Replaces the successful results of a commit with the error of its failed append.
-pub(super) fn fail(topics: &mut [CommittedTopic], failure: AppendFailure) {
-    let results = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    for (_, result) in results {
-        *result = result.and(Err(failure.of_commit()));
-    }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::classic::{CONSUMER, ClassicGroup, Member};
+use super::classic::{ClassicGroup, Member};
 use super::consumer::{ClassicMember, ConsumerGroup, Partitions, Subscription};
 use super::draft::{Draft, KindChange};
 use super::kind::{Group, Kind};
@@ -144,13 +144,11 @@ impl Group {
         let generation = consumer.epoch();
         consumer.tombstones().into_iter().for_each(|record| draft.add(record, None));
         let mut classic = ClassicGroup::new(Arc::clone(&self.id));
-        if !members.is_empty() {
-            classic.adopt(turn.now, generation, members);
-            // The new classic group has no leader, so it must rebalance. After a crash, the missing
-            // leader in this record triggers that rebalance too.
-            draft.add(classic.record(), None);
-            draft.rebalances = true;
-        }
+        classic.adopt(turn.now, generation, members);
+        // The new classic group has no leader, so it must rebalance. After a crash, the missing
+        // leader in this record triggers that rebalance too.
+        draft.add(classic.record(), None);
+        draft.rebalances = true;
         classic.start_timers(turn);
         self.become_kind(draft, Kind::Classic(classic));
     }
@@ -169,7 +167,7 @@ fn converted(classic: &ClassicGroup, turn: &Turn<'_>) -> Result<Vec<Converted>, 
     if !turn.settings.consumer.upgrade {
         return Err("online upgrade is disabled");
     }
-    if classic.protocol_type.as_deref() != Some(CONSUMER) {
+    if !classic.of_consumers() {
         return Err("the group does not use the consumer embedded protocol");
     }
     if classic.members.len() > turn.settings.consumer.members_max {

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 
 use super::consumer::Partitions;
-use super::records::prefix;
+use super::records::{encode, prefix};
+use super::{AssignedTopic, change_records};
 use crate::metadata::Image;
 use crate::protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as Named,
 };
-use crate::protocol::{Array, DecodeError, Message as _, Writer};
-use crate::types::{CollectTree as _, PartitionIndex, TopicPartition};
+use crate::protocol::{Array, DecodeError, Message as _};
+use crate::types::CollectTree as _;
 
 /// The newest known version of the embedded format. Later versions only add fields at the end, so
 /// they are decoded as this one.
@@ -61,32 +62,16 @@ pub(super) fn assigned(
 
 fn existing(topics: Array<'_, Named<'_>>, image: &Image) -> Partitions {
     let known = topics.iter().filter_map(|named| Some((image.topic_named(named.topic)?, named)));
-    let partitions = known.flat_map(|(topic, named)| {
-        let indexes = named.partitions.iter().map(PartitionIndex::new);
-        indexes.map(|partition| TopicPartition { topic: topic.id, partition })
-    });
-    partitions.collect_tree()
+    known.flat_map(|(topic, it)| change_records::partitions(topic.id, it.partitions)).collect_tree()
 }
 
 /// Encodes an assignment in the `version` of the consumer's subscription.
 pub(super) fn assignment(partitions: &Partitions, version: i16, image: &Image) -> Vec<u8> {
-    let mut topics: Vec<(&str, Vec<i32>)> = Vec::new();
-    for TopicPartition { topic, partition } in partitions {
-        let Some(topic) = image.topic(*topic) else { continue };
-        if topics.last().is_none_or(|(name, _)| **name != *topic.name) {
-            topics.push((&topic.name, Vec::new()));
-        }
-        topics.last_mut().expect("pushed above").1.push(partition.get());
-    }
-    let topics: Vec<Named<'_>> = topics
-        .iter()
-        .map(|(topic, partitions)| Named { topic, partitions: partitions.into() })
-        .collect();
+    let lists = AssignedTopic::list(partitions, image);
+    let topics =
+        lists.iter().map(|it| Named { topic: &it.name, partitions: (&it.partitions).into() });
+    let topics: Vec<_> = topics.collect();
     let assigned_partitions = (&topics).into();
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
-    let mut writer = Writer::new();
-    assignment.encode(version, &mut writer).expect("names of topics are short");
-    let mut bytes = version.to_be_bytes().to_vec();
-    bytes.extend_from_slice(writer.bytes());
-    bytes
+    encode(version, &assignment, version)
 }

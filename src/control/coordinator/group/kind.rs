@@ -168,7 +168,6 @@ impl Kind {
         by_kind!(self, group => group.start_timers(turn))
     }
 
-    /// Cancels all timers of the group.
     pub(super) fn stop_timers(&mut self, turn: &mut Turn<'_>) {
         by_kind!(self, group => group.stop_timers(turn))
     }

@@ -247,7 +247,12 @@ impl Group {
             Request::Sync(request) => Some(Response::Sync(consumer.sync(turn, request))),
             Request::Heartbeat(request) => Some(Response::Heartbeat(consumer.beat(turn, request))),
             Request::Leave(request) => {
-                Some(Response::Leave(Ok(self.leave_consumer(turn, draft, request))))
+                let (mut leaving, mut left) = (BTreeSet::new(), unknown_members(request));
+                for (member, left) in request.members.iter().zip(&mut left) {
+                    left.result = consumer.identify_leaving(member).map(|id| leaving.extend([id]));
+                }
+                self.expel(turn, draft, &leaving);
+                Some(Response::Leave(Ok(left)))
             }
             other => unreachable!("{other:?} is not of a member"),
         }
@@ -339,25 +344,6 @@ impl Group {
         if let Kind::Consumer(consumer) = &mut self.kind {
             consumer.expel(turn, draft, ids);
         }
-    }
-
-    /// Handles `LeaveGroup` for a consumer group.
-    fn leave_consumer(
-        &mut self,
-        turn: &mut Turn<'_>,
-        draft: &mut Draft,
-        request: &LeaveRequest,
-    ) -> Vec<Left> {
-        let Kind::Consumer(consumer) = &self.kind else { unreachable!("the caller has looked") };
-        let mut leaving = BTreeSet::new();
-        let left = request.members.iter().map(|member| Left {
-            member_id: member.member_id.clone(),
-            instance_id: member.instance_id.clone(),
-            result: consumer.identify_leaving(member).map(|id| leaving.extend([id])),
-        });
-        let left = left.collect();
-        self.expel(turn, draft, &leaving);
-        left
     }
 }
 

@@ -313,10 +313,4 @@ impl Groups {
             }
         }
     }
-
-    /// Call when another broker takes over or this one stops. Responds to all waiting requests with
-    /// [`GroupError::NotCoordinator`]. Appends in flight need not be reported any more.
-    pub fn unload(self, out: &mut Vec<Effect>) {
-        serve::refuse_waiting(self.groups, self.appends, GroupError::NotCoordinator, out);
-    }
 }

@@ -13,22 +13,18 @@ pub(super) type Owned<T> = BTreeMap<T, i32>;
 pub(super) enum MemberState {
     /// The member owns its target assignment.
     #[default]
-    Stable,
+    Stable = 0,
     /// The member must revoke partitions or tasks before it advances to the next epoch.
-    Revoking,
+    Revoking = 1,
     /// The member waits for other members to release part of its target assignment.
-    Waiting,
+    Waiting = 2,
 }
 
 impl MemberState {
     /// The state's numeric code in records. Kafka's names for these states are stable, unrevoked
     /// partitions and unreleased partitions.
     pub(super) fn number(self) -> i8 {
-        match self {
-            Self::Stable => 0,
-            Self::Revoking => 1,
-            Self::Waiting => 2,
-        }
+        self as i8
     }
 
     pub(super) fn numbered(number: i8) -> Self {

@@ -104,7 +104,6 @@ impl Response {
 }
 
 impl From<GroupError> for Refused {
-    /// Wraps an error code with an empty message.
     fn from(error: GroupError) -> Self {
         Self::new(error, String::new())
     }

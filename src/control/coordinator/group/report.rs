@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::{GroupState, Groups};
 use crate::types::{Offset, PartitionIndex};
 
-/// Snapshot of one group.
 #[derive(Clone, Debug)]
 pub struct GroupReport {
     pub id: Arc<str>,

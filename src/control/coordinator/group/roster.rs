@@ -202,23 +202,15 @@ impl<M, T: Ord + Clone> Roster<M, T> {
     }
 }
 
-/// Inserts or removes a value, and returns the previous one.
-pub(super) fn put<T>(
-    map: &mut BTreeMap<Arc<str>, T>,
-    key: &Arc<str>,
-    value: Option<T>,
-) -> Option<T> {
-    match value {
-        Some(value) => map.insert(Arc::clone(key), value),
-        None => map.remove(key),
-    }
-}
-
 /// Defines the methods that consumer, streams and share groups have in common, for the `Change`
 /// enum in scope. `$target` is the type of a member's target assignment.
 macro_rules! roster_changes {
     ($group:ident, $undo:path, $target:ty) => {
         impl $group {
+            pub(crate) fn new(id: Arc<str>) -> Self {
+                Self { id, ..Self::default() }
+            }
+
             pub(crate) fn epoch(&self) -> i32 {
                 self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
             }

@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::append::{Appends, Purpose};
+use super::append::Purpose;
 use super::classic::ClassicGroup;
 use super::expiration::Tombstones;
 use super::kind::{Group, Kind};
+use super::offsets::Offsets;
 use super::share::SHARE;
 use super::streams::STREAMS;
 use super::timers::Timer;
@@ -16,7 +17,7 @@ use super::turn::Turn;
 use super::{
     AppendFailure, CommitRequest, DeleteOffsetsRequest, DescribedGroup, Effect, FetchGroup,
     FetchedGroup, GroupError, GroupState, Groups, ListRequest, ListedGroup, NEXT_TURN, Rebalance,
-    Refused, ReplyId, Request, Response, TransactionalProducer, commit, expiration,
+    Refused, ReplyId, Request, Response, TransactionalProducer, expiration,
 };
 use crate::planted::{Bug, planted};
 use crate::types::Now;
@@ -155,10 +156,10 @@ impl Groups {
         let FetchGroup { group: id, member_id, member_epoch, topics } = request;
         let topics = match self.groups.get(&*id) {
             Some(group) => group.check_fetch(member_id.as_deref(), member_epoch).map(|()| {
-                let all = || group.fetch_all(require_stable);
-                topics.map_or_else(all, |topics| group.fetch(topics, require_stable))
+                let all = || group.offsets.fetch_all(require_stable);
+                topics.map_or_else(all, |topics| group.offsets.fetch(topics, require_stable))
             }),
-            None => Ok(commit::fetch_nothing(topics)),
+            None => Ok(Offsets::default().fetch(topics.unwrap_or_default(), require_stable)),
         };
         FetchedGroup { group: id, topics }
     }
@@ -371,27 +372,24 @@ impl Groups {
         turn.set_timer(Timer::Expiration, wait);
         self.expired_until = next;
     }
-}
 
-/// Responds to all waiting requests with `error`.
-pub(super) fn refuse_waiting(
-    groups: BTreeMap<Arc<str>, Group>,
-    appends: Appends,
-    error: GroupError,
-    out: &mut Vec<Effect>,
-) {
-    let mut respond = |reply, response| out.push(Effect::Respond { reply, response });
-    for mut group in groups.into_values() {
-        group.refuse_held(error).for_each(|(reply, response)| respond(reply, response));
-        if let Kind::Classic(group) = &mut group.kind {
-            group.refuse_waiting(error, &mut respond);
+    /// Call when another broker takes over or this one stops. Responds to all waiting requests with
+    /// [`GroupError::NotCoordinator`]. Appends in flight need not be reported any more.
+    pub fn unload(self, out: &mut Vec<Effect>) {
+        let error = GroupError::NotCoordinator;
+        let mut respond = |reply, response| out.push(Effect::Respond { reply, response });
+        for mut group in self.groups.into_values() {
+            group.refuse_held(error).for_each(|(reply, response)| respond(reply, response));
+            if let Kind::Classic(group) = &mut group.kind {
+                group.refuse_waiting(error, &mut respond);
+            }
         }
-    }
-    for mut purpose in appends.into_purposes() {
-        if let Some((reply, response)) = purpose.answer(Err(AppendFailure::NotLeader)) {
-            respond(reply, response);
-        } else if let Purpose::Replace(replacement) = purpose {
-            respond(replacement.reply, Request::Join(replacement.request).refused(error));
+        for mut purpose in self.appends.into_purposes() {
+            if let Some((reply, response)) = purpose.answer(Err(AppendFailure::NotLeader)) {
+                respond(reply, response);
+            } else if let Purpose::Replace(replacement) = purpose {
+                respond(replacement.reply, Request::Join(replacement.request).refused(error));
+            }
         }
     }
 }

@@ -5,7 +5,6 @@ use crate::config::{
     ClassicGroups, ConsumerGroups, GroupSettings, OffsetSettings, ShareGroups, StreamsGroups,
 };
 
-/// The settings of the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
     pub classic: ClassicGroups,

@@ -130,14 +130,7 @@ impl ShareEntry {
         start_offset: Offset,
         now: Timestamp,
     ) -> ShareRecord {
-        let state = ShareState {
-            state_epoch,
-            leader_epoch: LeaderEpoch::new(0),
-            start_offset,
-            // Without a start offset, the lag is unknown.
-            delivery_complete_count: if start_offset.get() == -1 { -1 } else { 0 },
-            batches: Vec::new(),
-        };
+        let state = ShareState::empty(state_epoch, start_offset);
         let snapshot_epoch = before.map_or(0, |it| it.snapshot_epoch.wrapping_add(1));
         ShareRecord::Snapshot { snapshot_epoch, created: now, written: now, state }
     }
@@ -188,5 +181,18 @@ impl ShareEntry {
     pub(super) fn memory_bytes(&self, key: &ShareKey) -> usize {
         let batches = self.state.batches.len() * size_of::<StateBatch>();
         size_of::<Self>() + OVERHEAD_BYTES + key.group.len() + batches
+    }
+}
+
+impl ShareState {
+    pub(super) fn empty(state_epoch: i32, start_offset: Offset) -> Self {
+        Self {
+            state_epoch,
+            leader_epoch: LeaderEpoch::new(0),
+            start_offset,
+            // Without a start offset, the lag is unknown.
+            delivery_complete_count: if start_offset.get() == -1 { -1 } else { 0 },
+            batches: Vec::new(),
+        }
     }
 }

@@ -23,10 +23,10 @@ use self::entry::ShareEntry;
 use self::upkeep::Upkeep;
 use super::{AppendFailure, AppendId, CoordinatorRecord, ReplyId};
 use crate::config::ShareCoordinatorSettings;
-use crate::metadata::Image;
+use crate::metadata::{Image, put};
 use crate::planted::{Bug, planted};
 use crate::protocol::{DecodeError, ErrorCode};
-use crate::types::{Instant, LeaderEpoch, Now, Offset};
+use crate::types::{Instant, Now, Offset};
 
 pub use self::records::ShareRecord;
 pub use self::request::{
@@ -228,6 +228,8 @@ impl ShareStates {
                 (is_stored.then_some(ShareRecord::Tombstone), None)
             }
             (ShareCall::Summary, _) => {
+                // Kafka's summary of a share partition without state.
+                let uninitialized = || ShareState::empty(0, Offset::new(-1));
                 (None, Some(entry.map_or_else(uninitialized, ShareEntry::summary)))
             }
         };
@@ -273,10 +275,7 @@ impl ShareStates {
 
     fn replace(&mut self, key: &ShareKey, entry: Option<ShareEntry>) -> Option<ShareEntry> {
         self.memory_bytes += entry.as_ref().map_or(0, |it| it.memory_bytes(key));
-        let before = match entry {
-            Some(entry) => self.entries.insert(key.clone(), entry),
-            None => self.entries.remove(key),
-        };
+        let before = put(&mut self.entries, key, entry);
         self.memory_bytes -= before.as_ref().map_or(0, |it| it.memory_bytes(key));
         before
     }
@@ -343,16 +342,5 @@ fn restart_of(record: &ShareRecord) -> Option<Restart> {
         ShareRecord::Snapshot { .. } => Some(Restart::Snapshot),
         ShareRecord::Update { .. } => None,
         ShareRecord::Tombstone => Some(Restart::Tombstone),
-    }
-}
-
-/// Kafka's summary of a share partition without state.
-fn uninitialized() -> ShareState {
-    ShareState {
-        state_epoch: 0,
-        leader_epoch: LeaderEpoch::new(0),
-        start_offset: Offset::new(-1),
-        delivery_complete_count: -1,
-        batches: Vec::new(),
     }
 }

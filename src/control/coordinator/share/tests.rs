@@ -9,7 +9,7 @@ use crate::config::{BrokerSettings, Machine, Sources};
 use crate::metadata::{JournalEntry, MetadataRecord, PartitionState};
 use crate::planted::plant;
 use crate::prng::Prng;
-use crate::types::{PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 const TOPIC: Uuid = Uuid::from_halves(1, 2);
 const PARTITIONS: i32 = 3;
@@ -391,5 +391,16 @@ fn a_load_yields_the_state_that_was_served() {
         plant(Some(bug));
         assert!(!(0..100).all(survives), "{bug:?}");
         plant(None);
+    }
+}
+
+/// Kafka's summary of a share partition without state.
+fn uninitialized() -> ShareState {
+    ShareState {
+        state_epoch: 0,
+        leader_epoch: LeaderEpoch::new(0),
+        start_offset: Offset::new(-1),
+        delivery_complete_count: -1,
+        batches: Vec::new(),
     }
 }

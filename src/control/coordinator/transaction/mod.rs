@@ -383,7 +383,7 @@ impl Transactions {
     pub fn tick(&mut self, now: Now, out: &mut Vec<TransactionEffect>) {
         self.continue_listing(out);
         self.refusals.tick(now.instant, out);
-        let level = self.image.features.get(TRANSACTION_VERSION).copied().unwrap_or(0);
+        let level = self.image.feature_level(TRANSACTION_VERSION);
         for _ in 0..TICKS_PER_TURN {
             let due = self.deadlines.first().filter(|(at, _)| *at <= now.instant);
             let Some((_, id)) = due.cloned() else { return };

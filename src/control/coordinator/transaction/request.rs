@@ -164,13 +164,7 @@ pub enum TransactionError {
 impl TransactionError {
     /// Whether the same request may succeed later.
     pub fn is_transient(self) -> bool {
-        matches!(
-            self,
-            Self::Loading
-                | Self::NotCoordinator
-                | Self::NotLeader
-                | Self::Unavailable
-                | Self::Concurrent
-        )
+        use TransactionError::{Concurrent, Loading, NotCoordinator, NotLeader, Unavailable};
+        matches!(self, Loading | NotCoordinator | NotLeader | Unavailable | Concurrent)
     }
 }

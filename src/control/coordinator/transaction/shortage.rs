@@ -87,11 +87,8 @@ impl Transactions {
             }
             let (age, id) = self.shortage.oldest.last()?;
             if self.entries.get(id).and_then(|entry| entry.idle_age()) == Some(*age) {
-                return self
-                    .shortage
-                    .oldest
-                    .pop_if(|((from, _), _)| *from <= now)
-                    .map(|(_, id)| id);
+                let expendable = self.shortage.oldest.pop_if(|((from, _), _)| *from <= now);
+                return expendable.map(|(_, id)| id);
             }
             self.shortage.oldest.pop();
         }

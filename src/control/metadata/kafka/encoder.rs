@@ -2,9 +2,9 @@
 //! prescribes.
 
 use super::{FRAME_VERSION, SAME_LEADER, metadata_level, record_type};
-use crate::config::Endpoint;
 use crate::metadata::{
     Broker, ControllerNode, Image, METADATA_VERSION, MetadataRecord, PartitionState, QuotaValue,
+    described,
 };
 use crate::protocol::messages::metadata_records as wire;
 use crate::protocol::{Array, EncodeError, Message, Writer};
@@ -42,13 +42,6 @@ fn node_lists(state: &PartitionState) -> [Vec<i32>; 6] {
 
 fn if_changed<'a, T: PartialEq>(before: &[T], after: &'a [T]) -> Option<Array<'a, T>> {
     (before != after).then(|| Array::new(after))
-}
-
-fn with_protocols<'a>(
-    endpoints: &'a [Endpoint],
-    protocols: &[i16],
-) -> impl Iterator<Item = (&'a Endpoint, i16)> {
-    endpoints.iter().zip(protocols.iter().copied().chain(core::iter::repeat(0)))
 }
 
 /// Encodes records for one level of `metadata.version`.
@@ -175,20 +168,7 @@ impl RecordEncoder {
 
     pub fn broker(self, broker: &Broker) -> Vec<u8> {
         use metadata_level::{CORDONING, DIRECTORIES, ZK_MIGRATION};
-        let endpoints: Vec<_> = with_protocols(&broker.endpoints, &broker.security_protocols)
-            .map(|(Endpoint { name, host, port }, security_protocol)| wire::BrokerEndpoint {
-                name,
-                host,
-                port: *port,
-                security_protocol,
-            })
-            .collect();
-        let features = broker.features.iter().map(|(name, (min, max))| wire::BrokerFeature {
-            name,
-            min_supported_version: *min,
-            max_supported_version: *max,
-        });
-        let features: Vec<_> = features.collect();
+        let (endpoints, features) = described!(broker, wire, BrokerEndpoint, BrokerFeature);
         let directories: Vec<Uuid> = broker.online_directories().collect();
         let record = wire::RegisterBrokerRecord {
             broker_id: broker.id.get(),
@@ -231,18 +211,7 @@ impl RecordEncoder {
     }
 
     pub fn controller(node: &ControllerNode) -> Vec<u8> {
-        let endpoints: Vec<_> =
-            with_protocols(&node.endpoints, &node.security_protocols)
-                .map(|(Endpoint { name, host, port }, security_protocol)| {
-                    wire::ControllerEndpoint { name, host, port: *port, security_protocol }
-                })
-                .collect();
-        let features = node.features.iter().map(|(name, (min, max))| wire::ControllerFeature {
-            name,
-            min_supported_version: *min,
-            max_supported_version: *max,
-        });
-        let features: Vec<_> = features.collect();
+        let (endpoints, features) = described!(node, wire, ControllerEndpoint, ControllerFeature);
         let record = wire::RegisterControllerRecord {
             controller_id: node.id.get(),
             incarnation_id: node.incarnation,

@@ -30,52 +30,37 @@ pub(super) type KeptKey = (u32, String, String);
 
 /// Kafka's record type codes (`MetadataRecordType`), except those of carried records.
 mod record_type {
-    pub(super) const REGISTER_BROKER: u32 = 0;
-    pub(super) const UNREGISTER_BROKER: u32 = 1;
-    pub(super) const TOPIC: u32 = 2;
-    pub(super) const PARTITION: u32 = 3;
-    pub(super) const CONFIG: u32 = 4;
-    pub(super) const PARTITION_CHANGE: u32 = 5;
-    pub(super) const FENCE_BROKER: u32 = 7;
-    pub(super) const UNFENCE_BROKER: u32 = 8;
-    pub(super) const REMOVE_TOPIC: u32 = 9;
-    pub(super) const FEATURE_LEVEL: u32 = 12;
-    pub(super) const CLIENT_QUOTA: u32 = 14;
-    pub(super) const PRODUCER_IDS: u32 = 15;
-    pub(super) const BROKER_CHANGE: u32 = 17;
-    pub(super) const NO_OP: u32 = 20;
-    pub(super) const ZK_MIGRATION: u32 = 21;
-    pub(super) const BEGIN_TRANSACTION: u32 = 23;
-    pub(super) const END_TRANSACTION: u32 = 24;
-    pub(super) const ABORT_TRANSACTION: u32 = 25;
-    pub(super) const REGISTER_CONTROLLER: u32 = 27;
-    pub(super) const CLEAR_ELR: u32 = 28;
-    pub(super) const UNREGISTER_CONTROLLER: u32 = 29;
+    macro_rules! codes {
+        ($($name:ident = $code:literal,)+) => {
+            $(pub(super) const $name: u32 = $code;)+
+            /// `inspect` withholds the values of all types that are not listed here.
+            pub(super) const ALL: &[u32] = &[$($name),+];
+        };
+    }
 
-    /// `inspect` withholds the values of all types that are not listed here.
-    pub(super) const ALL: &[u32] = &[
-        REGISTER_BROKER,
-        UNREGISTER_BROKER,
-        TOPIC,
-        PARTITION,
-        CONFIG,
-        PARTITION_CHANGE,
-        FENCE_BROKER,
-        UNFENCE_BROKER,
-        REMOVE_TOPIC,
-        FEATURE_LEVEL,
-        CLIENT_QUOTA,
-        PRODUCER_IDS,
-        BROKER_CHANGE,
-        NO_OP,
-        ZK_MIGRATION,
-        BEGIN_TRANSACTION,
-        END_TRANSACTION,
-        ABORT_TRANSACTION,
-        REGISTER_CONTROLLER,
-        CLEAR_ELR,
-        UNREGISTER_CONTROLLER,
-    ];
+    codes! {
+        REGISTER_BROKER = 0,
+        UNREGISTER_BROKER = 1,
+        TOPIC = 2,
+        PARTITION = 3,
+        CONFIG = 4,
+        PARTITION_CHANGE = 5,
+        FENCE_BROKER = 7,
+        UNFENCE_BROKER = 8,
+        REMOVE_TOPIC = 9,
+        FEATURE_LEVEL = 12,
+        CLIENT_QUOTA = 14,
+        PRODUCER_IDS = 15,
+        BROKER_CHANGE = 17,
+        NO_OP = 20,
+        ZK_MIGRATION = 21,
+        BEGIN_TRANSACTION = 23,
+        END_TRANSACTION = 24,
+        ABORT_TRANSACTION = 25,
+        REGISTER_CONTROLLER = 27,
+        CLEAR_ELR = 28,
+        UNREGISTER_CONTROLLER = 29,
+    }
 }
 
 /// The levels of `metadata.version` that introduce a capability (Kafka's `MetadataVersion`).

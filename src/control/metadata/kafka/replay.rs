@@ -6,7 +6,7 @@ use super::{CarriedFault, CarriedRecord, FRAME_VERSION, KeptKey, SAME_LEADER, re
 use crate::metadata::node::endpoint;
 use crate::metadata::{
     Broker, ControllerNode, DirectoryState, Image, KRAFT_VERSION, MetadataRecord, PartitionState,
-    QuotaValue, resource_type,
+    QuotaValue, put, resource_type,
 };
 use crate::protocol::messages::metadata_records as wire;
 use crate::protocol::{Array, Message, Reader};
@@ -182,10 +182,7 @@ impl Image {
     }
 
     pub(super) fn set_feature(&mut self, name: &str, level: i16) {
-        match level {
-            0 => self.features.remove(name),
-            _ => self.features.insert(name.to_owned(), level),
-        };
+        put(&mut self.features, name, (level != 0).then_some(level));
     }
 
     fn replay_registration(&mut self, record: FramedRecord<'_>) -> Replayed {
@@ -255,11 +252,7 @@ impl Image {
     }
 
     fn keep(&mut self, key: KeptKey, value: Option<&[u8]>) {
-        let kept = Arc::make_mut(&mut self.kept);
-        match value {
-            Some(value) => kept.insert(key, value.to_vec()),
-            None => kept.remove(&key),
-        };
+        put(Arc::make_mut(&mut self.kept), &key, value.map(<[u8]>::to_vec));
     }
 
     /// Removes and returns the first record in `kept` that has the same type and name as `from`,

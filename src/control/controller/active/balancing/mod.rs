@@ -197,13 +197,8 @@ impl Planning {
         let age_max = survey.settings.interval * REPORT_INTERVALS;
         let is_silent =
             |id: &NodeId| survey.usage.reported_at(*id).is_none_or(|at| now.since(at) > age_max);
-        let silent = survey
-            .image
-            .brokers
-            .keys()
-            .copied()
-            .filter(|id| survey.image.is_active(*id))
-            .find(is_silent);
+        let active = survey.image.brokers.values().filter(|it| it.is_active());
+        let silent = active.map(|it| it.id).find(is_silent);
         // A broker that has just started may miss one round.
         if let Some(id) =
             core::mem::replace(&mut self.silent, silent).filter(|it| silent == Some(*it))

@@ -129,21 +129,16 @@ impl ClassicGroup {
         }
         let leads = self.is_leader(id);
         let known = self.members.get(id).is_some_and(|member| member.matches(request));
-        let answer = match self.state {
-            // An unchanged request means that the member missed the response, so resend it. The
-            // exception is a stable group's leader, which rejoins to force a rebalance when topics
-            // change.
-            GroupState::CompletingRebalance if known => Some(self.joined(id, leads)),
-            GroupState::Stable if known && !leads => Some(self.joined(id, false)),
-            _ => None,
-        };
-        match answer {
-            Some(joined) => turn.respond(reply, Response::Join(Ok(joined))),
-            None => {
-                self.await_join(turn, id, request, reply);
-                self.rebalance(turn);
-            }
+        // An unchanged request means that the member missed the response, so resend it. The
+        // exception is a stable group's leader, which rejoins to force a rebalance when topics
+        // change.
+        let may_resend = self.state == GroupState::CompletingRebalance
+            || (self.state == GroupState::Stable && !leads);
+        if known && may_resend {
+            return turn.respond(reply, Response::Join(Ok(self.joined(id, leads))));
         }
+        self.await_join(turn, id, request, reply);
+        self.rebalance(turn);
     }
 
     /// Parks a member's `JoinGroup` until the next generation starts. If the member already has one
@@ -243,7 +238,9 @@ impl ClassicGroup {
         request: &JoinRequest,
     ) {
         let fenced = GroupError::FencedInstanceId;
-        self.answer_join(turn, old, |_| Err((fenced, old.as_ref().to_owned())));
+        if let Some(reply) = self.members.take_join(old) {
+            refuse(turn, reply, fenced, old);
+        }
         self.answer_sync(turn, old, Err(fenced));
         turn.timers.cancel(&Timer::Member(self.id.clone(), old.clone()));
         replace(&mut self.members, old, new, request);

@@ -147,7 +147,6 @@ impl ClassicGroup {
         self.members.iter().for_each(|member| self.expect_heartbeat(turn, &member.id));
     }
 
-    /// Cancels all timers of the group.
     pub(super) fn stop_timers(&self, turn: &mut Turn<'_>) {
         turn.timers.cancel(&Timer::Join(self.id.clone()));
         turn.timers.cancel(&Timer::Sync(self.id.clone()));
@@ -224,7 +223,9 @@ impl ClassicGroup {
     /// Removes a member or a pending member id. Its waiting requests get `UnknownMemberId`, so that
     /// a client that is still running rejoins.
     pub(super) fn remove(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        self.answer_join(turn, member_id, |_| Err((GroupError::UnknownMemberId, String::new())));
+        if let Some(reply) = self.members.take_join(member_id) {
+            refuse(turn, reply, GroupError::UnknownMemberId, "");
+        }
         self.answer_sync(turn, member_id, Err(GroupError::UnknownMemberId));
         let removed = self.members.remove(member_id);
         let pending = self.pending.take(member_id);
@@ -234,21 +235,6 @@ impl ClassicGroup {
         self.synced(turn, member_id);
         if self.is_leader(member_id) {
             self.leader = self.members.iter().next().map(|member| member.id.clone());
-        }
-    }
-
-    /// Responds to a member's parked `JoinGroup`, if any. `answer` builds either the successful
-    /// response, or an error and the member id to report with it.
-    pub(super) fn answer_join(
-        &mut self,
-        turn: &mut Turn<'_>,
-        member_id: &str,
-        answer: impl FnOnce(&Self) -> Result<Joined, (GroupError, String)>,
-    ) {
-        if let Some(reply) = self.members.take_join(member_id) {
-            let answer = answer(self);
-            let refused = |(error, member_id)| JoinRefused { error, member_id };
-            turn.respond(reply, Response::Join(answer.map_err(refused)));
         }
     }
 

@@ -5,7 +5,7 @@ use super::{ClassicGroup, Gathering};
 use crate::coordinator::group::append::Purpose;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
-use crate::coordinator::group::{GroupError, GroupState};
+use crate::coordinator::group::{GroupError, GroupState, Response};
 use crate::types::CollectTree as _;
 
 impl ClassicGroup {
@@ -115,7 +115,9 @@ impl ClassicGroup {
     fn announce_generation(&mut self, turn: &mut Turn<'_>) {
         let ids: Vec<_> = self.members.iter().map(|member| member.id.clone()).collect();
         for id in &ids {
-            self.answer_join(turn, id, |group| Ok(group.joined(id, group.is_leader(id))));
+            if let Some(reply) = self.members.take_join(id) {
+                turn.respond(reply, Response::Join(Ok(self.joined(id, self.is_leader(id)))));
+            }
             self.expect_heartbeat(turn, id);
         }
         self.members.iter_mut().for_each(|member| member.is_new = false);

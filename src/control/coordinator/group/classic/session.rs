@@ -57,10 +57,8 @@ impl ClassicGroup {
     }
 
     fn member_went(&mut self, turn: &mut Turn<'_>) {
-        match self.state {
-            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(turn),
-            GroupState::PreparingRebalance => self.try_complete_join(turn),
-            _ => {}
+        if self.state != GroupState::Empty {
+            self.rebalance(turn);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::assignors::{Assignee, Assignment, WantedTopic};
-use super::{Change, ConsumerGroup, GroupEpoch, Subscription};
+use super::{Change, ConsumerGroup, GroupEpoch};
 use crate::config::Assignor;
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::turn::Turn;
@@ -46,11 +46,7 @@ impl ConsumerGroup {
     /// The assignor that most members request. Ties go to the earliest in `known`.
     pub(crate) fn assignor(&self, known: &[Assignor]) -> Assignor {
         let votes = |assignor: &Assignor| {
-            self.roster
-                .members
-                .iter()
-                .filter(|(_, member)| member.assignor == Some(*assignor))
-                .count()
+            self.roster.members.values().filter(|it| it.assignor == Some(*assignor)).count()
         };
         let best = known.iter().rev().max_by_key(|assignor| votes(assignor));
         *best.expect("a broker has an assignor")
@@ -66,30 +62,20 @@ impl ConsumerGroup {
             let next = interests.len();
             let interest = *interests.entry((&member.topics, &member.expression)).or_insert(next);
             if interest == next {
-                self.add_topics(member, interest, image, &mut topics);
+                let resolved = member.expression.as_ref().and_then(|it| self.expressions.get(it));
+                let names = member.topics.iter().chain(resolved.iter().flat_map(|it| &it.topics));
+                for topic in names.filter_map(|name| image.topic_named(name)) {
+                    let partitions = topic.partitions.len() as i32;
+                    let new = || WantedTopic { partitions, interests: Vec::new() };
+                    let wanted = topics.entry(topic.id).or_insert_with(new);
+                    if wanted.interests.last() != Some(&interest) {
+                        wanted.interests.push(interest);
+                    }
+                }
             }
             let (id, instance_id) = (Arc::clone(id), member.instance_id.clone());
             members.push(Assignee { has: self.roster.target(&id), id, instance_id, interest });
         }
         Assignment { members, topics }
-    }
-
-    fn add_topics(
-        &self,
-        member: &Subscription,
-        interest: usize,
-        image: &Image,
-        topics: &mut BTreeMap<Uuid, WantedTopic>,
-    ) {
-        let resolved = member.expression.as_ref().and_then(|it| self.expressions.get(it));
-        let names = member.topics.iter().chain(resolved.iter().flat_map(|it| &it.topics));
-        for topic in names.filter_map(|name| image.topic_named(name)) {
-            let partitions = topic.partitions.len() as i32;
-            let new = || WantedTopic { partitions, interests: Vec::new() };
-            let wanted = topics.entry(topic.id).or_insert_with(new);
-            if wanted.interests.last() != Some(&interest) {
-                wanted.interests.push(interest);
-            }
-        }
     }
 }

@@ -1,12 +1,14 @@
 //! Changes to a consumer group. Each change corresponds to one record and can be undone.
 
+use core::mem::swap;
 use std::sync::Arc;
 
 use super::{ConsumerGroup, GroupEpoch, Ownership, Partitions, Resolved, Subscription, records};
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::conversion::Converted;
 use crate::coordinator::group::draft::{Draft, KindChange};
-use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, roster_changes};
+use crate::metadata::put;
 use crate::types::CollectTree as _;
 use crate::types::Timestamp;
 
@@ -25,37 +27,33 @@ roster_changes!(ConsumerGroup, KindChange::Consumer, Partitions);
 
 impl ConsumerGroup {
     /// Applies a change and returns its inverse.
-    pub(crate) fn apply(&mut self, change: Change) -> Change {
-        match change {
+    pub(crate) fn apply(&mut self, mut change: Change) -> Change {
+        match &mut change {
             Change::Epoch(value) => {
                 // Compare with the metadata again: this may be undoing the epoch bump for a
                 // metadata change.
                 self.compared_with = None;
-                Change::Epoch(core::mem::replace(&mut self.epoch, value))
+                swap(&mut self.epoch, value);
             }
-            Change::TargetEpoch(value) => {
-                Change::TargetEpoch(core::mem::replace(&mut self.roster.targeted, value))
-            }
+            Change::TargetEpoch(value) => swap(&mut self.roster.targeted, value),
             Change::Member(id, value) => {
-                let before = put(&mut self.roster.members, &id, value.clone());
-                self.counts.subscribed(&id, before.as_deref(), value.as_deref());
-                Change::Member(id, before)
+                let before = put(&mut self.roster.members, id, value.clone());
+                self.counts.subscribed(id, before.as_deref(), value.as_deref());
+                *value = before;
             }
-            Change::Target(id, value) => {
-                let before = put(&mut self.roster.targets, &id, value);
-                Change::Target(id, before)
-            }
+            Change::Target(id, value) => *value = put(&mut self.roster.targets, id, value.take()),
             Change::Ownership(id, value) => {
-                let before = put(&mut self.roster.ownerships, &id, value.clone());
-                self.counts.owned(&id, before.as_deref(), value.as_deref());
-                Change::Ownership(id, before)
+                let before = put(&mut self.roster.ownerships, id, value.clone());
+                self.counts.owned(id, before.as_deref(), value.as_deref());
+                *value = before;
             }
             Change::Expression(expression, value) => {
-                let before = put(&mut self.expressions, &expression, value.clone());
+                let before = put(&mut self.expressions, expression, value.clone());
                 self.counts.resolved(before.as_deref(), value.as_deref());
-                Change::Expression(expression, before)
+                *value = before;
             }
         }
+        change
     }
 
     /// The tombstones that delete the group and its members, in the order that Kafka's coordinator

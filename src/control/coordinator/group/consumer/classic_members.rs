@@ -8,17 +8,16 @@
 
 use std::sync::Arc;
 
-use super::{ClassicMember, ConsumerGroup, Subscription, heartbeat};
+use super::{ClassicMember, ConsumerGroup, Subscription};
 use crate::coordinator::group::classic::{CONSUMER, Member};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::ownership::MemberState;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{
-    GroupError, HeartbeatRequest, JoinRefused, JoinRequest, Joined, Refused, SyncRequest, Synced,
-    embedded,
+    GroupError, HeartbeatRequest, JoinRefused, JoinRequest, Joined, SyncRequest, Synced, embedded,
 };
-use crate::types::Uuid;
+use crate::types::{CollectTree as _, Uuid};
 
 impl ConsumerGroup {
     /// Handles `JoinGroup` without waiting for other members. A client without a member id is given
@@ -50,7 +49,13 @@ impl ConsumerGroup {
         let Ok(said) = embedded::Subscription::decode(metadata) else {
             return Err(told(GroupError::InconsistentGroupProtocol));
         };
-        self.admit_classic(turn, draft, &id, request).map_err(|refused| told(refused.error))?;
+        if let Some(name) = &request.instance_id {
+            match self.with_instance(name).cloned() {
+                Some(owner) if is_new => self.replace(turn, draft, &owner, &id),
+                None if is_new => {}
+                _ => self.check_instance(&id, name).map_err(|refused| told(refused.error))?,
+            }
+        }
         let before = self.roster.member(&id).map(|before| (**before).clone()).unwrap_or_default();
         let after = Subscription {
             instance_id: request.instance_id.clone().or(before.instance_id),
@@ -92,24 +97,6 @@ impl ConsumerGroup {
             && request.protocols.iter().any(|(name, _)| is_shared(name))
     }
 
-    fn admit_classic(
-        &mut self,
-        turn: &mut Turn<'_>,
-        draft: &mut Draft,
-        id: &Arc<str>,
-        request: &JoinRequest,
-    ) -> Result<(), Refused> {
-        let Some(name) = &request.instance_id else { return Ok(()) };
-        match self.with_instance(name).cloned() {
-            Some(owner) if request.member_id.is_empty() => {
-                self.replace(turn, draft, &owner, id);
-                Ok(())
-            }
-            None if request.member_id.is_empty() => Ok(()),
-            _ => self.check_instance(id, name),
-        }
-    }
-
     /// Handles `SyncGroup`: returns the member's current assignment.
     pub(crate) fn sync(
         &self,
@@ -136,7 +123,7 @@ impl ConsumerGroup {
         turn.timers.cancel(&Timer::progress(&self.id, &id));
         turn.set_timer(Timer::session(&self.id, &id), member.session_timeout);
         let version = embedded::Subscription::decode(metadata).map_or(0, |said| said.version);
-        let partitions = heartbeat::partitions(&ownership.assigned);
+        let partitions = ownership.assigned.keys().copied().collect_tree();
         Ok(Synced {
             protocol_type: request.protocol_type.clone(),
             protocol: request.protocol.clone(),

@@ -61,14 +61,8 @@ impl Counts {
         }
     }
 
-    pub(super) fn resolved<'a>(
-        &mut self,
-        before: Option<&'a Resolved>,
-        after: Option<&'a Resolved>,
-    ) {
-        let topics =
-            |resolved: Option<&'a Resolved>| resolved.into_iter().flat_map(|it| &it.topics);
-        topics(after).for_each(|topic| add(&mut self.topics, topic));
-        topics(before).for_each(|topic| take(&mut self.topics, topic));
+    pub(super) fn resolved(&mut self, before: Option<&Resolved>, after: Option<&Resolved>) {
+        after.iter().flat_map(|it| &it.topics).for_each(|topic| add(&mut self.topics, topic));
+        before.iter().flat_map(|it| &it.topics).for_each(|topic| take(&mut self.topics, topic));
     }
 }

@@ -1,11 +1,12 @@
 //! ConsumerGroupDescribe.
 
-use super::{ConsumerGroup, heartbeat};
+use super::{ConsumerGroup, Partitions};
 use crate::config::Assignor;
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupState,
 };
 use crate::metadata::Image;
+use crate::types::CollectTree as _;
 
 impl ConsumerGroup {
     pub(crate) fn state(&self) -> GroupState {
@@ -20,8 +21,7 @@ impl ConsumerGroup {
         let members = self.roster.members.iter().map(|(id, member)| {
             let ownership = self.roster.ownership(id);
             // Partitions that are still being revoked count as assigned.
-            let mut assigned = heartbeat::partitions(&ownership.assigned);
-            assigned.extend(ownership.revoking.keys());
+            let assigned: Partitions = ownership.all().copied().collect_tree();
             DescribedConsumer {
                 member_id: id.as_ref().to_owned(),
                 instance_id: member.instance_id.clone(),

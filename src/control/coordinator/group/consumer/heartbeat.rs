@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{
-    AWAY_EPOCH, Change, ConsumerGroup, LEAVE_EPOCH, Owned, Ownership, Partitions, Subscription,
+    AWAY_EPOCH, Change, ConsumerGroup, LEAVE_EPOCH, Ownership, Partitions, Subscription,
     expressions,
 };
 use crate::config::Assignor;
@@ -36,38 +36,31 @@ pub(super) struct Interest {
 impl ConsumerHeartbeatRequest {
     /// Validates the fields that do not depend on the group's state.
     pub(crate) fn check(&self, settings: &Settings) -> Result<(), Refused> {
-        let invalid =
-            |message: &str| Err(Refused::new(GroupError::InvalidRequest, message.to_owned()));
         let is_blank = |text: &Option<String>| text.as_deref() == Some("");
         let needs_id = self.makes_member_id || self.epoch > 0 || self.epoch == LEAVE_EPOCH;
-        if needs_id && self.member_id.is_empty() {
-            return invalid("MemberId can't be empty.");
-        } else if self.group.is_empty() {
-            return invalid("GroupId can't be empty.");
-        } else if is_blank(&self.instance_id) {
-            return invalid("InstanceId can't be empty.");
-        } else if is_blank(&self.rack_id) {
-            return invalid("RackId can't be empty.");
-        }
-        match self.epoch {
+        let message = match self.epoch {
+            _ if needs_id && self.member_id.is_empty() => "MemberId can't be empty.",
+            _ if self.group.is_empty() => "GroupId can't be empty.",
+            _ if is_blank(&self.instance_id) => "InstanceId can't be empty.",
+            _ if is_blank(&self.rack_id) => "RackId can't be empty.",
             0 if self.rebalance_timeout.is_none() => {
-                return invalid("RebalanceTimeoutMs must be provided in first request.");
+                "RebalanceTimeoutMs must be provided in first request."
             }
             0 if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
-                return invalid("TopicPartitions must be empty when (re-)joining.");
+                "TopicPartitions must be empty when (re-)joining."
             }
             0 if self.topics.is_none() && self.expression.is_none() => {
-                return invalid(
-                    "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
-                     (re-)joining.",
-                );
+                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
+                 (re-)joining."
             }
-            AWAY_EPOCH if self.instance_id.is_none() => {
-                return invalid("InstanceId can't be null.");
-            }
-            ..AWAY_EPOCH => return invalid("MemberEpoch is invalid."),
-            _ => {}
-        }
+            AWAY_EPOCH if self.instance_id.is_none() => "InstanceId can't be null.",
+            ..AWAY_EPOCH => "MemberEpoch is invalid.",
+            _ => return self.check_assignor(settings),
+        };
+        Err(Refused::new(GroupError::InvalidRequest, message.to_owned()))
+    }
+
+    fn check_assignor(&self, settings: &Settings) -> Result<(), Refused> {
         let known = &settings.consumer.assignors;
         let Some(name) = &self.assignor else { return Ok(()) };
         if known.iter().any(|assignor| assignor.name() == name) {
@@ -264,10 +257,8 @@ impl ConsumerGroup {
     ) -> Interest {
         let before = self.roster.member(id).cloned();
         let topics = before.as_ref().map(|before| before.topics.clone()).unwrap_or_default();
-        let (old, new) = (
-            before.as_ref().and_then(|before| before.expression.clone()),
-            after.expression.clone(),
-        );
+        let old = before.as_ref().and_then(|before| before.expression.clone());
+        let new = after.expression.clone();
         let (by_name, by_expression) = (topics != after.topics, old != new);
         if before.as_deref() != Some(&after) {
             self.change(draft, Change::Member(id.clone(), Some(Arc::new(after))));
@@ -340,9 +331,4 @@ impl ConsumerGroup {
         let resolved = member.expression.as_ref().and_then(|it| self.expressions.get(it));
         member.topics.contains(topic) || resolved.is_some_and(|it| it.topics.contains(topic))
     }
-}
-
-/// The owned partitions without their epochs.
-pub(super) fn partitions(owned: &Owned) -> Partitions {
-    owned.keys().copied().collect_tree()
 }

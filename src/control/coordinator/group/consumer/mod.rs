@@ -95,10 +95,6 @@ pub(super) struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    pub(super) fn new(id: Arc<str>) -> Self {
-        Self { id, ..Self::default() }
-    }
-
     /// Whether the group has any record. All types are checked, because after log compaction a
     /// record of any type may be replayed first.
     pub(super) fn exists(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Changes to a share group. Each change corresponds to one record and can be undone.
 
-use core::mem::replace;
+use core::mem::swap;
 use std::sync::Arc;
 
 use super::{ShareGroup, ShareMember, StateCatalog, records};
@@ -8,7 +8,8 @@ use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::consumer::{GroupEpoch, Partitions};
 use crate::coordinator::group::draft::{Draft, KindChange};
 use crate::coordinator::group::ownership::Ownership;
-use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, roster_changes};
+use crate::metadata::put;
 use crate::types::{Timestamp, TopicPartition};
 
 /// A new value for one part of the group's state; `None` deletes it.
@@ -27,28 +28,20 @@ roster_changes!(ShareGroup, KindChange::Share, Partitions);
 
 impl ShareGroup {
     /// Applies a change and returns its inverse.
-    pub(crate) fn apply(&mut self, change: Change) -> Change {
+    pub(crate) fn apply(&mut self, mut change: Change) -> Change {
         if !matches!(change, Change::Ownership(..)) {
             self.settled_at = None;
         }
         let roster = &mut self.roster;
-        match change {
-            Change::Epoch(value) => Change::Epoch(replace(&mut self.epoch, value)),
-            Change::TargetEpoch(value) => Change::TargetEpoch(replace(&mut roster.targeted, value)),
-            Change::Member(id, value) => {
-                let before = put(&mut roster.members, &id, value);
-                Change::Member(id, before)
-            }
-            Change::Target(id, value) => {
-                let before = put(&mut roster.targets, &id, value);
-                Change::Target(id, before)
-            }
-            Change::Ownership(id, value) => {
-                let before = put(&mut roster.ownerships, &id, value);
-                Change::Ownership(id, before)
-            }
-            Change::Catalog(value) => Change::Catalog(replace(&mut self.catalog, value)),
+        match &mut change {
+            Change::Epoch(value) => swap(&mut self.epoch, value),
+            Change::TargetEpoch(value) => swap(&mut roster.targeted, value),
+            Change::Member(id, value) => *value = put(&mut roster.members, id, value.take()),
+            Change::Target(id, value) => *value = put(&mut roster.targets, id, value.take()),
+            Change::Ownership(id, value) => *value = put(&mut roster.ownerships, id, value.take()),
+            Change::Catalog(value) => swap(&mut self.catalog, value),
         }
+        change
     }
 
     /// The tombstones that delete the group, in the order that Kafka's coordinator expects.

@@ -30,7 +30,7 @@ pub(super) use self::state_job::StateJob;
 use super::consumer::GroupEpoch;
 use super::roster::Roster;
 use crate::metadata::LogIndex;
-use crate::types::{Instant, TopicPartition, Uuid};
+use crate::types::{CollectTree as _, Instant, TopicPartition, Uuid};
 
 /// The group type and the protocol type of share groups.
 pub(super) const SHARE: &str = "share";
@@ -61,10 +61,6 @@ pub(super) struct ShareGroup {
 }
 
 impl ShareGroup {
-    pub(super) fn new(id: Arc<str>) -> Self {
-        Self { id, ..Self::default() }
-    }
-
     /// Whether the group has any record. After log compaction, any type may be replayed first.
     pub(super) fn exists(&self) -> bool {
         self.epoch.is_some() || self.roster.exists() || self.catalog.is_some()
@@ -75,8 +71,6 @@ impl ShareGroup {
     }
 
     fn subscribed_topics(&self) -> BTreeSet<&String> {
-        let mut topics = BTreeSet::new();
-        topics.extend(self.roster.members.values().flat_map(|member| member.topics.iter()));
-        topics
+        self.roster.members.values().flat_map(|member| member.topics.iter()).collect_tree()
     }
 }

@@ -1,12 +1,14 @@
 //! Changes to a streams group. Each change corresponds to one record and can be undone.
 
+use core::mem::swap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{GroupEpoch, Ownership, Profile, StreamsGroup, Task, Topology, records};
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::draft::{Draft, KindChange};
-use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, put, roster_changes};
+use crate::coordinator::group::roster::{FIRST_EPOCH, TargetEpoch, roster_changes};
+use crate::metadata::put;
 use crate::types::CollectTree as _;
 use crate::types::Timestamp;
 
@@ -25,34 +27,29 @@ roster_changes!(StreamsGroup, KindChange::Streams, BTreeSet<Task>);
 
 impl StreamsGroup {
     /// Applies a change and returns its inverse.
-    pub(crate) fn apply(&mut self, change: Change) -> Change {
-        match change {
-            Change::Epoch(value) => Change::Epoch(core::mem::replace(&mut self.epoch, value)),
+    pub(crate) fn apply(&mut self, mut change: Change) -> Change {
+        match &mut change {
+            Change::Epoch(value) => swap(&mut self.epoch, value),
             Change::Topology(value) => {
                 self.configured = None;
                 self.readers = Arc::new(value.iter().flat_map(|it| it.readers()).collect_tree());
-                Change::Topology(core::mem::replace(&mut self.topology, value))
+                swap(&mut self.topology, value);
             }
-            Change::TargetEpoch(value) => {
-                Change::TargetEpoch(core::mem::replace(&mut self.roster.targeted, value))
-            }
+            Change::TargetEpoch(value) => swap(&mut self.roster.targeted, value),
             Change::Member(id, value) => {
-                let before = put(&mut self.roster.members, &id, value);
+                *value = put(&mut self.roster.members, id, value.take());
                 if self.roster.is_empty() {
                     self.shutdown_by = None;
                 }
-                Change::Member(id, before)
             }
-            Change::Target(id, value) => {
-                let before = put(&mut self.roster.targets, &id, value);
-                Change::Target(id, before)
-            }
+            Change::Target(id, value) => *value = put(&mut self.roster.targets, id, value.take()),
             Change::Ownership(id, value) => {
-                let before = put(&mut self.roster.ownerships, &id, value.clone());
-                self.holders.owned(&id, before.as_deref(), value.as_deref());
-                Change::Ownership(id, before)
+                let before = put(&mut self.roster.ownerships, id, value.clone());
+                self.holders.owned(id, before.as_deref(), value.as_deref());
+                *value = before;
             }
         }
+        change
     }
 
     /// The tombstones that delete the group and its members, in the order that Kafka's coordinator

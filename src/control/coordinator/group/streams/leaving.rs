@@ -53,7 +53,6 @@ impl StreamsGroup {
         self.roster.start_timers(turn, &self.id, |member| (session, member.rebalance_timeout));
     }
 
-    /// Cancels all timers of the group.
     pub(crate) fn stop_timers(&self, turn: &mut Turn<'_>) {
         turn.timers.cancel(&self.gathering());
         self.roster.stop_timers(turn, &self.id);

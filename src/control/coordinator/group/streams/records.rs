@@ -275,7 +275,11 @@ fn read_topology(bytes: &[u8], version: i16) -> Result<Topology, DecodeError> {
             name: topic.name.to_owned(),
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
-            settings: owned_pairs(topic.topic_configs.iter().map(|it| (it.key, it.value))),
+            settings: topic
+                .topic_configs
+                .iter()
+                .map(|it| (it.key.into(), it.value.into()))
+                .collect(),
         });
         topics.collect()
     };
@@ -296,10 +300,6 @@ fn read_topology(bytes: &[u8], version: i16) -> Result<Topology, DecodeError> {
         (Arc::from(it.subtopology_id), subtopology)
     });
     Ok(Topology { epoch: value.epoch, subtopologies: subtopologies.collect_tree() })
-}
-
-fn owned_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(String, String)> {
-    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 #[cfg(test)]

@@ -50,7 +50,6 @@ pub struct StreamsHeartbeatRequest {
 pub enum StreamsStatus {
     /// The member's topology is older than the group's.
     StaleTopology,
-    /// Source topics are missing.
     MissingSourceTopics,
     /// Topics do not have the partition counts that the topology requires.
     IncorrectlyPartitionedTopics,
@@ -58,7 +57,6 @@ pub enum StreamsStatus {
     MissingInternalTopics,
     /// A member has requested an application shutdown.
     ShutdownApplication,
-    /// The task assignment is delayed.
     AssignmentDelayed,
 }
 

@@ -11,6 +11,7 @@ use super::encoder::{framed, try_framed};
 use super::replay::FramedRecord;
 use super::{Loader, record_type};
 use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource, Acls};
+use crate::metadata::put;
 use crate::metadata::redaction::is_secret_setting;
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_records as wire;
@@ -299,10 +300,7 @@ impl CarriedRecords {
         let table = Arc::make_mut(&mut self.tables[record.kind]);
         let bucket = Arc::make_mut(&mut table.buckets[bucket_of(&record.key)]);
         table.len -= bucket.len();
-        let replaced = match record.value {
-            Some(_) => bucket.insert(Arc::clone(&record.key), record.clone()),
-            None => bucket.remove(&record.key),
-        };
+        let replaced = put(bucket, &record.key, record.value.is_some().then(|| record.clone()));
         table.len += bucket.len();
         if let Some((id, acl)) = replaced.and_then(|it| it.acl()) {
             Arc::make_mut(&mut self.acls).remove(id, &acl);

@@ -116,14 +116,11 @@ impl Class {
             if !is_left {
                 self.taken.remove(&from);
             }
-            let gave_before = self.taken.contains_key(&to);
             self.taken.entry(to).or_default().push(partition);
             all.remove(&most);
             givers.remove(&most);
             all.remove(&least);
-            if gave_before {
-                givers.remove(&least);
-            }
+            givers.remove(&least);
             loads[from] -= 1;
             loads[to] += 1;
             all.extend([load(from, loads), load(to, loads)]);
