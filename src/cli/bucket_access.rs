@@ -1,12 +1,12 @@
 //! The options by which a command finds the bucket of tiered storage.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::serve::surroundings::Process;
+use super::text::read_properties;
 use super::{CliError, serve};
 use crate::config::{
     BrokerSettings, Machine, Properties, Sources, TIERING_SYSTEM, TieringSettings, broker_setting,
@@ -35,13 +35,9 @@ impl BucketAccess {
     pub(super) fn settings(&self) -> Result<AccessSettings, CliError> {
         const TAKEN: [&str; 5] =
             ["remote.log.", "config.providers", "node.id", "broker.id", "offsets.topic.num."];
-        let parse = |name: &str, bytes: &[u8]| {
-            Properties::parse_bytes(name, bytes).map_err(|it| CliError::Message(it.to_string()))
-        };
         let mut pairs = BTreeMap::new();
         if let Some(path) = &self.config {
-            let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
-            let file = parse(&path.to_string_lossy(), &bytes)?;
+            let file = read_properties(path)?;
             pairs.extend(file.counting().map(|it| (it.name.to_string(), it.value.to_string())));
         }
         pairs.retain(|name, _| TAKEN.iter().any(|prefix| name.starts_with(prefix)));
@@ -58,7 +54,8 @@ impl BucketAccess {
             format!("{name}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n"))
         };
         let text: String = pairs.iter().map(line).collect();
-        let file = parse("the settings", text.as_bytes())?;
+        let file = Properties::parse_bytes("the settings", text.as_bytes())
+            .map_err(|error| failure!("{error}"))?;
         let machine = Machine { memory_bytes: serve::memory_bytes(), cores: serve::cores() };
         let sources = Sources { file: Some(&file), overrides: &[], machine, strict: false };
         let resolved = BrokerSettings::resolve_in(&sources, &Process);

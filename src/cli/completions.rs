@@ -21,17 +21,13 @@ Examples:
   millstream completions bash > /etc/bash_completion.d/millstream
   millstream completions zsh > ~/.zfunc/_millstream
   millstream completions fish > ~/.config/fish/completions/millstream.fish")]
-pub struct CompletionsArgs {
+pub(super) struct CompletionsArgs {
     /// The shell
     shell: Shell,
 }
 
 /// Prints the shell script, which calls this program for each completion.
-///
-/// # Errors
-///
-/// Fails if stdout cannot be written.
-pub fn run(args: &CompletionsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &CompletionsArgs) -> Result<(), CliError> {
     let shells = Shells::builtins();
     let shell = shells.completer(&args.shell.to_string()).expect("both know the same shells");
     let mut script = Vec::new();

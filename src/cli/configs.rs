@@ -19,7 +19,7 @@ Examples:
   millstream configs set --topic visits retention.ms=1h
   millstream configs set --all-brokers log.retention.ms=1d
   millstream configs delete --topic visits retention.ms")]
-pub struct ConfigsArgs {
+pub(super) struct ConfigsArgs {
     #[command(subcommand)]
     action: ConfigsAction,
 }
@@ -111,12 +111,7 @@ struct How {
     bootstrap: Bootstrap,
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &ConfigsArgs) -> Result<(), CliError> {
     match &args.action {
         ConfigsAction::Describe { of, all, report } => {
             let resource = of.resource();

@@ -54,6 +54,10 @@ impl Json {
         Self::List(values.into_iter().collect())
     }
 
+    pub(super) fn ids(nodes: &[i32]) -> Self {
+        Self::list(nodes.iter().copied().map(Self::from))
+    }
+
     /// Builds a field from arbitrary bytes. Bytes that are not UTF-8 are base64-encoded, and the
     /// field name gets the suffix `_base64`.
     pub(super) fn bytes(name: &str, bytes: Option<&[u8]>) -> (String, Self) {

@@ -2,7 +2,6 @@
 
 use core::str::FromStr;
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::thread;
 
 use clap::{Args, Subcommand};
@@ -12,8 +11,8 @@ use super::json::Json;
 use super::names::complete_topic;
 use super::output::{Progress, print, print_rows};
 use super::{Bootstrap, CliError, ReportArgs, units};
-use crate::client::Cluster;
 use crate::client::log_directories::{LogDirectory, Replica, begin_move, describe};
+use crate::client::{Cluster, grouped};
 use crate::protocol::ErrorCode;
 
 /// Show the data directories of brokers, and move partitions between them
@@ -23,7 +22,7 @@ Examples:
   millstream log-dirs list
   millstream log-dirs describe --topic visits
   millstream log-dirs move visits:3 /disk2")]
-pub struct LogDirsArgs {
+pub(super) struct LogDirsArgs {
     #[command(subcommand)]
     action: LogDirsAction,
 }
@@ -101,12 +100,7 @@ impl Partitions {
     }
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if a broker does not respond or a move fails.
-pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &LogDirsArgs) -> Result<(), CliError> {
     match &args.action {
         LogDirsAction::List { report } => {
             let directories = directories(&report.bootstrap)?;
@@ -132,9 +126,7 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
         }
         LogDirsAction::Describe { topic, report } => {
             let directories = directories(&report.bootstrap)?;
-            let replicas = directories
-                .iter()
-                .flat_map(|directory| directory.replicas.iter().map(move |it| (directory, it)));
+            let replicas = replicas_in(&directories);
             let wanted = |name: &str| topic.as_ref().is_none_or(|topic| topic == name);
             let mut replicas: Vec<_> = replicas.filter(|(_, it)| wanted(&it.topic)).collect();
             replicas.sort_by_key(|(_, replica)| core::cmp::Reverse(replica.size_bytes));
@@ -158,12 +150,6 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
     }
 }
 
-fn directories(bootstrap: &Bootstrap) -> Result<Vec<LogDirectory>, CliError> {
-    let mut progress = Progress::new();
-    let asked = |done, all| progress.show("asking brokers", done, all);
-    Ok(describe(&mut bootstrap.cluster()?, asked)?)
-}
-
 /// Interval between two polls of a move's progress.
 const PAUSE: Duration = Duration::from_millis(200);
 const MIB: i64 = 1 << 20;
@@ -175,14 +161,10 @@ fn move_partitions(
     no_wait: bool,
 ) -> Result<(), CliError> {
     let topic = wanted.topic.as_str();
-    let mut by_node = BTreeMap::<i32, Vec<i32>>::new();
-    for directory in describe(cluster, |_, _| ())? {
-        let replicas =
-            directory.replicas.iter().filter(|it| wanted.have(directory.node, it) && !it.is_future);
-        let partitions = by_node.entry(directory.node).or_default();
-        partitions.extend(replicas.map(|replica| replica.partition));
-    }
-    by_node.retain(|_, partitions| !partitions.is_empty());
+    let directories = describe(cluster, |_, _| ())?;
+    let current =
+        replicas_in(&directories).filter(|(at, it)| wanted.have(at.node, it) && !it.is_future);
+    let by_node = grouped(current.map(|(at, it)| (at.node, it.partition)));
     let count: usize = by_node.values().map(Vec::len).sum();
     if count == 0 {
         bail!("no online data directory has this partition of {topic}");
@@ -209,7 +191,7 @@ fn await_moves(cluster: &mut Cluster, wanted: &Partitions, path: &str) -> Result
     let mut progress = Progress::new();
     loop {
         let directories = describe(cluster, |_, _| ())?;
-        let replicas = directories.iter().flat_map(|it| it.replicas.iter().map(move |at| (it, at)));
+        let replicas = replicas_in(&directories);
         let replicas: Vec<_> =
             replicas.filter(|(directory, replica)| wanted.have(directory.node, replica)).collect();
         let is_elsewhere = |(directory, _): &&(&LogDirectory, &Replica)| directory.path != path;
@@ -233,4 +215,14 @@ fn await_moves(cluster: &mut Cluster, wanted: &Partitions, path: &str) -> Result
         progress.show("MiB copied", mib(false), mib(false).max(mib(true)));
         thread::sleep(PAUSE);
     }
+}
+
+fn directories(bootstrap: &Bootstrap) -> Result<Vec<LogDirectory>, CliError> {
+    let mut progress = Progress::new();
+    let asked = |done, all| progress.show("asking brokers", done, all);
+    Ok(describe(&mut bootstrap.cluster()?, asked)?)
+}
+
+fn replicas_in(directories: &[LogDirectory]) -> impl Iterator<Item = (&LogDirectory, &Replica)> {
+    directories.iter().flat_map(|at| at.replicas.iter().map(move |it| (at, it)))
 }

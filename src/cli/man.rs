@@ -12,17 +12,13 @@ use super::CliError;
 #[command(after_help = "\
 Examples:
   millstream man ~/.local/share/man/man1")]
-pub struct ManArgs {
+pub(super) struct ManArgs {
     /// The directory to write to; created if it is missing
     directory: PathBuf,
 }
 
 /// Writes the manual pages of `command` and all its subcommands.
-///
-/// # Errors
-///
-/// Fails if the directory is not writable.
-pub fn run(args: &ManArgs, command: Command) -> Result<(), CliError> {
+pub(super) fn run(args: &ManArgs, command: Command) -> Result<(), CliError> {
     fs::create_dir_all(&args.directory)
         .and_then(|()| clap_mangen::generate_to(command, &args.directory))
         .map_err(|error| {

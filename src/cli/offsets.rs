@@ -21,7 +21,7 @@ use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups, visibil
 Examples:
   millstream offsets list
   millstream offsets delete --group billing --topic visits")]
-pub struct OffsetsArgs {
+pub(super) struct OffsetsArgs {
     #[command(subcommand)]
     action: OffsetsAction,
 }
@@ -75,12 +75,7 @@ Examples:
     },
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     match &args.action {
         OffsetsAction::List { topics, at, isolation, report } => {
             let mut cluster = isolation.apply(report.bootstrap.cluster()?);
@@ -160,8 +155,7 @@ fn rows_of(
             bail!("--at takes a time such as 2026-01-31T12:00:00Z, beginning or end");
         }
     };
-    let patience = cluster.patience();
-    let found = offsets(cluster, &mut topic, &indexes, at, patience)?;
+    let found = offsets(cluster, &mut topic, &indexes, at, cluster.patience())?;
     let rows = found.into_iter().map(|(index, offset)| {
         Json::object([
             ("topic", Json::text(&name)),

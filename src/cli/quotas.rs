@@ -26,7 +26,7 @@ Examples:
   millstream quotas set --ip 10.0.0.7 connection_creation_rate=20
   millstream quotas delete --client-id batch producer_byte_rate
   millstream quotas list")]
-pub struct QuotasArgs {
+pub(super) struct QuotasArgs {
     #[command(subcommand)]
     action: QuotasAction,
 }
@@ -136,12 +136,7 @@ fn quota(text: &str) -> Result<(String, f64), String> {
     Ok((name.to_owned(), value))
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &QuotasArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &QuotasArgs) -> Result<(), CliError> {
     match &args.action {
         QuotasAction::List { whose, report } => {
             let found = describe(&mut report.bootstrap.cluster()?, &whose.entity())?;

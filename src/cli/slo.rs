@@ -27,7 +27,7 @@ Examples:
   millstream configs set --topic orders 'latency.objectives=ack.p99<5ms'
   millstream slo
   millstream slo --topic orders --check --json")]
-pub struct SloArgs {
+pub(super) struct SloArgs {
     /// Only the objectives that are set on this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -39,11 +39,7 @@ pub struct SloArgs {
 }
 
 /// Prints the objectives.
-///
-/// # Errors
-///
-/// Fails if no broker reports its figures.
-pub fn run(args: &SloArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &SloArgs) -> Result<(), CliError> {
     let cluster = &mut args.report.bootstrap.cluster()?;
     if let Some(topic) = &args.topic {
         cluster.topic(topic, false)?;
@@ -55,7 +51,7 @@ pub fn run(args: &SloArgs) -> Result<(), CliError> {
     let printed = match args.report.json {
         true => print_json(&Json::object([
             ("objectives", Json::list(chosen.iter().copied().map(as_json))),
-            ("yielding_nodes", Json::list(all.yielding.iter().copied().map(Json::from))),
+            ("yielding_nodes", Json::ids(&all.yielding)),
         ])),
         false => print(text(&chosen, &all.yielding)),
     };

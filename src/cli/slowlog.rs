@@ -29,7 +29,7 @@ Stages:
 Examples:
   millstream slowlog
   millstream slowlog --api Produce --json")]
-pub struct SlowlogArgs {
+pub(super) struct SlowlogArgs {
     /// Only requests of this API, such as Produce
     #[arg(long, value_name = "NAME")]
     api: Option<String>,
@@ -44,11 +44,7 @@ pub struct SlowlogArgs {
 }
 
 /// Prints the broker's slow requests, slowest first.
-///
-/// # Errors
-///
-/// Fails if the broker does not respond.
-pub fn run(args: &SlowlogArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &SlowlogArgs) -> Result<(), CliError> {
     let [port] = &args.admin.ports()?[..] else {
         bail!("slowlog shows one broker: name it with --admin");
     };

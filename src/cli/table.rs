@@ -1,7 +1,5 @@
 //! Plain-text tables whose columns are sized to their contents.
 
-use core::fmt::Write as _;
-
 /// Maximum column width, in characters.
 const WIDTH_MAX: usize = 60;
 
@@ -45,12 +43,11 @@ impl Table {
         for row in &self.rows {
             let mut line = " ".repeat(indent);
             for ((cell, width), numeric) in row.iter().zip(&widths).zip(&numeric) {
-                let written = if *numeric {
-                    write!(line, "{cell:>width$}  ")
+                line += &if *numeric {
+                    format!("{cell:>width$}  ")
                 } else {
-                    write!(line, "{cell:<width$}  ")
+                    format!("{cell:<width$}  ")
                 };
-                written.expect("writing to a string");
             }
             text.push_str(line.trim_end());
             text.push('\n');

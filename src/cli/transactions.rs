@@ -38,7 +38,7 @@ Examples:
   millstream transactions describe billing-1
   millstream transactions abort billing-1
   millstream transactions list --hanging")]
-pub struct TransactionsArgs {
+pub(super) struct TransactionsArgs {
     #[command(subcommand)]
     action: TransactionsAction,
 }
@@ -125,12 +125,7 @@ struct AbortArgs {
     bootstrap: Bootstrap,
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &TransactionsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &TransactionsArgs) -> Result<(), CliError> {
     match &args.action {
         TransactionsAction::List(args) if args.hanging => show_hanging(args),
         TransactionsAction::List(args) => show_all(args),

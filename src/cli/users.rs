@@ -31,7 +31,7 @@ Examples:
   millstream users update alice --new-password-file alice.password
   millstream users list
   millstream users delete alice")]
-pub struct UsersArgs {
+pub(super) struct UsersArgs {
     #[command(subcommand)]
     action: UsersAction,
 }
@@ -213,12 +213,7 @@ impl UserPassword {
     }
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &UsersArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &UsersArgs) -> Result<(), CliError> {
     match &args.action {
         UsersAction::Create { user, if_not_exists, bootstrap } => {
             let ((mut cluster, known), name) = (user.look_up(bootstrap)?, user.name.escape_debug());

@@ -29,7 +29,7 @@ Examples:
   millstream acls list --topic orders
   millstream acls explain billing read topic:orders
   millstream acls suggest audit.log")]
-pub struct AclsArgs {
+pub(super) struct AclsArgs {
     #[command(subcommand)]
     action: AclsAction,
 }
@@ -95,12 +95,7 @@ struct AclChange {
     bootstrap: Bootstrap,
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond, or if `explain` finds a denial.
-pub fn run(args: &AclsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &AclsArgs) -> Result<(), CliError> {
     match &args.action {
         AclsAction::Create(change) => create(change),
         AclsAction::List { selection, report } => {

@@ -29,7 +29,7 @@ struct Course<'a> {
     parts: Vec<Part>,
 }
 
-impl Measurement<'_> {
+impl<'a> Measurement<'a> {
     /// Runs the configured load `times` times. Ctrl-C stops the run gracefully.
     ///
     /// # Errors
@@ -77,9 +77,7 @@ impl Measurement<'_> {
             search.tried(course.parts.last().is_some_and(holds));
         }
     }
-}
 
-impl<'a> Measurement<'a> {
     fn begin(self) -> Result<Course<'a>, CliError> {
         Ok(Course { of: self, signals: Signals::register()?, parts: Vec::new() })
     }

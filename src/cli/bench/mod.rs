@@ -11,7 +11,6 @@ mod topics;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 
@@ -23,7 +22,6 @@ use super::{Bootstrap, CliError, timestamp};
 use crate::client::load::Threads;
 use crate::load::Objective;
 use crate::load::report::{FORMAT, Report};
-use crate::types::Timestamp;
 
 /// By default, one generator thread runs per four cores. A thread drives hundreds of connections,
 /// and more threads would take CPU from brokers on the same machine.
@@ -111,8 +109,7 @@ pub fn run(args: &BenchArgs) -> Result<(), CliError> {
 
 fn measure(args: &BenchArgs) -> Result<(), CliError> {
     raise_descriptor_limit();
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let started_at = timestamp::format(Timestamp::new(since.as_millis() as i64));
+    let started_at = timestamp::format(timestamp::now());
     let mut load = with_files(args)?;
     let mut cluster = args.bootstrap.patient_cluster()?;
     load.choose_protocol(&mut cluster)?;

@@ -56,10 +56,6 @@ struct Driver {
 }
 
 /// Converts a workload file to load options.
-///
-/// # Errors
-///
-/// Fails if the file cannot be read or is not a workload file.
 pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
     let of: Workload = read(path)?;
     let topics = of.topics.unwrap_or(1);
@@ -113,10 +109,6 @@ fn payload(of: &Workload, workload: &Path) -> Option<Payload> {
 }
 
 /// Converts a driver file to load options.
-///
-/// # Errors
-///
-/// Fails if the file cannot be read or is not a driver file.
 pub(super) fn driver(path: &Path) -> Result<LoadOptions, CliError> {
     let of: Driver = read(path)?;
     let properties = |text: &str| -> Result<Vec<(String, String)>, CliError> {

@@ -198,7 +198,6 @@ impl LoadOptions {
         self.settings.splice(0..0, other.settings);
         Self {
             rate: self.rate.or(other.rate).filter(|_| !self.flat_out),
-            flat_out: self.flat_out,
             arrivals: self.arrivals.or(other.arrivals),
             ramp: self.ramp.or(other.ramp),
             ramp_from: self.ramp_from.or(other.ramp_from),
@@ -217,8 +216,6 @@ impl LoadOptions {
             transaction_version: self.transaction_version.or(other.transaction_version),
             groups: self.groups.or(other.groups),
             consumers: self.consumers.or(other.consumers),
-            share_consumers: self.share_consumers,
-            share_records: self.share_records,
             backlog: self.backlog.or(other.backlog),
             fetch_bytes: self.fetch_bytes.or(other.fetch_bytes),
             named: if self.named.is_empty() { other.named } else { self.named },
@@ -227,7 +224,7 @@ impl LoadOptions {
             replication_factor: self.replication_factor.or(other.replication_factor),
             no_idempotence: self.no_idempotence || other.no_idempotence,
             from_beginning: self.from_beginning || other.from_beginning,
-            settings: self.settings,
+            ..self
         }
     }
 

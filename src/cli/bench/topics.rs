@@ -14,10 +14,6 @@ pub(super) struct Topics {
 }
 
 /// Creates temporary topics or, with `--topic`, any named topics that do not exist yet.
-///
-/// # Errors
-///
-/// Fails if a topic cannot be created.
 pub(super) fn prepare(cluster: &mut Cluster, load: &LoadOptions) -> Result<Topics, CliError> {
     let is_ours = load.named.is_empty();
     let names = if is_ours {

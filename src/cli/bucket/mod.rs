@@ -16,7 +16,7 @@ use crate::tier::{Manifest, ObjectStore, ObjectVersion, PartitionKeys};
 #[command(after_help = "\
 Examples:
   millstream bucket set-aside --config server.properties")]
-pub struct BucketArgs {
+pub(super) struct BucketArgs {
     #[command(subcommand)]
     command: BucketCommand,
 }
@@ -28,10 +28,7 @@ enum BucketCommand {
     Claim(claim::ClaimArgs),
 }
 
-/// # Errors
-///
-/// The bucket cannot be read or written, or an object is damaged.
-pub fn run(args: &BucketArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &BucketArgs) -> Result<(), CliError> {
     match &args.command {
         BucketCommand::SetAside(args) => set_aside::run(args),
         BucketCommand::Continue(args) => continuation::run(args),

@@ -96,7 +96,7 @@ fn memory(bytes: u64) -> Finding {
 }
 
 fn cores(root: &Path, usable: u16) -> Finding {
-    let found = if usable == 1 { "1".to_owned() } else { usable.to_string() };
+    let found = usable.to_string();
     let of_version_2 = text(root, "sys/fs/cgroup/cpu.max").and_then(|max| {
         let (quota, period) = max.split_once(' ')?;
         Some(quota.parse::<f64>().ok()? / period.parse::<f64>().ok()?)

@@ -34,7 +34,7 @@ Examples:
   millstream check --quick
 
 The exit code is 3 if a line says bad.")]
-pub struct CheckArgs {
+pub(super) struct CheckArgs {
     /// The data directory; it does not have to exist yet
     #[arg(long, short, value_name = "DIR", default_value = "millstream-data")]
     data: PathBuf,
@@ -47,11 +47,7 @@ pub struct CheckArgs {
 }
 
 /// Runs the checks and prints the findings.
-///
-/// # Errors
-///
-/// Fails if the directory is not writable or a finding is graded bad.
-pub fn run(args: &CheckArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     serve::raise_descriptor_limit();
     let place = existing(&args.data);
     let mut findings = look(&place);
@@ -110,7 +106,7 @@ fn expectation(figures: &DiskFigures) -> String {
     let cores = u64::from(serve::cores());
     let by_disk = figures.write_bytes_per_second / DEVICE_BYTES_PER_BYTE;
     let bytes = by_disk.min(cores * CORE_BYTES_PER_SECOND);
-    let cores = if cores == 1 { "1 core".to_owned() } else { format!("{cores} cores") };
+    let cores = units::count(cores, "core");
     let time = |part| units::nanos(figures.sync.quantile(part).unwrap_or(0));
     format!(
         "\nWhat to expect on {cores}, with ack.durability=disk:\n  \

@@ -166,14 +166,13 @@ impl BundleFiles {
         missing: &mut Vec<String>,
     ) {
         let mut topics: BTreeMap<&String, Vec<Json>> = BTreeMap::new();
-        let ids = |nodes: &[i32]| Json::list(nodes.iter().copied().map(Json::from));
         for ((topic, index), info) in &evidence.overview.partitions {
             topics.entry(topic).or_default().push(Json::object([
                 ("partition", (*index).into()),
                 ("leader", info.leader.into()),
                 ("leader_epoch", info.leader_epoch.into()),
-                ("replicas", ids(&info.replicas)),
-                ("in_sync_replicas", ids(&info.in_sync_replicas)),
+                ("replicas", Json::ids(&info.replicas)),
+                ("in_sync_replicas", Json::ids(&info.in_sync_replicas)),
             ]));
         }
         let mut failure = None;

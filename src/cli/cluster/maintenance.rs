@@ -120,11 +120,8 @@ pub(super) fn preferred(info: &PartitionInfo, in_maintenance: &[i32]) -> Option<
         return Some(first);
     }
     let mut in_sync = info.replicas.iter().copied().filter(|it| info.in_sync_replicas.contains(it));
-    in_sync
-        .clone()
-        .find(|it| !in_maintenance.contains(it))
-        .or_else(|| in_sync.next())
-        .or(Some(first))
+    let free = in_sync.clone().find(|it| !in_maintenance.contains(it));
+    free.or(in_sync.next()).or(Some(first))
 }
 
 /// Asks for elections until `node` has lost or gained all leaderships that it can. Returns all

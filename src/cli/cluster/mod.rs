@@ -26,7 +26,7 @@ Examples:
   millstream cluster health --wait
   millstream cluster doctor
   millstream cluster decommission 4")]
-pub struct ClusterArgs {
+pub(super) struct ClusterArgs {
     #[command(subcommand)]
     action: ClusterAction,
 }
@@ -51,12 +51,7 @@ enum ClusterAction {
     Recover(recover::RecoverArgs),
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the cluster rejects a request or does not respond.
-pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         ClusterAction::Status(args) => status::run(args),
         ClusterAction::Health(args) => health::run(args),

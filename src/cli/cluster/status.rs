@@ -68,10 +68,6 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), CliError> {
     }
 }
 
-fn ids(nodes: &[i32]) -> Json {
-    Json::list(nodes.iter().copied().map(Json::from))
-}
-
 fn seconds(time: Option<Duration>) -> Json {
     time.map_or(Json::Null, |time| Json::Real(time.as_secs_f64()))
 }
@@ -82,8 +78,8 @@ pub(super) fn as_json(overview: &Overview) -> Json {
         Json::object([
             ("topic", Json::text(&it.partition.0)),
             ("partition", it.partition.1.into()),
-            ("from", ids(&it.from)),
-            ("to", ids(&it.to)),
+            ("from", Json::ids(&it.from)),
+            ("to", Json::ids(&it.to)),
             ("copied_bytes", overview.sizes.get(at).map(|size| size.0).into()),
             ("total_bytes", overview.sizes.get(at).map(|size| size.1).into()),
         ])
@@ -95,7 +91,7 @@ pub(super) fn as_json(overview: &Overview) -> Json {
         ("nodes", Json::list(status.nodes.iter().map(|node| node_json(overview, node)))),
         ("quorum", status.quorum.as_ref().map_or(Json::Null, quorum_json)),
         ("partitions", partition_counts(overview)),
-        ("unhealthy_partitions", Json::list(ailing(overview, &overview.ailing, ids))),
+        ("unhealthy_partitions", Json::list(ailing(overview, &overview.ailing, Json::ids))),
         ("problems", Json::list(overview.node_problems().iter().map(Json::text))),
         ("single_replica_topics", Json::list(single.iter().map(Json::text))),
         ("reassignments", Json::list(moves)),
@@ -124,6 +120,7 @@ fn directory_json(directory: &LogDirectory) -> Json {
 
 fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
     let details = node.details.as_ref().ok();
+    let shortage = details.map(|it| it.id_shortage.unwrap_or_default());
     let text = |value: Option<&String>| value.map_or(Json::Null, Json::text);
     let features = details.map_or(Json::Null, |details| {
         let feature = |(name, level): (&String, &i16)| (name.clone(), (*level).into());
@@ -137,14 +134,8 @@ fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
         ("maintenance", details.map_or(Json::Null, |it| Json::Bool(it.is_in_maintenance))),
         ("version", text(details.and_then(|details| details.version.as_ref()))),
         ("listeners", text(details.and_then(|details| details.listeners.as_ref()))),
-        (
-            "transactional_ids_expired_early",
-            details.map(|it| it.id_shortage.map_or(0, |it| it[0])).into(),
-        ),
-        (
-            "transactional_ids_refused",
-            details.map(|it| it.id_shortage.map_or(0, |it| it[1])).into(),
-        ),
+        ("transactional_ids_expired_early", shortage.map(|[expired, _]| expired).into()),
+        ("transactional_ids_refused", shortage.map(|[_, refused]| refused).into()),
         ("features", features),
         ("error", text(node.details.as_ref().err())),
         ("roles", Json::list(overview.roles(node).iter().map(Json::text))),

@@ -45,7 +45,7 @@ Examples:
   millstream consume visits --group counters --follow
   millstream consume jobs --share-group workers --from beginning --follow
   millstream consume jobs --share-group workers --max 1 --reject")]
-pub struct ConsumeArgs {
+pub(super) struct ConsumeArgs {
     #[command(flatten)]
     topics: TopicsArg,
     /// Read only this partition
@@ -198,16 +198,11 @@ fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>
 }
 
 /// Prints records up to the current end, or indefinitely with `--follow`.
-///
-/// # Errors
-///
-/// Fails if a topic cannot be read or stdout is closed.
-pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut cluster = args.isolation.apply(args.bootstrap.patient_cluster()?);
     let timeout = cluster.timeout();
     let mut topics = args.topics.required()?.resolve(&mut cluster, |cluster, name| {
-        let patience = cluster.patience();
-        Ok(cluster.await_topic(name, false, patience)?)
+        Ok(cluster.await_topic(name, false, cluster.patience())?)
     })?;
     let mut spans = Vec::new();
     for (at, topic) in topics.iter_mut().enumerate() {
@@ -300,10 +295,7 @@ fn spans_of(
     check_partitions(&topic.name, topic.partitions.len(), args.partition.as_slice())?;
     let all = || topic.partitions.iter().map(|info| info.index).collect();
     let partitions = args.partition.map_or_else(all, |partition| vec![partition]);
-    let mut find = |place| {
-        let patience = cluster.patience();
-        offsets(cluster, topic, &partitions, place, patience)
-    };
+    let mut find = |place| offsets(cluster, topic, &partitions, place, cluster.patience());
     let ends = find(OffsetAt::End)?;
     let begins = match args.from.unwrap_or(From::Beginning) {
         From::Beginning => find(OffsetAt::Start)?,

@@ -41,7 +41,9 @@ pub(super) fn run(
     }
     let end = |span: &Span| Some((named(span), span.end.filter(|end| *end > Offset::ZERO)?));
     let ends = spans.iter().filter_map(end).collect_tree();
-    let mut ending = Ending::new(args.follow, group, cluster.apart(), ends);
+    let (follows, phase) = (args.follow, (SharePoll::Unassigned, Instant::now()));
+    let mut ending =
+        Ending { follows, group, cluster: cluster.apart(), ends, phase, has_warned: false };
     let (signals, kind) = (Signals::register()?, args.acknowledge_type());
     let mut consumer = ShareConsumer::new(group, cluster, topics);
     let mut left = args.max;
@@ -115,17 +117,7 @@ struct Ending<'a> {
     has_warned: bool,
 }
 
-impl<'a> Ending<'a> {
-    fn new(
-        follows: bool,
-        group: &'a str,
-        cluster: Cluster,
-        ends: BTreeMap<NamedPartition, Offset>,
-    ) -> Self {
-        let phase = (SharePoll::Unassigned, Instant::now());
-        Self { follows, group, cluster, ends, phase, has_warned: false }
-    }
-
+impl Ending<'_> {
     /// Notes the offset after the last record of each partition in a poll.
     fn pass(&mut self, reached: &BTreeMap<(&str, i32), Offset>) {
         self.ends.retain(|(topic, index), end| {

@@ -32,7 +32,7 @@ Examples:
   millstream groups describe billing
   millstream groups reset-offsets billing --topic visits --to beginning --execute
   millstream groups delete billing")]
-pub struct GroupsArgs {
+pub(super) struct GroupsArgs {
     #[command(subcommand)]
     action: GroupsAction,
 }
@@ -100,12 +100,7 @@ Example:
     },
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
         GroupsAction::List { lag, isolation, report } => {
             let leaders = lag.then(|| Leaders::new(&report.bootstrap, None));

@@ -27,10 +27,6 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Queries the coordinator of group `id` and the leaders of its partitions.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a broker does not respond.
     pub(super) fn all(
         cluster: &mut Cluster,
         id: &str,

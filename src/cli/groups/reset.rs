@@ -280,8 +280,7 @@ fn wanted(
     let mut wanted = BTreeMap::new();
     for (name, indexes) in grouped(partitions) {
         let mut topic = cluster.topic(&name, false)?;
-        let patience = cluster.patience();
-        let found = offsets(cluster, &mut topic, &indexes, at, patience)?;
+        let found = offsets(cluster, &mut topic, &indexes, at, cluster.patience())?;
         wanted.extend(found.iter().map(|(index, offset)| ((name.clone(), *index), offset.get())));
     }
     Ok(wanted)

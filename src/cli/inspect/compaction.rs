@@ -13,9 +13,9 @@ pub(super) fn json(record: Option<&PartitionRecord>, is_wanted: bool, scans: &[S
     let first_dirty = record.first_dirty_offset;
     // The active segment is never compacted, so it counts as neither clean nor dirty.
     let active = record.log.synced.segment_base_offset;
-    let sealed = scans.iter().filter(|scan| scan.base() < active);
+    let sealed = scans.iter().filter(|scan| scan.base < active);
     let (dirty, clean): (Vec<&Scan>, _) = sealed.partition(|scan| scan.end_offset() > first_dirty);
-    let bytes = |scans: Vec<&Scan>| scans.iter().map(|scan| scan.file_bytes()).sum::<u64>();
+    let bytes = |scans: Vec<&Scan>| scans.iter().map(|scan| scan.file_bytes).sum::<u64>();
     let (dirty, clean) = (bytes(dirty), bytes(clean));
     let percent = (100 * dirty).checked_div(dirty + clean).unwrap_or(0);
     Json::object([

@@ -34,7 +34,7 @@ struct WriteAheadLog {
 }
 
 /// The state read from a data directory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Contents {
     properties: Vec<(String, String)>,
     clean: bool,
@@ -69,17 +69,7 @@ impl Contents {
         }
         let properties = files::read_file(&root.join(META_PROPERTIES), SMALL_FILE_BYTES_MAX);
         let properties = properties_of(&properties.map_err(unreadable)?);
-        let mut contents = Self {
-            properties,
-            clean: has(CLEAN_MARKER),
-            directories: Directories::default(),
-            image: None,
-            snapshots: 0,
-            logs: Vec::new(),
-            sources: Sources::default(),
-            findings: BTreeMap::new(),
-            warnings: Vec::new(),
-        };
+        let mut contents = Self { properties, clean: has(CLEAN_MARKER), ..Self::default() };
         let is_running = has(LOCK_FILE) && is_locked(&root.join(LOCK_FILE));
         if is_running {
             contents.warnings.push(format!(

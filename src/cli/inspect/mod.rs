@@ -39,7 +39,7 @@ Examples:
   millstream inspect /var/lib/millstream
   millstream inspect /var/lib/millstream --topic visits --partition 3 --records
   millstream inspect /var/lib/millstream --json")]
-pub struct InspectArgs {
+pub(super) struct InspectArgs {
     /// The data directory; with several log directories, the one with the write-ahead logs
     directory: PathBuf,
     /// Only this topic
@@ -73,11 +73,7 @@ fn split_name(name: &str) -> Option<(&str, i32)> {
 }
 
 /// Prints a report on the data directory.
-///
-/// # Errors
-///
-/// Fails if the path is not a data directory or cannot be read.
-pub fn run(args: &InspectArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &InspectArgs) -> Result<(), CliError> {
     let root = args
         .directory
         .to_str()
@@ -174,8 +170,8 @@ fn partition(
     let policy = topic.and_then(|topic| topic.settings.get("cleanup.policy"));
     let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     let record = source.and_then(|source| source.record.as_ref());
-    let unsealed = scans.iter().find(|scan| plan.believed(scan.base()).is_some()).or(scans.last());
-    let unsealed = unsealed.map_or(Offset::ZERO, Scan::base);
+    let unsealed = scans.iter().find(|scan| plan.believed(scan.base).is_some()).or(scans.last());
+    let unsealed = unsealed.map_or(Offset::ZERO, |scan| scan.base);
     let mut fields = vec![
         ("partition".to_owned(), Json::text(name)),
         ("topic_id".to_owned(), id.map_or(Json::Null, |id| Json::text(id.topic))),
@@ -247,12 +243,8 @@ fn leader_epochs(directory: &std::path::Path) -> Json {
     let Ok(text) = fs::read_to_string(directory.join(LEADER_EPOCHS_FILE)) else {
         return Json::Null;
     };
-    Json::list(text.lines().skip(2).map(|line| match line.split_once(' ') {
-        Some((epoch, start)) => {
-            Json::object([("epoch", Json::text(epoch)), ("start_offset", Json::text(start))])
-        }
-        None => {
-            Json::object([("epoch", Json::text("damaged")), ("start_offset", Json::text(line))])
-        }
+    Json::list(text.lines().skip(2).map(|line| {
+        let (epoch, start) = line.split_once(' ').unwrap_or(("damaged", line));
+        Json::object([("epoch", Json::text(epoch)), ("start_offset", Json::text(start))])
     }))
 }

@@ -37,10 +37,10 @@ struct Known {
 }
 
 /// The result of scanning one segment.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Scan {
-    base: Offset,
-    file_bytes: u64,
+    pub(super) base: Offset,
+    pub(super) file_bytes: u64,
     believed: u64,
     batches: Vec<Known>,
     records: u64,
@@ -63,17 +63,7 @@ impl Scan {
         let path = directory.join(file_name(base, FileKind::Log));
         let failed = |error| CliError::io(path.display(), &error);
         let file = File::open(&path).map_err(failed)?;
-        let mut scan = Self {
-            base,
-            file_bytes,
-            believed,
-            batches: Vec::new(),
-            records: 0,
-            fault: None,
-            offset_index: String::new(),
-            time_index: String::new(),
-            listed: Vec::new(),
-        };
+        let mut scan = Self { base, file_bytes, believed, ..Self::default() };
         let (mut position, mut window) = (0, WINDOW_BYTES);
         while position < believed && scan.fault.is_none() {
             let len = usize::try_from(believed - position).unwrap_or(window).min(window);
@@ -193,17 +183,9 @@ impl Scan {
         offset.get().wrapping_sub(self.base.get())
     }
 
-    pub(super) fn base(&self) -> Offset {
-        self.base
-    }
-
     /// Returns the offset after the segment's last record.
     pub(super) fn end_offset(&self) -> Offset {
         self.batches.last().map_or(self.base, |known| known.last_offset.plus(1))
-    }
-
-    pub(super) fn file_bytes(&self) -> u64 {
-        self.file_bytes
     }
 
     pub(super) fn take_records(&mut self) -> Vec<Json> {

@@ -38,6 +38,12 @@ impl FleetNode {
         millstream_version.clone().or_else(of_kafka)
     }
 
+    /// The product and its release, or `unknown`.
+    pub(super) fn program(&self, unknown: &'static str) -> String {
+        let name = self.product().map_or(unknown, Product::name);
+        format!("{name} {}", self.release().unwrap_or_default()).trim_end().to_owned()
+    }
+
     pub(super) fn roles(&self) -> String {
         let roles = [self.is_broker.then_some("broker"), self.is_voter.then_some("controller")];
         roles.into_iter().flatten().collect::<Vec<_>>().join(",")
@@ -66,10 +72,8 @@ pub(super) struct Fleet {
 impl Fleet {
     pub(super) fn gather(cluster: &mut Cluster, target: Product) -> Result<Self, CliError> {
         let overview = Overview::gather(cluster, CopyMeter::default())?;
-        let mut features = BTreeMap::new();
-        features.extend(
-            features::describe(cluster)?.into_iter().map(|(name, it)| (name, it.finalized)),
-        );
+        let levels = features::describe(cluster)?.into_iter();
+        let features = levels.map(|(name, it)| (name, it.finalized)).collect();
         let (cluster, mut nodes) = (&mut nodes::impatient(cluster), Vec::new());
         for node in &overview.status.nodes {
             let address = match node.address.is_empty() {

@@ -29,7 +29,7 @@ Examples:
   millstream migrate plan --bootstrap kafka1:9092
   millstream migrate status --bootstrap kafka1:9092
   millstream migrate export --config server.properties")]
-pub struct MigrateArgs {
+pub(super) struct MigrateArgs {
     #[command(subcommand)]
     action: MigrateAction,
 }
@@ -62,12 +62,7 @@ impl Product {
     }
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the cluster does not respond, a directory cannot be used, or a check finds obstacles.
-pub fn run(args: &MigrateArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &MigrateArgs) -> Result<(), CliError> {
     match &args.action {
         MigrateAction::Check(args) => check::run(args),
         MigrateAction::Plan(args) => plan::run(args),

@@ -53,10 +53,6 @@ impl PlanStep {
         let commands = commands.iter().map(|command| (*command).to_owned()).collect();
         Self { text: text.into(), node: None, commands }
     }
-
-    fn on(node: i32, text: String, commands: Vec<String>) -> Self {
-        Self { text, node: Some(node), commands }
-    }
 }
 
 pub(super) fn run(args: &PlanArgs) -> Result<(), CliError> {
@@ -156,7 +152,7 @@ fn swap(fleet: &Fleet, node: &FleetNode, edit: &str) -> [PlanStep; 2] {
     let commands = export.into_iter().chain([start_command(fleet.target)]).collect();
     [
         PlanStep::anywhere(format!("Wait until all replicas are in sync{ready}."), &checks),
-        PlanStep::on(*id, text, commands),
+        PlanStep { text, node: Some(*id), commands },
     ]
 }
 
@@ -181,11 +177,8 @@ fn reassignment(fleet: &Fleet, left: &[&FleetNode]) -> Vec<PlanStep> {
              process.roles=broker, its own addresses and no controller listener.",
             program(fleet)
         );
-        steps.push(PlanStep::on(
-            id,
-            text,
-            format.into_iter().chain([start_command(fleet.target)]).collect(),
-        ));
+        let commands = format.into_iter().chain([start_command(fleet.target)]).collect();
+        steps.push(PlanStep { text, node: Some(id), commands });
     }
     if !old.is_empty() {
         let drain = format!("millstream cluster drain {}", units::ids(&old).replace(',', " "));

@@ -36,7 +36,7 @@ pub(super) fn run(args: &MigrationStatusArgs) -> Result<(), CliError> {
             ("to", args.to.json()),
             ("nodes", Json::list(fleet.nodes.iter().map(FleetNode::json))),
             ("controller", overview.status.controller.into()),
-            ("nodes_left", Json::list(left.iter().copied().map(Json::from))),
+            ("nodes_left", Json::ids(&left)),
             ("replicas_left", replicas.into()),
             ("partitions_moving", overview.moves.len().into()),
             ("stalled_moves", stalls::json(&overview.stalls)),
@@ -48,13 +48,10 @@ pub(super) fn run(args: &MigrationStatusArgs) -> Result<(), CliError> {
     let mut notes = String::new();
     for node in &fleet.nodes {
         let FleetNode { id, address, replicas, software, .. } = node;
-        let name = node.product().map_or("unknown", Product::name);
-        let runs = format!("{name} {}", node.release().unwrap_or_default());
-        let active =
-            if overview.status.controller == Some(*id) && node.is_voter { " (active)" } else { "" };
-        let cells =
-            [id.to_string(), address.clone(), node.roles() + active, runs.trim_end().to_owned()];
-        table.row([&cells[..], &[replicas.to_string()]].concat());
+        let is_active = overview.status.controller == Some(*id) && node.is_voter;
+        let roles = node.roles() + if is_active { " (active)" } else { "" };
+        let runs = node.program("unknown");
+        table.row(vec![id.to_string(), address.clone(), roles, runs, replicas.to_string()]);
         if let Err(error) = software {
             notes += &format!("node {id} cannot be asked: {error}\n");
         }

@@ -60,10 +60,6 @@ pub(super) struct Input {
 
 impl Input {
     /// Opens the file, or stdin, and starts reading ahead.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be opened.
     pub(super) fn open(
         file: Option<&Path>,
         read_as: Option<ReadAs>,
@@ -80,23 +76,20 @@ impl Input {
         let (sender, reads) = sync_channel(READS_AHEAD);
         thread::spawn(move || read(input, &sender));
         let has_lines = separator.contains(&b'\n') && !separator.contains(&b'\r');
-        let (first, decoder, is_paused) = (None, None, false);
-        let may_warn = read_as.is_none() && has_lines;
         let returns = match has_lines && read_as != Some(ReadAs::Bytes) {
             true => BareReturns::Undecided(Vec::new()),
             false => BareReturns::Unchanged,
         };
-        let has_reported_returns = false;
         Ok(Self {
             name,
             reads,
             read_as,
-            first,
-            decoder,
-            is_paused,
-            may_warn,
+            first: None,
+            decoder: None,
+            is_paused: false,
+            may_warn: read_as.is_none() && has_lines,
             returns,
-            has_reported_returns,
+            has_reported_returns: false,
         })
     }
 

@@ -31,7 +31,7 @@ Examples:
   echo Ann | millstream produce users --key 17
   millstream produce orders --file orders.txt --transactional-id import
   apt-cache dumpavail | millstream produce packages --separator '\\n\\n' --key-prefix 'Package: '")]
-pub struct ProduceArgs {
+pub(super) struct ProduceArgs {
     #[command(flatten)]
     topic: TopicArg,
     /// Read this file instead of standard input
@@ -117,20 +117,12 @@ pub(super) fn codecs() -> Vec<CompletionCandidate> {
 }
 
 /// Parses a codec name.
-///
-/// # Errors
-///
-/// Fails if the name is unknown.
 pub(super) fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "one of none, gzip, snappy, lz4, zstd".to_owned())
 }
 
 /// Produces all records of the input.
-///
-/// # Errors
-///
-/// Fails if the input cannot be read or the broker rejects a record.
-pub fn run(args: &ProduceArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &ProduceArgs) -> Result<(), CliError> {
     let start = Instant::now();
     let mut input = Input::open(args.file.as_deref(), args.read_as, &args.separator.0)?;
     if args.file.is_some() {

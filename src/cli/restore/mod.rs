@@ -34,7 +34,7 @@ Examples:
   millstream restore --config server.properties --data /var/lib/millstream --execute
   millstream restore --config server.properties --data ./staging --read-only --execute
   millstream restore --set remote.log.storage.url=file:///mnt/bucket --data ./restored --execute")]
-pub struct RestoreArgs {
+pub(super) struct RestoreArgs {
     #[command(flatten)]
     access: BucketAccess,
     /// The new broker's log directory, which must be empty or missing
@@ -92,10 +92,7 @@ impl RestoreArgs {
     }
 }
 
-/// # Errors
-///
-/// The bucket cannot be read or is in use, or the directory is not empty or cannot be written.
-pub fn run(args: &RestoreArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     let settings = args.access.settings()?;
     args.check_empty()?;
     let store = millstream_bucket::open_store(&settings.tiering.location);

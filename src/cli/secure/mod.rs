@@ -26,7 +26,7 @@ Examples:
   millstream secure issue prometheus
   millstream secure renew
   millstream secure inspect millstream-secure/node-1/node.pem")]
-pub struct SecureArgs {
+pub(super) struct SecureArgs {
     #[command(subcommand)]
     action: SecureAction,
 }
@@ -56,10 +56,7 @@ fn failed(error: SecurityError) -> CliError {
     CliError::Message(error.0)
 }
 
-/// # Errors
-///
-/// Fails if a file cannot be read or written, or would be overwritten.
-pub fn run(args: &SecureArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &SecureArgs) -> Result<(), CliError> {
     match &args.action {
         SecureAction::Init(args) => init::run(args),
         SecureAction::AddNode(args) => init::add_node(args),

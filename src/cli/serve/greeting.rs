@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 
 use super::listeners::{self, Open, OpenListeners};
 use super::start::Start;
+use crate::cli::output::print;
+use crate::cli::units;
 use crate::config::{ClusterSettings, Durability, LogFormat};
 
 const SESSION: &str = "broker.session.timeout.ms";
@@ -114,10 +116,7 @@ fn greeting(
             "in memory when they are acknowledged, on disk milliseconds later (ack.durability=memory)"
         }
     };
-    let cores = match start.cores {
-        1 => "1 core".to_owned(),
-        cores => format!("{cores} cores"),
-    };
+    let cores = units::count(start.cores.into(), "core");
     let is_secured = !start.settings.security.listeners.is_empty();
     let bootstrap = match address.as_str() {
         _ if is_secured => " --profile admin".to_owned(),
@@ -215,7 +214,5 @@ fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners
 
 /// Prints to stdout and ignores errors, so that the broker keeps running if stdout is closed.
 fn say(text: &str) {
-    let mut out = io::stdout().lock();
-    let _ = out.write_all(text.as_bytes());
-    let _ = out.flush();
+    drop(print(text));
 }

@@ -166,11 +166,7 @@ fn shown(host: String, bound: &[SocketAddr]) -> String {
 
 /// Formats an endpoint as `host:port`, with brackets around an IPv6 address.
 pub(super) fn address_of(endpoint: &Endpoint) -> String {
-    let Endpoint { host, port, .. } = endpoint;
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    }
+    Address { host: endpoint.host.clone(), port: endpoint.port }.to_string()
 }
 
 /// Returns one line of the startup banner for each listener.

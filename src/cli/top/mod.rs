@@ -28,7 +28,7 @@ Examples:
   millstream top
   millstream top --admin node1:9644,node2:9644,node3:9644
   millstream top --interval 5 --count 1 | mail -s busy ops@example.com")]
-pub struct TopArgs {
+pub(super) struct TopArgs {
     /// Seconds between refreshes
     #[arg(long, short, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     interval: f64,
@@ -45,11 +45,7 @@ fn seconds(text: &str) -> Result<f64, String> {
 }
 
 /// Refreshes the view until the user quits or `--count` is reached.
-///
-/// # Errors
-///
-/// Fails if the broker does not respond.
-pub fn run(args: &TopArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &TopArgs) -> Result<(), CliError> {
     // A prompt for the password must come before the refresher takes over the terminal.
     let (ports, mut left) = (args.admin.ports()?, args.count.unwrap_or(u64::MAX));
     let (refresher, interval) = (Refresher::new()?, Duration::from_secs_f64(args.interval));

@@ -127,14 +127,13 @@ fn row(info: &PartitionInfo, extent: &Extent) -> Vec<String> {
 }
 
 fn description(topic: &TopicInfo, settings: &[(String, String)], extent: &Extent) -> Json {
-    let ids = |ids: &[i32]| Json::list(ids.iter().map(|id| Json::from(*id)));
     let settings = settings.iter().map(|(name, value)| (name.clone(), Json::text(value)));
     let partitions = topic.partitions.iter().map(|info| {
         let replicas = [
             ("partition", info.index.into()),
             ("leader", info.leader.into()),
-            ("replicas", ids(&info.replicas)),
-            ("in_sync_replicas", ids(&info.in_sync_replicas)),
+            ("replicas", Json::ids(&info.replicas)),
+            ("in_sync_replicas", Json::ids(&info.in_sync_replicas)),
         ];
         let offsets = extent.bounds(info.index).into_iter().chain(extent.tier_bounds(info.index));
         let names = ["start_offset", "end_offset", "local_start_offset", "last_uploaded_offset"];

@@ -31,7 +31,7 @@ Examples:
   millstream topics describe visits
   millstream topics trim visits --before 2026-01-31T12:00:00Z --execute
   millstream topics delete visits")]
-pub struct TopicsArgs {
+pub(super) struct TopicsArgs {
     #[command(subcommand)]
     action: TopicsAction,
 }
@@ -129,12 +129,7 @@ Examples:
     },
 }
 
-/// Runs the subcommand.
-///
-/// # Errors
-///
-/// Fails if the broker rejects a request or does not respond.
-pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &TopicsArgs) -> Result<(), CliError> {
     match &args.action {
         TopicsAction::Create {
             topics,

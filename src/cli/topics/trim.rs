@@ -42,16 +42,13 @@ pub(super) struct TrimArgs {
 
 pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     let name = args.topic.name();
-    let mut cluster = args.report.bootstrap.cluster()?;
+    let cluster = &mut args.report.bootstrap.cluster()?;
     let mut topic = cluster.topic(name, false).map_err(|error| with_remedy(name, error))?;
     check_partitions(name, topic.partitions.len(), &args.partition)?;
     let all = topic.partitions.iter().map(|info| info.index);
     let wanted = |index: &i32| args.partition.is_empty() || args.partition.contains(index);
     let partitions: Vec<i32> = all.filter(wanted).collect();
-    let mut at = |at| {
-        let patience = cluster.patience();
-        offsets(&mut cluster, &mut topic, &partitions, at, patience)
-    };
+    let mut at = |at| offsets(cluster, &mut topic, &partitions, at, cluster.patience());
     let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
     let places = match args.before {
         From::Beginning => starts.clone(),
@@ -73,7 +70,7 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     };
     let places: BTreeMap<i32, Offset> = places.into_iter().filter_map(within).collect();
     if args.execute {
-        delete_records(&mut cluster, &topic, &places).map_err(|error| with_remedy(name, error))?;
+        delete_records(cluster, &topic, &places).map_err(|error| with_remedy(name, error))?;
     }
     let rows = places.iter().map(|(index, place)| {
         let start = starts[index].get();

@@ -31,10 +31,6 @@ impl Journal {
     }
 
     /// Replaces the journal file atomically. The previous file stays intact on failure.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be written.
     pub(super) fn write(&self, path: &Path) -> Result<(), CliError> {
         let mut new = path.as_os_str().to_owned();
         new.push(".new");
@@ -50,10 +46,6 @@ impl Journal {
     }
 
     /// Reads a journal file.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be read or is not a journal.
     pub(super) fn read(path: &Path) -> Result<Self, CliError> {
         let text =
             fs::read_to_string(path).map_err(|error| CliError::io(path.display(), &error))?;

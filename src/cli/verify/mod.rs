@@ -52,7 +52,7 @@ Examples:
   millstream verify --again written.json                      once the broker is back
 
 The exit code is 3 if a record is wrong. The topic is kept in that case, and always with --journal.")]
-pub struct VerifyArgs {
+pub(super) struct VerifyArgs {
     /// Use this topic and keep it [default: a new one, deleted at the end]
     #[arg(long, short = 't', value_name = "NAME")]
     topic: Option<String>,
@@ -117,11 +117,7 @@ struct Verdict {
 }
 
 /// Writes records, reads them back and reports any discrepancies.
-///
-/// # Errors
-///
-/// Fails if the check finds an error or a broker does not respond within the timeout.
-pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let mut cluster = args.report.bootstrap.patient_cluster()?;
     let timeout = cluster.timeout();
     cluster.set_read_committed(args.transactions);
@@ -205,13 +201,10 @@ fn remove(
     gone: ErrorCode,
     mut delete: impl FnMut() -> Result<(), ClientError>,
 ) -> Result<(), ClientError> {
-    let mut patience = Patience::new(timeout);
-    loop {
-        match delete() {
-            Err(error) if error.code() != Some(gone) => patience.after(error)?,
-            _ => return Ok(()),
-        }
-    }
+    Patience::new(timeout).retry(|| match delete() {
+        Err(error) if error.code() == Some(gone) => Ok(()),
+        deleted => deleted,
+    })
 }
 
 fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicInfo, ClientError> {
@@ -228,8 +221,7 @@ fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicIn
         Err(error) if args.topic.is_some() && exists_despite(cluster, &name, &error) => {}
         created => created?,
     }
-    let patience = cluster.patience();
-    cluster.await_topic(&name, false, patience)
+    cluster.await_topic(&name, false, cluster.patience())
 }
 
 fn tell(

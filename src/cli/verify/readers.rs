@@ -103,10 +103,6 @@ impl Reader {
     }
 
     /// Starts a background thread that checks records as they are written.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a broker does not respond.
     pub(super) fn follow(mut self, progress: Arc<Progress>) -> Result<Pending, CliError> {
         let mut ledger = Ledger::new(self.run, Repeats::Wrong);
         let spans = self.spans(false)?;
@@ -125,10 +121,6 @@ impl Reader {
     }
 
     /// Starts `members` background threads that read as one consumer group.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a broker does not respond.
     pub(super) fn share(
         mut self,
         members: usize,

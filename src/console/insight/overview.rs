@@ -60,6 +60,7 @@ impl NodeProblem {
 }
 
 /// Snapshot of a cluster's state.
+#[derive(Default)]
 pub struct Overview {
     pub status: ClusterStatus,
     pub partitions: BTreeMap<NamedPartition, PartitionInfo>,
@@ -90,13 +91,8 @@ impl Overview {
             status,
             internal_topics: internal.map(|topic| topic.name.clone()).collect(),
             partitions: by_name(topics),
-            gap: None,
             minimums,
-            ailing: Vec::new(),
-            moves: Vec::new(),
-            sizes: Vec::new(),
-            meter: CopyMeter::default(),
-            stalls: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -1,7 +1,6 @@
 //! Computes a consumer group's position and lag in each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::client::groups::{Group, NamedPartition};
 use crate::client::{ClientError, Cluster, OffsetAt, grouped, offsets, timestamps};
@@ -93,10 +92,7 @@ pub fn extents(
         };
         let led = topic.partitions.iter().filter(|info| info.leader >= 0).map(|info| info.index);
         let led: Vec<i32> = led.filter(|index| wanted.contains(index)).collect();
-        let mut at = |at| {
-            let patience = cluster.patience();
-            offsets(cluster, &mut topic, &led, at, patience)
-        };
+        let mut at = |at| offsets(cluster, &mut topic, &led, at, cluster.patience());
         let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
         for (index, start) in starts {
             let end = ends.get(&index).copied().unwrap_or(start);
@@ -140,7 +136,7 @@ pub fn ages(
     records: impl Iterator<Item = (NamedPartition, Offset)>,
 ) -> Result<BTreeMap<NamedPartition, u64>, ClientError> {
     let topics = grouped(records.into_iter().map(|((topic, index), at)| (topic, (index, at))));
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let now = super::timestamp::now().get().unsigned_abs();
     let mut ages = BTreeMap::new();
     for (name, positions) in topics {
         let topic = cluster.topic(&name, false)?;

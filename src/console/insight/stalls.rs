@@ -13,11 +13,7 @@ use crate::migration::{Obstacle, ObstacleKind};
 const PROBES_MAX: usize = 20;
 
 /// The names of the topics that use tiered storage.
-///
-/// # Errors
-///
-/// Fails if a broker does not respond.
-pub fn tiered(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<String>, ClientError> {
+fn tiered(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<String>, ClientError> {
     let values = topic_values(cluster, topics, "remote.storage.enable")?;
     Ok(values.into_iter().filter(|(_, value)| value == "true").map(|(name, _)| name).collect())
 }

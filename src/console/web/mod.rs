@@ -76,15 +76,10 @@ impl Console {
                 self.sessions.end(&request.session);
                 json!({})
             }
-            (_, body) => {
+            _ => {
                 let viewer = self.viewer(&access, request)?;
-                let answer = self.serve(
-                    &viewer,
-                    access.rights(&viewer, request.is_local),
-                    path,
-                    &request.query,
-                    body,
-                );
+                let answer =
+                    self.serve(&viewer, access.rights(&viewer, request.is_local), path, request);
                 // The password has changed or the token has expired.
                 if answer.as_ref().is_err_and(ApiError::needs_login) {
                     self.sessions.end(&request.session);
@@ -100,17 +95,11 @@ impl Console {
         viewer: &Viewer,
         rights: Rights,
         path: &str,
-        query: &str,
-        body: Option<&[u8]>,
+        request: &SiteRequest,
     ) -> Result<String, ApiError> {
-        let Some(body) = body else {
-            return views::answer(
-                viewer,
-                rights,
-                path,
-                &UrlQuery::parse(query),
-                self.sessions.active_viewers(),
-            );
+        let Some(body) = request.body.as_deref() else {
+            let query = UrlQuery::parse(&request.query);
+            return views::answer(viewer, rights, path, &query, self.sessions.active_viewers());
         };
         let document = if path == "records" {
             rights.records.map_err(ApiError::forbidden)?;

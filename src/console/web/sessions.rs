@@ -1,7 +1,7 @@
 //! The sessions of one node's console. They are kept in memory, and end with the process.
 
 use core::time::Duration;
-use std::sync::{Arc, Mutex, Once, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::thread;
 use std::time::Instant;
 
@@ -24,20 +24,14 @@ struct ConsoleSession {
     used: Instant,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Sessions {
     /// By token. The hasher's random key hides from a lookup's time how near a guess was.
     #[expect(clippy::disallowed_types, reason = "the hasher must be keyed at random")]
     by_token: Mutex<std::collections::HashMap<String, ConsoleSession>>,
     /// The viewer with the node's credentials, and the time of its last use.
     shared: Mutex<Option<(Arc<Viewer>, Instant)>>,
-    sweeper: Once,
-}
-
-impl Default for Sessions {
-    fn default() -> Self {
-        Self { by_token: Mutex::default(), shared: Mutex::default(), sweeper: Once::new() }
-    }
+    sweeper: OnceLock<()>,
 }
 
 impl ConsoleSession {
@@ -103,7 +97,7 @@ impl Sessions {
 
     /// A node whose console is never opened has no thread for it.
     fn start_sweeper(self: &Arc<Self>) {
-        self.sweeper.call_once(|| {
+        self.sweeper.get_or_init(|| {
             let sessions: Weak<Self> = Arc::downgrade(self);
             let run = move || {
                 while sessions.upgrade().map(|it| it.sweep()).is_some() {

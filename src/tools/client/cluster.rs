@@ -261,12 +261,7 @@ impl Cluster {
     fn find_silent_brokers(&self) -> BTreeSet<String> {
         let (connector, brokers) = (&self.connector, &self.listed);
         let is_silent = |address: &str| {
-            let setup = ConnectionSetup {
-                connector: Arc::clone(connector),
-                brokers: Arc::default(),
-                response_timeout: SILENCE_TIMEOUT,
-                lookup_timeout: SILENCE_TIMEOUT,
-            };
+            let setup = ConnectionSetup::new(Arc::clone(connector), SILENCE_TIMEOUT);
             Connection::open_with(address, setup).is_err_and(|error| error.is_silence())
         };
         thread::scope(|scope| {

@@ -148,7 +148,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
             source: config.config_source,
             read_only: config.read_only,
             is_sensitive: config.is_sensitive,
-            no_effect: reason(config.documentation).map(str::to_owned),
+            no_effect: config.documentation.and_then(|it| Some(it.split_once(NO_EFFECT)?.1.into())),
         }));
     }
     settings.sort_by(|one, other| one.name.cmp(&other.name));
@@ -243,10 +243,6 @@ pub fn in_sync_minimums(
 ) -> Result<BTreeMap<String, usize>, ClientError> {
     let values = readable_topic_values(cluster, topics, "min.insync.replicas")?.into_iter();
     Ok(values.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect_tree())
-}
-
-fn reason(documentation: Option<&str>) -> Option<&str> {
-    documentation?.split_once(NO_EFFECT).map(|(_, reason)| reason)
 }
 
 fn address_of(cluster: &mut Cluster, node: i32) -> Result<String, ClientError> {

@@ -88,6 +88,14 @@ impl Answer {
     }
 }
 
+pub(super) fn versions_request() -> ApiVersionsRequest<'static> {
+    ApiVersionsRequest {
+        client_software_name: "millstream",
+        client_software_version: env!("CARGO_PKG_VERSION"),
+        ..Default::default()
+    }
+}
+
 /// The connector for a listener without TLS and SASL.
 pub(super) fn plaintext() -> Arc<Connector> {
     Arc::new(Connector::new(&SecurityOptions::default()).expect("the defaults are valid"))
@@ -231,13 +239,8 @@ impl Connection {
 
     /// Sends ApiVersions in `version`. Returns false if the broker does not support that version.
     fn ask_versions(&mut self, version: i16) -> Result<bool, ClientError> {
-        let request = ApiVersionsRequest {
-            client_software_name: "millstream",
-            client_software_version: env!("CARGO_PKG_VERSION"),
-            ..Default::default()
-        };
-        let pending = self.send(version, &request)?;
-        let mut answer = self.receive(pending)?;
+        let pending = self.send(version, &versions_request())?;
+        let answer = self.receive(pending)?;
         // An UNSUPPORTED_VERSION response always has the v0 format, so check before decoding.
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if answer.frame[answer.body_at..].starts_with(&unsupported) {
@@ -247,7 +250,6 @@ impl Connection {
             }
             return Ok(false);
         }
-        answer.version = version;
         let response: ApiVersionsResponse<'_> = answer.decode()?;
         let keys = response.api_keys.iter();
         self.offered = keys.map(|api| (api.api_key, api.min_version, api.max_version)).collect();

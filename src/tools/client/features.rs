@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::admin::change;
+use super::connection::versions_request;
 use super::{ClientError, Cluster};
 use crate::protocol::Array;
-use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::protocol::messages::api_versions::ApiVersionsResponse;
 use crate::protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 const UPGRADE: i8 = 1;
@@ -26,11 +27,7 @@ pub struct FeatureLevels {
 ///
 /// Fails if no broker responds.
 pub fn describe(cluster: &mut Cluster) -> Result<BTreeMap<String, FeatureLevels>, ClientError> {
-    let answer = cluster.ask_any(&ApiVersionsRequest {
-        client_software_name: "millstream",
-        client_software_version: env!("CARGO_PKG_VERSION"),
-        ..Default::default()
-    })?;
+    let answer = cluster.ask_any(&versions_request())?;
     let response: ApiVersionsResponse<'_> = answer.decode()?;
     let mut features = BTreeMap::<String, FeatureLevels>::new();
     for it in response.supported_features {

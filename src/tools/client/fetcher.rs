@@ -271,10 +271,7 @@ impl Fetcher {
     fn skip_lost(&mut self, topic: usize, partition: i32) -> Result<(), ClientError> {
         // Use separate connections, because fetches are in flight on the usual ones.
         let (cluster, info) = (&mut self.cluster.apart(), &mut self.topics[topic]);
-        let mut at = |at| {
-            let patience = cluster.patience();
-            offsets(cluster, info, &[partition], at, patience)
-        };
+        let mut at = |at| offsets(cluster, info, &[partition], at, cluster.patience());
         let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
         let Some((&start, &end)) = starts.get(&partition).zip(ends.get(&partition)) else {
             return Ok(());

@@ -63,20 +63,15 @@ pub fn describe(
     cluster: &mut Cluster,
     mut asked: impl FnMut(usize, usize),
 ) -> Result<Vec<LogDirectory>, ClientError> {
-    cluster.through_failover(|cluster| describe_once(cluster, &mut asked))
-}
-
-fn describe_once(
-    cluster: &mut Cluster,
-    asked: &mut impl FnMut(usize, usize),
-) -> Result<Vec<LogDirectory>, ClientError> {
-    let brokers = cluster.brokers()?.clone();
-    let mut directories = Vec::new();
-    for (at, (node, address)) in brokers.iter().enumerate() {
-        asked(at, brokers.len());
-        directories.extend(with_replicas(cluster, *node, address)?);
-    }
-    Ok(directories)
+    cluster.through_failover(|cluster| {
+        let brokers = cluster.brokers()?.clone();
+        let mut directories = Vec::new();
+        for (at, (node, address)) in brokers.iter().enumerate() {
+            asked(at, brokers.len());
+            directories.extend(with_replicas(cluster, *node, address)?);
+        }
+        Ok(directories)
+    })
 }
 
 /// Describes the directories of one broker.

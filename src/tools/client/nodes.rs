@@ -3,24 +3,23 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::admin::{outcome, persist};
+use super::admin::change;
 use super::cluster::join;
 use super::configs::{self, Resource};
+use super::connection::versions_request;
 use super::log_directories::{self, LogDirectory};
 use super::queries::{self, ShortageCounts};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
-use super::{Answer, ClientError, Cluster};
+use super::{ClientError, Cluster};
 use crate::config::{MAINTENANCE, VERSION};
-use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::protocol::messages::api_versions::ApiVersionsResponse;
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
-use crate::protocol::messages::unregister_broker::{
-    UnregisterBrokerRequest, UnregisterBrokerResponse,
-};
+use crate::protocol::messages::unregister_broker::UnregisterBrokerRequest;
 use crate::protocol::{Array, NodeQuery};
 use crate::types::CollectTree as _;
 
@@ -31,7 +30,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_SOURCE: i8 = 5;
 
 /// Snapshot of a cluster's controller, quorum and nodes.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterStatus {
     pub id: Option<String>,
     /// Node id of the active controller, if there is one.
@@ -117,11 +116,9 @@ pub fn registered(cluster: &mut Cluster) -> Result<BTreeMap<i32, RegisteredBroke
 ///
 /// Fails if the controller rejects the request or does not respond.
 pub fn unregister(cluster: &mut Cluster, node: i32) -> Result<(), ClientError> {
-    persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&UnregisterBrokerRequest { broker_id: node })?;
-        let response: UnregisterBrokerResponse<'_> = answer.decode()?;
-        let what = format!("could not unregister broker {node}");
-        outcome(cluster, &answer, what, response.error_code, response.error_message)
+    change(cluster, &UnregisterBrokerRequest { broker_id: node }, |answer, response| {
+        let what = || format!("could not unregister broker {node}");
+        answer.check_all([(response.error_code, response.error_message)], what)
     })
 }
 
@@ -191,15 +188,6 @@ fn controller_alone(quorum: &QuorumInfo, voter: &QuorumReplica) -> NodeStatus {
     NodeStatus { id, address, rack: None, is_broker: false, is_fenced: false, details }
 }
 
-fn api_versions(cluster: &mut Cluster, address: &str) -> Result<Answer, ClientError> {
-    let request = ApiVersionsRequest {
-        client_software_name: "millstream",
-        client_software_version: env!("CARGO_PKG_VERSION"),
-        ..Default::default()
-    };
-    cluster.ask_at_most(address, i16::MAX, &request)
-}
-
 /// Asks a broker listener or a controller listener for the node's settings of these `names`. Without
 /// names, returns all that do not have their default.
 ///
@@ -242,7 +230,7 @@ pub fn software(
     node: i32,
     address: &str,
 ) -> Result<NodeSoftware, ClientError> {
-    let answer = api_versions(cluster, address)?;
+    let answer = cluster.ask_at_most(address, i16::MAX, &versions_request())?;
     let supported = answer.decode::<ApiVersionsResponse<'_>>()?.supported_features;
     let metadata = supported.iter().find(|feature| feature.name == "metadata.version");
     let millstream_version =
@@ -251,7 +239,7 @@ pub fn software(
 }
 
 fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetails, ClientError> {
-    let answer = api_versions(cluster, address)?;
+    let answer = cluster.ask_at_most(address, i16::MAX, &versions_request())?;
     let response: ApiVersionsResponse<'_> = answer.decode()?;
     let features = response.finalized_features.iter();
     let features = features.map(|it| (it.name.to_owned(), it.max_version_level)).collect_tree();

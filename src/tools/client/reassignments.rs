@@ -91,12 +91,11 @@ pub fn cancel(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), Client
 }
 
 fn alter(cluster: &mut Cluster, moves: &[ReplicaMove], cancels: bool) -> Result<(), ClientError> {
-    let mut partitions: BTreeMap<&str, Vec<ReassignablePartition<'_>>> = BTreeMap::new();
-    for ReplicaMove { partition: (topic, index), to, .. } in moves {
-        let replicas = (!cancels).then(|| Array::new(to));
-        let partition = ReassignablePartition { partition_index: *index, replicas };
-        partitions.entry(topic).or_default().push(partition);
-    }
+    let partitions =
+        grouped(moves.iter().map(|ReplicaMove { partition: (topic, index), to, .. }| {
+            let replicas = (!cancels).then(|| Array::new(to));
+            (topic, ReassignablePartition { partition_index: *index, replicas })
+        }));
     let topics = partitions.iter();
     let topics: Vec<_> =
         topics.map(|(name, all)| ReassignableTopic { name, partitions: Array::new(all) }).collect();

@@ -322,8 +322,7 @@ pub fn hanging_among(
 ///
 /// Fails if the coordinator rejects the request or does not respond.
 pub fn fence(cluster: &mut Cluster, options: &TransactionOptions) -> Result<(), ClientError> {
-    let patience = cluster.patience();
-    Transactor::take_over(cluster, options, patience).map(drop)
+    Transactor::take_over(cluster, options, cluster.patience()).map(drop)
 }
 
 /// Writes an abort marker to one partition, bypassing the coordinator. The request is not retried,

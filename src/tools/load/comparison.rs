@@ -18,11 +18,13 @@ const PIECES: usize = 5;
 /// Two offered rates count as equal if they differ by at most this fraction of the larger one.
 const OFFERS_DIFFER_MAX: f64 = 0.05;
 
-/// The direction in which a measure improves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Better {
-    More,
-    Less,
+enum MeasureKind {
+    /// The only kind of which more is better.
+    Rate,
+    /// Comparable only at the same offered rate.
+    Latency,
+    Cost,
 }
 
 /// The verdict on a change.
@@ -66,9 +68,7 @@ pub struct Comparison {
 
 struct Measure {
     name: &'static str,
-    /// True for latencies, which are comparable only at the same offered rate.
-    is_latency: bool,
-    better: Better,
+    kind: MeasureKind,
     of_part: fn(&Part) -> f64,
     /// Extracts the value of one second, or `None` if the measure is not available per second.
     of_moment: Option<fn(&Moment) -> f64>,
@@ -77,78 +77,67 @@ struct Measure {
 const MEASURES: [Measure; 11] = [
     Measure {
         name: "acknowledged MB/s",
-        is_latency: false,
-        better: Better::More,
+        kind: MeasureKind::Rate,
         of_part: |part| part.acknowledged.mb_per_second,
         of_moment: Some(|moment| moment.acknowledged.bytes as f64 / 1e6),
     },
     Measure {
         name: "consumed MB/s",
-        is_latency: false,
-        better: Better::More,
+        kind: MeasureKind::Rate,
         of_part: |part| part.consumed.mb_per_second,
         of_moment: Some(|moment| moment.consumed.bytes as f64 / 1e6),
     },
     Measure {
         name: "ack p50 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.ack.quantile_ms(0.5),
         of_moment: Some(|moment| moment.ack_ms[0]),
     },
     Measure {
         name: "ack p99 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.ack.quantile_ms(0.99),
         of_moment: Some(|moment| moment.ack_ms[1]),
     },
     Measure {
         name: "ack p99.9 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.ack.quantile_ms(0.999),
         of_moment: None,
     },
     Measure {
         name: "end to end p50 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.end_to_end.quantile_ms(0.5),
         of_moment: Some(|moment| moment.end_to_end_ms[0]),
     },
     Measure {
         name: "end to end p99 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.end_to_end.quantile_ms(0.99),
         of_moment: Some(|moment| moment.end_to_end_ms[1]),
     },
     Measure {
         name: "transactions/s",
-        is_latency: false,
-        better: Better::More,
+        kind: MeasureKind::Rate,
         of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.per_second),
         of_moment: None,
     },
     Measure {
         name: "commit p50 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.commit.quantile_ms(0.5)),
         of_moment: None,
     },
     Measure {
         name: "commit p99 ms",
-        is_latency: true,
-        better: Better::Less,
+        kind: MeasureKind::Latency,
         of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.commit.quantile_ms(0.99)),
         of_moment: None,
     },
     Measure {
         name: "broker CPU s/GiB",
-        is_latency: false,
-        better: Better::Less,
+        kind: MeasureKind::Cost,
         of_part: |part| part.broker_cpu_per_gib().unwrap_or(0.0),
         of_moment: None,
     },
@@ -198,11 +187,12 @@ fn change(part: &str, measure: &Measure, before: &[Part], after: &[Part]) -> Opt
         let percent = |log: f64| (log.exp() - 1.0) * 100.0;
         (percent(difference - reach), percent(difference + reach))
     });
+    let is_comparable = measure.kind != MeasureKind::Latency || offers_are_alike(before, after);
     let finding = match percent {
         None => Finding::Unknown,
-        Some(_) if measure.is_latency && !offers_are_alike(before, after) => Finding::Unknown,
+        Some(_) if !is_comparable => Finding::Unknown,
         Some((low, high)) if low <= 0.0 && high >= 0.0 => Finding::Noise,
-        Some((low, _)) if (low > 0.0) == (measure.better == Better::More) => Finding::Better,
+        Some((low, _)) if (low > 0.0) == (measure.kind == MeasureKind::Rate) => Finding::Better,
         Some(_) => Finding::Worse,
     };
     Some(Change {

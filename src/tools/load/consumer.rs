@@ -21,14 +21,7 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Settings shared by all consumers.
 #[derive(Debug)]
 pub(super) struct ConsumerRules {
-    /// `fetch.max.wait.ms`.
-    pub(super) wait: Duration,
-    /// `fetch.min.bytes`.
-    pub(super) bytes_min: i32,
-    /// `fetch.max.bytes`.
-    pub(super) bytes_max: i32,
-    /// `max.partition.fetch.bytes`.
-    pub(super) partition_bytes_max: i32,
+    pub(super) fetch: super::FetchShape,
     /// Average record size, used to estimate the bytes of compressed batches without decompressing
     /// them.
     pub(super) record_bytes: f64,
@@ -145,7 +138,7 @@ impl Consumer {
                 partition: reading.partition,
                 current_leader_epoch: -1,
                 fetch_offset: reading.position.get(),
-                partition_max_bytes: rules.partition_bytes_max,
+                partition_max_bytes: rules.fetch.partition_bytes_max,
                 ..Default::default()
             });
         }
@@ -157,9 +150,9 @@ impl Consumer {
         let topics = if partitions.is_empty() { &topics[..0] } else { &topics };
         let request = FetchRequest {
             replica_id: -1,
-            max_wait_ms: rules.wait.as_millis() as i32,
-            min_bytes: rules.bytes_min,
-            max_bytes: rules.bytes_max,
+            max_wait_ms: rules.fetch.wait.as_millis() as i32,
+            min_bytes: rules.fetch.bytes_min,
+            max_bytes: rules.fetch.bytes_max,
             isolation_level: rules.read_committed.into(),
             session_id: session,
             session_epoch: epoch,

@@ -228,9 +228,7 @@ impl Distribution {
         });
         found.or(self.buckets.last()).map_or(0.0, |(bound, _)| *bound)
     }
-}
 
-impl Distribution {
     /// Formats the distribution as HdrHistogram's percentile output, in milliseconds.
     pub fn hgrm(&self) -> String {
         let mut latencies = Latencies::default();
@@ -330,8 +328,6 @@ impl Part {
         }
         let errors = total.faults.iter().map(|(fault, count)| (fault.to_string(), *count));
         Self {
-            name: String::new(),
-            offered_per_second: None,
             seconds,
             acknowledged: Throughput::of(acknowledged, seconds),
             consumed: Throughput::of(consumed, seconds),
@@ -346,13 +342,11 @@ impl Part {
                     end_request: Distribution::of(&total.end_request),
                 }
             }),
-            judgements: Vec::new(),
             errors: errors.collect_tree(),
             throttled_seconds: total.throttled.as_secs_f64(),
             generator_cpu_seconds: generator_cpu,
-            brokers: None,
-            stolen_share: None,
             timeline,
+            ..Self::default()
         }
     }
 }

@@ -213,11 +213,8 @@ impl ShareSession {
         batch: impl Fn(&Range<i64>, Array<'static, i8>) -> B,
     ) -> BTreeMap<SharedPartition, Vec<B>> {
         self.sent = core::mem::take(&mut self.unsent);
-        let mut batches: BTreeMap<SharedPartition, Vec<B>> = BTreeMap::new();
-        for AcknowledgedRange { partition, offsets, kind } in &self.sent {
-            batches.entry(*partition).or_default().push(batch(offsets, Array::new(kind.wire())));
-        }
-        batches
+        let sent = self.sent.iter();
+        grouped(sent.map(|it| (it.partition, batch(&it.offsets, Array::new(it.kind.wire())))))
     }
 
     /// Handles a ShareFetch response without a top-level error.

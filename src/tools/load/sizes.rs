@@ -49,9 +49,7 @@ impl Sizes {
             }
         }
     }
-}
 
-impl Sizes {
     pub fn mean(&self) -> f64 {
         match self {
             Self::Fixed(size) | Self::Normal(size, _) | Self::Exponential(size) => *size as f64,

@@ -111,10 +111,7 @@ impl Rules {
                 window,
             },
             consumers: ConsumerRules {
-                wait: fetch.wait,
-                bytes_min: fetch.bytes_min,
-                bytes_max: fetch.bytes_max,
-                partition_bytes_max: fetch.partition_bytes_max,
+                fetch,
                 record_bytes: bytes as f64 / records as f64,
                 read_committed: workload.transactions.is_some(),
                 again: workload.repeats(),

@@ -77,13 +77,12 @@ pub(super) struct RecoverArgs {
 
 impl RecoverArgs {
     fn root(&self) -> Result<PathBuf, CliError> {
-        let (file, directory) = match &self.path {
-            Some(path) if path.is_file() => (Some(path), None),
-            path => (self.config.as_ref(), path.as_ref().or(self.data.as_ref())),
-        };
-        match (directory, file) {
-            (Some(directory), _) => Ok(directory.clone()),
-            (None, file) => directory::named_in(file.expect("clap requires one of the three")),
+        match (&self.path, &self.data, &self.config) {
+            (Some(file), ..) if file.is_file() => directory::named_in(file),
+            (Some(root), ..) | (_, Some(root), _) => Ok(root.clone()),
+            (.., file) => {
+                directory::named_in(file.as_ref().expect("clap requires one of the three"))
+            }
         }
     }
 }

@@ -8,13 +8,12 @@ use crate::cli::migrate::fleet::{Fleet, FleetNode};
 use crate::cli::output::Progress;
 use crate::cli::{CliError, stalls, units};
 use crate::client::configs::{self, in_sync_minimums};
-use crate::client::{ClientError, Cluster, TopicInfo};
+use crate::client::{ClientError, Cluster, TopicInfo, grouped};
 use crate::config::{OBJECTIVES, asks_for_tiering};
+use crate::insight::doctor::some_of;
 use crate::metadata::{METADATA_VERSION, metadata_level};
 use crate::migration::{Objections, Obstacle, ObstacleKind, features_beyond_millstream};
 
-/// Maximum number of topics that one finding names.
-const NAMED_MAX: usize = 5;
 const AS_SUPER_USER: &str =
     "run this command as a super user, or check each node once it is stopped";
 const DURABILITY: &str = "ack.durability";
@@ -123,12 +122,7 @@ fn durability(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<Obstacl
 }
 
 fn subject(fleet: &Fleet) -> String {
-    let mut groups: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for node in &fleet.nodes {
-        let name = node.product().map_or("an unknown program", Product::name);
-        let program = format!("{name} {}", node.release().unwrap_or_default());
-        groups.entry(program.trim_end().to_owned()).or_default().push(node.id);
-    }
+    let groups = grouped(fleet.nodes.iter().map(|it| (it.program("an unknown program"), it.id)));
     let groups = groups.iter().map(|(program, ids)| format!("{program} on {}", units::ids(ids)));
     let voters = fleet.nodes.iter().filter(|node| node.is_voter).count() as u64;
     let kind = if fleet.has_dynamic_quorum() { "dynamic" } else { "static" };
@@ -142,12 +136,7 @@ fn subject(fleet: &Fleet) -> String {
 fn named<'a>(topics: impl Iterator<Item = &'a str>) -> Option<String> {
     let mut names = BTreeSet::new();
     names.extend(topics.map(|name| (name.starts_with("__"), name)));
-    let shown: Vec<_> = names.iter().take(NAMED_MAX).map(|(_, name)| *name).collect();
-    let more = match names.len() - shown.len() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    (!shown.is_empty()).then(|| shown.join(", ") + &more)
+    (!names.is_empty()).then(|| some_of(names.iter().map(|(_, name)| name)))
 }
 
 fn health(Fleet { overview, .. }: &Fleet) -> Vec<Obstacle> {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence};
-use crate::client::TopicInfo;
 use crate::client::log_directories::LogDirectory;
 use crate::client::placement::{PartitionWeights, PlacementGoal};
+use crate::client::{TopicInfo, grouped};
 use crate::insight::overview::{FREE_SPACE, Overview};
 use crate::insight::units;
 use crate::types::Uuid;
@@ -65,18 +65,10 @@ fn can_improve(
         PlacementGoal { targets: targets.clone(), balances: true, weights, ..Default::default() };
     goal.racks
         .extend(overview.status.nodes.iter().filter_map(|it| Some((it.id, it.rack.clone()?))));
-    let mut topics: Vec<TopicInfo> = Vec::new();
-    for ((name, _), info) in &overview.partitions {
-        match topics.last_mut().filter(|topic| topic.name == *name) {
-            Some(topic) => topic.partitions.push(info.clone()),
-            None => topics.push(TopicInfo {
-                name: name.clone(),
-                id: Uuid::ZERO,
-                is_internal: false,
-                partitions: vec![info.clone()],
-            }),
-        }
-    }
+    let by_topic = grouped(overview.partitions.iter().map(|(at, it)| (at.0.clone(), it.clone())));
+    let topic =
+        |(name, partitions)| TopicInfo { name, id: Uuid::ZERO, is_internal: false, partitions };
+    let topics: Vec<TopicInfo> = by_topic.into_iter().map(topic).collect();
     goal.plan(&topics).is_ok_and(|moves| moves.iter().any(|it| it.adding().next().is_some()))
 }
 

@@ -23,6 +23,7 @@ use crate::types::Timestamp;
 static URL_SECRETS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(://)(?:[^/\s]*@)?([^?\s,]*)(?:\?\S*)?").expect("it is valid"));
 
+#[derive(Default)]
 pub struct Evidence {
     pub(super) now: Timestamp,
     pub overview: Overview,
@@ -45,19 +46,7 @@ pub struct Evidence {
 
 impl Evidence {
     pub(super) fn new(now: Timestamp, overview: Overview) -> Self {
-        Self {
-            now,
-            overview,
-            settings: BTreeMap::new(),
-            directories: Vec::new(),
-            throttled_topics: BTreeSet::new(),
-            hanging: Vec::new(),
-            certificates: BTreeMap::new(),
-            core_loads: BTreeMap::new(),
-            objectives: ClusterObjectives::default(),
-            tiering: ClusterTiering::default(),
-            unchecked: Vec::new(),
-        }
+        Self { now, overview, ..Self::default() }
     }
 
     /// # Errors

@@ -48,7 +48,7 @@ impl Severity {
 }
 
 /// Joins the first few names, and counts the others.
-fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+pub fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut names = names.into_iter();
     let shown: Vec<String> = names.by_ref().take(NAMED_MAX).map(|it| it.as_ref().into()).collect();
     match names.count() {

@@ -1,6 +1,6 @@
 //! The doctor's findings, and the nodes, disks, quorum and moves that it has looked at.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use serde_json::{Value, json};
@@ -85,10 +85,7 @@ fn facts(evidence: &Evidence, shows_settings: bool) -> Value {
         json!({ "severity": it.severity.name(), "check": it.check, "finding": it.finding, "remedy": it.remedy })
     });
     let problems = all.iter().filter(|it| it.severity == Severity::Problem).count();
-    let mut topics: BTreeMap<&str, bool> = BTreeMap::new();
-    topics.extend(
-        overview.partitions.keys().map(|(topic, _)| (&**topic, overview.is_internal(topic))),
-    );
+    let topics: BTreeSet<&str> = overview.partitions.keys().map(|(topic, _)| &**topic).collect();
     json!({
         "checked_at": timestamp::now().get(),
         "cluster_id": overview.status.id,
@@ -99,7 +96,7 @@ fn facts(evidence: &Evidence, shows_settings: bool) -> Value {
         "not_checked": evidence.unchecked,
         "node_count": overview.status.nodes.len(),
         "down_count": overview.down_nodes().len(),
-        "topic_count": topics.values().filter(|is_internal| !**is_internal).count(),
+        "topic_count": topics.iter().filter(|topic| !overview.is_internal(topic)).count(),
         "partition_count": overview.partitions.len(),
         "offline": overview.count(Ailment::Offline),
         "under_replicated": overview.count(Ailment::UnderReplicated),

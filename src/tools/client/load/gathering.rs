@@ -17,7 +17,7 @@ struct Second {
 }
 
 /// The accumulated measurements of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Gathering {
     threads: usize,
     /// Number of consumer groups, each of which receives every record.
@@ -54,16 +54,12 @@ impl Gathering {
             groups,
             behind,
             had_backlog: behind > 0,
-            seconds: BTreeMap::new(),
             brokers,
             brokers_used: used,
             brokers_used_before: used,
-            total: Observed::default(),
-            timeline: Vec::new(),
             duration,
-            brokers_total: None,
             cores_before: CoreTime::now(),
-            stolen_share: None,
+            ..Self::default()
         }
     }
 

@@ -2,8 +2,6 @@
 //! busy.
 
 use core::time::Duration;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 
@@ -16,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The heartbeat thread's handle. Heartbeats stop when it is dropped or the member must rejoin.
 #[derive(Debug)]
 pub(super) struct Heart {
-    stopped: Arc<AtomicBool>,
+    thread: thread::JoinHandle<()>,
     /// Dropping this sender stops the thread.
     _life: Sender<()>,
 }
@@ -24,18 +22,14 @@ pub(super) struct Heart {
 impl Heart {
     pub(super) fn new(cluster: Cluster, group: &str, member: &Membership) -> Self {
         let (life, end) = channel();
-        let stopped = Arc::new(AtomicBool::new(false));
-        let (group, member, told) = (group.to_owned(), member.clone(), Arc::clone(&stopped));
-        thread::spawn(move || {
-            beat(cluster, &group, &member, &end);
-            told.store(true, Ordering::Release);
-        });
-        Self { stopped, _life: life }
+        let (group, member) = (group.to_owned(), member.clone());
+        let thread = thread::spawn(move || beat(cluster, &group, &member, &end));
+        Self { thread, _life: life }
     }
 
     /// Returns true if heartbeats have stopped and the member must rejoin.
     pub(super) fn has_stopped(&self) -> bool {
-        self.stopped.load(Ordering::Acquire)
+        self.thread.is_finished()
     }
 }
 

@@ -341,10 +341,7 @@ fn versioned<'a>(message: &impl Message<'a>) -> Result<Vec<u8>, ClientError> {
 fn topics_wanted(metadata: &[u8]) -> Vec<String> {
     let subscription = metadata.get(2..).unwrap_or_default();
     let decoded = ConsumerProtocolSubscription::decode(subscription, 0);
-    decoded.map_or_else(
-        |_| Vec::new(),
-        |subscription| subscription.topics.iter().map(str::to_owned).collect(),
-    )
+    decoded.iter().flat_map(|it| it.topics).map(str::to_owned).collect()
 }
 
 fn encode_share(share: &[NamedPartition]) -> Result<Vec<u8>, ClientError> {

@@ -51,13 +51,9 @@ impl BrokerCounts {
         *self.0.entry(node).or_default() += change;
     }
 
-    /// Moves one count from broker `from` to broker `to` if that brings their counts closer
-    /// together. Returns true if the count was moved.
-    fn even_out(&mut self, from: i32, to: i32) -> bool {
-        let helps = self.get(from) > self.get(to) + 1;
-        self.add(from, -i64::from(helps));
-        self.add(to, helps.into());
-        helps
+    fn shift(&mut self, from: i32, to: i32) {
+        self.add(from, -1);
+        self.add(to, 1);
     }
 }
 
@@ -148,10 +144,8 @@ impl PlacementGoal {
                     let is_more_even =
                         own.get(old) > own.get(new) && load.get(old) > load.get(new) + 1;
                     if after < before || (after == before && is_more_even) {
-                        load.add(old, -1);
-                        load.add(new, 1);
-                        own.add(old, -1);
-                        own.add(new, 1);
+                        load.shift(old, new);
+                        own.shift(old, new);
                         (to[at], has_changed) = (new, true);
                     }
                 }
@@ -172,9 +166,9 @@ impl PlacementGoal {
                     self.targets.contains(&to[*at]) && own.get(to[0]) > own.get(to[*at])
                 };
                 let best = (1..to.len()).filter(fits).min_by_key(|at| leaders.get(to[*at]));
-                if let Some(at) = best.filter(|at| leaders.even_out(to[0], to[*at])) {
-                    own.add(to[0], -1);
-                    own.add(to[at], 1);
+                if let Some(at) = best.filter(|at| leaders.get(to[0]) > leaders.get(to[*at]) + 1) {
+                    leaders.shift(to[0], to[at]);
+                    own.shift(to[0], to[at]);
                     to.swap(0, at);
                     has_changed = true;
                 }

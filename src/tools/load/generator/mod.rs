@@ -38,27 +38,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// An I/O operation or cluster lookup that a generator asks its driver (the thread that runs it) to
-/// perform.
+/// perform. A `link` is the index of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Open a connection to the node, in place of the one that the link may have.
-    Connect {
-        /// Index of the connection.
-        link: usize,
-        node: i32,
-    },
+    Connect { link: usize, node: i32 },
     /// Close a connection, and then call [`Generator::closed`].
-    Disconnect {
-        /// Index of the connection.
-        link: usize,
-        /// The reason for closing.
-        fault: Fault,
-    },
+    Disconnect { link: usize, fault: Fault },
     /// Write the connection's pending bytes.
-    Write {
-        /// Index of the connection.
-        link: usize,
-    },
+    Write { link: usize },
     /// Refresh the metadata, because leaders may have changed.
     LearnTopology,
     /// Obtain a new producer id or epoch for the producer.

@@ -41,7 +41,7 @@ pub(super) struct ProducerRules {
 }
 
 /// The producer's state for one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Lane {
     /// Index of the leader in [`Producer::nodes`], or `None` if the partition has no leader.
     node: Option<usize>,
@@ -111,18 +111,8 @@ impl Producer {
         first: usize,
         only_full: bool,
     ) -> Self {
-        let lanes = (0..partitions).map(|partition| Lane {
-            node: None,
-            records: VecDeque::new(),
-            again: VecDeque::new(),
-            again_at: Instant::new(0),
-            awaits_old_leader: false,
-            under_way: 0,
-            next_sequence: 0,
-            // Start each partition at a different template, so that their bytes differ.
-            template: partition,
-            waits_until: None,
-        });
+        // Start each partition at a different template, so that their bytes differ.
+        let lanes = (0..partitions).map(|template| Lane { template, ..Lane::default() });
         Self {
             topic,
             identity,
