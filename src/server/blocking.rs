@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Once;
@@ -47,7 +47,7 @@ pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
 pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
     match op {
         DiskOp::Open { path, mode, create } => open(&path, mode, create, closer),
-        DiskOp::SetLength { file, len } => done(ftruncate(RuntimeFile::of(&file), len)),
+        DiskOp::SetLength { file, len } => done(rustix::fs::ftruncate(RuntimeFile::of(&file), len)),
         DiskOp::ReadFile { path, bytes_max } => read_file(&path, bytes_max),
         DiskOp::WriteFile { path, bytes } => done(write_file(&path, &bytes)),
         DiskOp::WriteAt { path, position, bytes } => done(write_at(&path, position, &bytes)),
@@ -56,9 +56,7 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         DiskOp::CreateDirectory { path } => done(create_directory(&path)),
         DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&*path))),
         DiskOp::SyncDirectory { path } => done(File::open(&*path).and_then(|dir| dir.sync_all())),
-        DiskOp::List { path } => {
-            list_directory(&path).map(DiskDone::Listed).map_err(|it| failed(&it))
-        }
+        DiskOp::List { path } => list_directory(&path).map(DiskDone::Listed).map_err(failed),
         DiskOp::Lock { path } => lock(&path, closer),
         DiskOp::FreeSpace { path } => free_space(&path),
         DiskOp::Write { .. }
@@ -68,19 +66,12 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
     }
 }
 
-fn failed(error: &io::Error) -> DiskError {
-    error_from(error.raw_os_error().unwrap_or(libc::EIO))
+fn failed(error: impl Into<io::Error>) -> DiskError {
+    error_from(error.into().raw_os_error().unwrap_or(libc::EIO))
 }
 
-fn done(result: io::Result<()>) -> DiskResult {
-    match result {
-        Ok(()) => Ok(DiskDone::Done),
-        Err(error) => Err(failed(&error)),
-    }
-}
-
-fn ftruncate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
-    Ok(rustix::fs::ftruncate(file, len)?)
+fn done(result: Result<(), impl Into<io::Error>>) -> DiskResult {
+    result.map(|()| DiskDone::Done).map_err(failed)
 }
 
 /// The real `O_DSYNC` flag. In rustix 1.1, `OFlags::DSYNC` has the value of `O_SYNC`, which makes
@@ -118,12 +109,8 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
         }
         other => other,
     };
-    match opened {
-        Ok((file, len)) => {
-            Ok(DiskDone::Opened { file: RuntimeFile::handle(file, closer.clone()), len })
-        }
-        Err(errno) => Err(error_from(errno.raw_os_error())),
-    }
+    let (file, len) = opened.map_err(failed)?;
+    Ok(DiskDone::Opened { file: RuntimeFile::handle(file, closer.clone()), len })
 }
 
 fn lock(path: &FileName, closer: &Closer) -> DiskResult {
@@ -132,7 +119,7 @@ fn lock(path: &FileName, closer: &Closer) -> DiskResult {
     match lock_exclusively(RuntimeFile::of(file)) {
         Ok(()) => Ok(opened),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(DiskError::InUse),
-        Err(errno) => Err(error_from(errno.raw_os_error())),
+        Err(errno) => Err(failed(errno)),
     }
 }
 
@@ -140,7 +127,7 @@ fn read_file(path: &FileName, bytes_max: u64) -> DiskResult {
     let mut bytes = Vec::new();
     File::open(&**path)
         .and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
-        .map_err(|error| failed(&error))?;
+        .map_err(failed)?;
     if bytes.len() as u64 > bytes_max {
         Err(DiskError::TooLarge)
     } else {
@@ -194,23 +181,15 @@ pub fn list_directory(path: &str) -> io::Result<Vec<DirectoryEntry>> {
 const UNKNOWN_BYTES: u64 = 1 << 50;
 
 fn free_space(path: &FileName) -> DiskResult {
-    let failed = |errno: rustix::io::Errno| error_from(errno.raw_os_error());
     let space = rustix::fs::statvfs(&**path).map_err(failed)?;
     let directory = rustix::fs::stat(&**path).map_err(failed)?;
     let directory = (directory.st_dev, directory.st_ino);
-    if space.f_blocks == 0 {
+    let (free_bytes, total_bytes) = match space.f_blocks {
         // ramfs and some FUSE file systems do not report their size.
-        return Ok(DiskDone::Free(FreeSpace {
-            free_bytes: UNKNOWN_BYTES,
-            total_bytes: UNKNOWN_BYTES,
-            directory,
-        }));
-    }
-    Ok(DiskDone::Free(FreeSpace {
-        free_bytes: space.f_bavail * space.f_frsize,
-        total_bytes: space.f_blocks * space.f_frsize,
-        directory,
-    }))
+        0 => (UNKNOWN_BYTES, UNKNOWN_BYTES),
+        blocks => (space.f_bavail * space.f_frsize, blocks * space.f_frsize),
+    };
+    Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, directory }))
 }
 
 #[cfg(test)]

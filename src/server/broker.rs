@@ -183,14 +183,9 @@ impl Broker {
     /// Fails if a shard exits first.
     pub fn wait_until_serving(&mut self) -> Result<(), StartError> {
         for _ in 0..self.cores.len() {
-            loop {
-                match self.serving.recv_timeout(std::time::Duration::from_millis(20)) {
-                    Ok(()) => break,
-                    Err(_) => {
-                        if let Some(ended) = self.cores.iter().position(JoinHandle::is_finished) {
-                            return Err(self.why_ended(ended));
-                        }
-                    }
+            while self.serving.recv_timeout(std::time::Duration::from_millis(20)).is_err() {
+                if let Some(ended) = self.cores.iter().position(JoinHandle::is_finished) {
+                    return Err(self.why_ended(ended));
                 }
             }
         }

@@ -76,7 +76,6 @@ pub(super) enum Question {
 #[derive(Clone, Debug)]
 pub struct Observer {
     cores: Vec<(Sender<Question>, Waker)>,
-    /// Metrics pushed by clients.
     pub(super) client_metrics: ClientMetrics,
     pub(super) security: Arc<Security>,
     history: Arc<Mutex<History>>,

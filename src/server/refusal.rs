@@ -1,6 +1,5 @@
 //! Translates kernel errors at startup into a cause and a remedy.
 
-use core::fmt;
 use std::{fs, io};
 
 use rustix::process::{Resource, getrlimit};
@@ -8,7 +7,8 @@ use rustix::process::{Resource, getrlimit};
 const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
 
 /// The cause of a core's failure to start, with its remedy.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{cause}; {remedy}")]
 pub struct Refusal {
     pub cause: String,
     pub remedy: &'static str,
@@ -81,12 +81,6 @@ impl Refusal {
             _ => (format!("io_uring is not available: {error}"), "see `millstream check`"),
         };
         Self { cause, remedy }
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.cause, self.remedy)
     }
 }
 

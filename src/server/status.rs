@@ -193,7 +193,6 @@ pub struct ApiStatus {
     pub total: Durations,
 }
 
-/// A slow request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SlowStatus {
     pub api: String,

@@ -15,14 +15,12 @@ use super::pump::{LoginDone, LoginPool, LoginWork};
 use super::security::Security;
 use super::slots::Slots;
 use super::wake::Waker;
-use crate::io::{DiskOp, DiskResult, FileHandle};
-use crate::partitions::{Job, JobResult};
+use crate::io::{DiskOp, FileHandle};
+use crate::partitions::Job;
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
-use crate::shard::SecurityTrial;
-use crate::store::Reply;
-use crate::tier::BucketResult;
-use crate::types::{ConnectionId, TopicPartition};
+use crate::shard::{Input, SecurityTrial};
+use crate::types::ConnectionId;
 
 /// Threads per pool, shared by all cores.
 const THREADS: usize = 4;
@@ -44,20 +42,15 @@ pub(super) enum Work {
 /// The result of work done on another thread.
 #[derive(Debug)]
 pub(super) enum Done {
-    Disk { owner: u32, token: u32, result: DiskResult },
-    Job { id: TopicPartition, reply: Reply, result: JobResult },
+    ForShard(Input),
     Warm { connection: u64, device_bytes: u64 },
     Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
     Login { connection: u64, done: LoginDone },
-    Tried { connection: ConnectionId, problem: Option<Box<str>> },
-    Resolved(Arc<NameLookup>),
-    Bucket { token: u64, result: Box<BucketResult> },
     BucketProbed,
-    Figures { reply: Reply, document: Option<Arc<str>> },
 }
 
-/// Brings a result to a core from a thread outside the pools.
-#[derive(Debug)]
+/// Brings a result to a core from another thread.
+#[derive(Clone, Debug)]
 pub(super) struct Doorbell(Sender<Done>, Waker);
 
 impl Doorbell {
@@ -69,7 +62,7 @@ impl Doorbell {
     }
 }
 
-type Order = (Work, Sender<Done>, Waker);
+type Order = (Work, Doorbell);
 
 /// The DNS lookups of all cores. At most one lookup per name is in flight. Every result goes to
 /// every core. During a name server outage, a core can thus still reach a node that only other
@@ -77,17 +70,15 @@ type Order = (Work, Sender<Done>, Waker);
 #[derive(Debug, Default)]
 struct Lookups {
     pending: BTreeSet<String>,
-    cores: Vec<(Sender<Done>, Waker)>,
+    cores: Vec<Doorbell>,
 }
 
 fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
     let (mut lookups, lookup) =
         (lookups.lock().expect("no thread panics with it"), Arc::new(lookup));
     lookups.pending.remove(&lookup.host);
-    for (results, waker) in &lookups.cores {
-        if results.send(Done::Resolved(Arc::clone(&lookup))).is_ok() {
-            waker.wake();
-        }
+    for bell in &lookups.cores {
+        bell.ring(Done::ForShard(Input::Resolved(Arc::clone(&lookup))));
     }
 }
 
@@ -132,30 +123,30 @@ impl Workers {
     /// Creates one core's handle to the worker threads.
     pub(super) fn door(&self, waker: Waker) -> Door {
         let (results, done) = channel();
-        let mut lookups = self.lookups.lock().expect("no thread panics with it");
-        lookups.cores.push((results.clone(), waker.clone()));
-        Door { workers: self.clone(), results, done, found: None, waker }
+        let bell = Doorbell(results, waker);
+        self.lookups.lock().expect("no thread panics with it").cores.push(bell.clone());
+        Door { workers: self.clone(), bell, done, found: None }
     }
 }
 
 fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
     loop {
         let order = orders.lock().expect("no thread panics with it").recv();
-        let Ok((work, results, waker)) = order else { return };
+        let Ok((work, bell)) = order else { return };
         let done = match work {
             Work::Disk { owner, token, op } => {
-                Done::Disk { owner, token, result: perform(op, closer) }
+                Done::ForShard(Input::Disk { owner, token, result: perform(op, closer) })
             }
             Work::Job(job) => {
                 let (id, reply) = (job.id, job.reply);
-                Done::Job { id, reply, result: job.run() }
+                Done::ForShard(Input::Computed { id, reply, result: job.run() })
             }
             Work::Login(work) => match work.run() {
                 Some((connection, done)) => Done::Login { connection, done },
                 None => continue,
             },
             Work::Try { connection, trial, security } => {
-                Done::Tried { connection, problem: security.try_change(&trial) }
+                Done::ForShard(Input::Tried { connection, problem: security.try_change(&trial) })
             }
             Work::Warm { connection, file, position, len } => {
                 let bring =
@@ -163,10 +154,7 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 Done::Warm { connection, device_bytes: counting_device_reads(bring).1 }
             }
         };
-        // Sending fails if the core has exited meanwhile; the result is then dropped.
-        if results.send(done).is_ok() {
-            waker.wake();
-        }
+        bell.ring(done);
     }
 }
 
@@ -174,11 +162,10 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
 #[derive(Debug)]
 pub(super) struct Door {
     workers: Workers,
-    results: Sender<Done>,
+    bell: Doorbell,
     done: Receiver<Done>,
     /// A result that `has_work` has already taken from the channel.
     found: Option<Done>,
-    waker: Waker,
 }
 
 impl Door {
@@ -195,8 +182,7 @@ impl Door {
             },
             Work::Disk { .. } | Work::Warm { .. } => &self.workers.disk,
         };
-        let order = (work, self.results.clone(), self.waker.clone());
-        orders.send(order).expect("the threads live as long as the cores");
+        orders.send((work, self.bell())).expect("the threads live as long as the cores");
     }
 
     /// Connects on a new thread, so that an unresponsive host does not delay other connections.
@@ -207,19 +193,17 @@ impl Door {
         securing: Securing,
         slots: &Arc<Slots>,
     ) {
-        let (results, waker) = (self.results.clone(), self.waker.clone());
+        let bell = self.bell();
         let spawned = slots.take_outgoing().and_then(|slot| {
             let attempt = move || {
                 let result = connect(address, &securing, slot);
-                if results.send(Done::Connected { connection, result }).is_ok() {
-                    waker.wake();
-                }
+                bell.ring(Done::Connected { connection, result });
             };
             thread::Builder::new().name("connect".to_owned()).spawn(attempt).ok()
         });
         if spawned.is_none() {
             let result = Err(CallFailure::Exhausted.into());
-            let _ = self.results.send(Done::Connected { connection, result });
+            let _ = self.bell.0.send(Done::Connected { connection, result });
         }
     }
 
@@ -238,7 +222,7 @@ impl Door {
     }
 
     pub(super) fn bell(&self) -> Doorbell {
-        Doorbell(self.results.clone(), self.waker.clone())
+        self.bell.clone()
     }
 
     pub(super) fn done(&mut self) -> Option<Done> {

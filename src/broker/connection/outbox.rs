@@ -45,7 +45,6 @@ pub struct Outbox {
     bytes: u64,
     pinned_bytes: u64,
     sent: SentBytes,
-    /// Total bytes sent.
     sent_bytes: u64,
     /// For each queued response, the value that [`Outbox::sent_bytes`] has once the response is
     /// fully sent, and the mark that identifies its request.

@@ -131,7 +131,6 @@ impl Session {
         login.admit(now, asked.api, is_versions && (0..3).contains(&asked.version))
     }
 
-    /// Records the client id.
     #[inline]
     pub fn know_client(&mut self, client_id: Option<&str>) {
         let client = quota::distinct(client_id.unwrap_or_default());

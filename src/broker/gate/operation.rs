@@ -313,7 +313,6 @@ impl Operations {
         Some(&mut self.slots[slot].1)
     }
 
-    /// The next deadline.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }

@@ -356,7 +356,7 @@ static TABLE: &[Row] = &[
         .repeatable()
         .needs(DescribeConfigs, Topic)
         .local(1..=4, describe_configs::handle)
-        .and_controller(control::describe_configs),
+        .and_controller(describe_configs::on_controller),
     row(ApiKey::DescribeNode, Neither, Unaudited)
         .repeatable()
         .needs(Describe, Cluster)

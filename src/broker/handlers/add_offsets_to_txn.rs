@@ -70,7 +70,7 @@ impl AddOffsetsToTxn {
 impl Pending for AddOffsetsToTxn {
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
         // The response has no field for an error message, so a failure's reason is only logged.
-        ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
+        CoordinatorKind::Groups.created(answer, &mut ctx.service.outbound().events).ok();
         self.ask(ctx).into()
     }
 }

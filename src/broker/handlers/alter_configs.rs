@@ -39,7 +39,6 @@ struct AlterConfigs {
     audited: Vec<Alteration>,
 }
 
-/// Handles AlterConfigs.
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, AlterConfigsRequest, "an AlterConfigs");
     let alterations = request.resources.iter().map(|resource| {
@@ -60,7 +59,6 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     begin(ctx, frame, false, alterations, request.validate_only)
 }
 
-/// Handles IncrementalAlterConfigs.
 pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, IncrementalAlterConfigsRequest, "an IncrementalAlterConfigs");
     let alterations = request.resources.iter().map(|resource| {

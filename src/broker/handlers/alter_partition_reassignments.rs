@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments: starts and cancels moves of partitions between brokers (KIP-455).
 
-use crate::calls::arrays::nest;
+use crate::calls::arrays::{lists_of, nest};
 use crate::controller::{ControlError, InvalidAssignment, check_reassignment};
 use crate::protocol::Array;
 use crate::protocol::messages::alter_partition_reassignments::{
@@ -30,28 +30,28 @@ pub(super) fn serve(
     let request =
         decode!(frame, AlterPartitionReassignmentsRequest, "an AlterPartitionReassignments");
     let may_grow = request.allow_replication_factor_change;
-    let results: Vec<Vec<_>> = request
-        .topics
-        .iter()
-        .map(|topic| {
-            let judge = |partition: ReassignablePartition<'_>| {
-                let index = partition.partition_index;
-                let target =
-                    partition.replicas.map(|it| Vec::from_iter(it.iter().map(NodeId::new)));
-                let result = match ctx.image.partition_named(topic.name, index) {
-                    Some((id, _)) => reassign(id, target.as_deref(), may_grow),
-                    None => Err(ControlError::UnknownPartition),
-                };
-                if result.is_ok() {
-                    ctx.audit_change(frame, || describe(topic.name, index, target.as_deref()));
-                }
-                (index, code_and_message(&result))
+    let results = lists_of(request.topics, |topic| {
+        let judge = |partition: ReassignablePartition<'_>| {
+            let index = partition.partition_index;
+            let target = partition.replicas.map(|it| Vec::from_iter(it.iter().map(NodeId::new)));
+            let result = match ctx.image.partition_named(topic.name, index) {
+                Some((id, _)) => reassign(id, target.as_deref(), may_grow),
+                None => Err(ControlError::UnknownPartition),
             };
-            topic.partitions.iter().map(judge).collect()
+            if result.is_ok() {
+                ctx.audit_change(frame, || describe(topic.name, index, target.as_deref()));
+            }
+            (index, code_and_message(&result))
+        };
+        Vec::from_iter(topic.partitions.iter().map(judge))
+    });
+    let partitions = lists_of(&results, |results| {
+        results.iter().map(|(index, (code, message))| ReassignablePartitionResponse {
+            partition_index: *index,
+            error_code: *code,
+            error_message: message.as_deref(),
         })
-        .collect();
-    let partitions: Vec<Vec<ReassignablePartitionResponse<'_>>> =
-        results.iter().map(|results| results.iter().map(response).collect()).collect();
+    });
     let responses = nest(request.topics, &partitions, |topic, partitions| {
         ReassignableTopicResponse { name: topic.name, partitions }
     });
@@ -68,14 +68,4 @@ fn describe(topic: &str, index: i32, target: Option<&[NodeId]>) -> String {
     };
     let brokers = Vec::from_iter(target.iter().map(NodeId::to_string));
     format!("reassigned {topic}-{index} to the brokers {}", brokers.join(", "))
-}
-
-fn response(
-    (index, (code, message)): &(i32, (i16, Option<String>)),
-) -> ReassignablePartitionResponse<'_> {
-    ReassignablePartitionResponse {
-        partition_index: *index,
-        error_code: *code,
-        error_message: message.as_deref(),
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::acls::authorize;
+use super::refusals::refuse;
 use crate::acl::AclOperation;
 use crate::controller::{
     Answer, Command, CredentialChange, CredentialOutcome, NewCredential, SecretBytes,
@@ -40,37 +41,26 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }),
     });
     let changes = Vec::from_iter(deletions.chain(upsertions));
-    let pending = AlterCredentials {
-        requester: frame.requester.clone(),
-        users: changes.iter().map(|change| change.user.clone()).collect_tree(),
-    };
     if let Err(refusal) = authorize(ctx, frame, AclOperation::Alter) {
-        pending.refuse(ctx, refusal);
-        return Handled::Responded;
+        return refuse(ctx, frame, (refusal.code, refusal.message));
     }
+    let users = changes.iter().map(|change| change.user.clone()).collect_tree();
     ctx.command(Command::Security(SecurityCommand::AlterCredentials(changes)));
-    Handled::wait_for(pending)
+    Handled::wait_for(AlterCredentials { requester: frame.requester.clone(), users })
 }
 
-impl AlterCredentials {
-    fn refuse(&self, ctx: &mut Context<'_>, refusal: SecurityRefusal) {
-        self.respond(ctx, self.users.iter().map(|user| (user, Some(refusal))));
-    }
-
-    fn respond<'a>(
-        &self,
-        ctx: &mut Context<'_>,
-        results: impl Iterator<Item = (&'a String, Option<SecurityRefusal>)>,
-    ) {
-        let results =
-            Vec::from_iter(results.map(|(user, refusal)| AlterUserScramCredentialsResult {
-                user,
-                error_code: refusal.map_or(0, |it| it.code.code()),
-                error_message: refusal.map(|it| it.message),
-            }));
-        let results = Array::new(&results);
-        ctx.write(&AlterUserScramCredentialsResponse { results, ..Default::default() });
-    }
+fn respond<'a>(
+    ctx: &mut Context<'_>,
+    results: impl Iterator<Item = (&'a String, Option<SecurityRefusal>)>,
+) -> Step {
+    let results = Vec::from_iter(results.map(|(user, refusal)| AlterUserScramCredentialsResult {
+        user,
+        error_code: refusal.map_or(0, |it| it.code.code()),
+        error_message: refusal.map(|it| it.message),
+    }));
+    let results = Array::new(&results);
+    ctx.write(&AlterUserScramCredentialsResponse { results, ..Default::default() });
+    Step::Responded
 }
 
 impl Pending for AlterCredentials {
@@ -78,8 +68,7 @@ impl Pending for AlterCredentials {
         let results = match answer {
             Answer::Security(Ok(SecurityAnswer::CredentialsAltered(results))) => results,
             Answer::Security(Err(refusal)) => {
-                self.refuse(ctx, refusal);
-                return Step::Responded;
+                return respond(ctx, self.users.iter().map(|user| (user, Some(refusal))));
             }
             other => unreachable!("an alteration of credentials was answered by {other:?}"),
         };
@@ -90,7 +79,6 @@ impl Pending for AlterCredentials {
                 format!("{action} the {mechanism} credential of {user}")
             });
         }
-        self.respond(ctx, results.iter().map(|(user, it)| (user, it.err())));
-        Step::Responded
+        respond(ctx, results.iter().map(|(user, it)| (user, it.err())))
     }
 }

@@ -2,9 +2,7 @@
 //! assignments.
 
 use crate::calls::arrays::{lists_of, nest};
-use crate::coordinator::group::{
-    AssignedTopic, DescribedConsumer, DescribedConsumerGroup, Request, Response,
-};
+use crate::coordinator::group::{AssignedTopic, DescribedConsumerGroup, Request, Response};
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
 use crate::protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
@@ -39,30 +37,33 @@ impl DescribeApi for ConsumerGroupDescribe {
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
         let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = lists_of(members, |it| it.map(Lists::of));
-        let members = lists_of(&lists, |it| it.iter().map(Member::from));
+        let lists = lists_of(members, |members| {
+            members.map(|it| {
+                let topics = Vec::from_iter(it.topics.iter().map(String::as_str));
+                (it, topics, partitions(&it.assigned), partitions(&it.target))
+            })
+        });
+        let members = lists_of(&lists, |it| {
+            it.iter().map(|(member, topics, assigned, target)| Member {
+                member_id: &member.member_id,
+                instance_id: member.instance_id.as_deref(),
+                rack_id: member.rack_id.as_deref(),
+                member_epoch: member.epoch,
+                client_id: &member.client_id,
+                client_host: &member.client_host,
+                subscribed_topic_names: topics.into(),
+                subscribed_topic_regex: Some(&member.expression),
+                assignment: Assignment { topic_partitions: assigned.into() },
+                target_assignment: Assignment { topic_partitions: target.into() },
+                member_type: if member.is_classic { CLASSIC } else { CONSUMER },
+            })
+        });
         let groups = nest(&groups, &members, |it, members| {
             described_group!(it, members, |group| assignor_name = group.assignor.name())
         });
         let response =
             ConsumerGroupDescribeResponse { groups: (&groups).into(), ..Default::default() };
         ctx.write(&response);
-    }
-}
-
-/// Owns the lists that a member's part of the response borrows.
-struct Lists<'a> {
-    member: &'a DescribedConsumer,
-    topics: Vec<&'a str>,
-    assigned: Vec<TopicPartitions<'a>>,
-    target: Vec<TopicPartitions<'a>>,
-}
-
-impl<'a> Lists<'a> {
-    fn of(member: &'a DescribedConsumer) -> Self {
-        let topics = member.topics.iter().map(String::as_str).collect();
-        let (assigned, target) = (partitions(&member.assigned), partitions(&member.target));
-        Self { member, topics, assigned, target }
     }
 }
 
@@ -73,22 +74,4 @@ fn partitions(topics: &[AssignedTopic]) -> Vec<TopicPartitions<'_>> {
         partitions: (&topic.partitions).into(),
     });
     topics.collect()
-}
-
-impl<'a> From<&'a Lists<'_>> for Member<'a> {
-    fn from(Lists { member, topics, assigned, target }: &'a Lists<'_>) -> Self {
-        Self {
-            member_id: &member.member_id,
-            instance_id: member.instance_id.as_deref(),
-            rack_id: member.rack_id.as_deref(),
-            member_epoch: member.epoch,
-            client_id: &member.client_id,
-            client_host: &member.client_host,
-            subscribed_topic_names: topics.into(),
-            subscribed_topic_regex: Some(&member.expression),
-            assignment: Assignment { topic_partitions: assigned.into() },
-            target_assignment: Assignment { topic_partitions: target.into() },
-            member_type: if member.is_classic { CLASSIC } else { CONSUMER },
-        }
-    }
 }

@@ -4,14 +4,14 @@
 //! client with DESCRIBE_CONFIGS on it.
 
 use super::audit_trail::{AuditTrail, setting_name, setting_value, short_name};
+use super::describe_configs::{creatable, topic_rows};
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::lists_of;
-use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
+use crate::calls::arrays::{lists_of, nest};
+use crate::controller::{Answer, Command, CreateTopicError, METADATA_LOG, NewTopic};
 use crate::protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
-    CreateTopicsResponse,
+    CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::request::Mutations;
@@ -101,53 +101,36 @@ impl Pending for CreateTopics {
         ctx.state.mutations = Mutations { partitions, waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
-        let rows: Vec<_> = results
-            .iter()
-            .zip(&self.names)
-            .map(|(result, (_, is_shown))| match result {
-                Ok(created) if *is_shown => {
-                    ctx.view.topics.describe(&ctx.view.settings, &created.settings, |_| true)
-                }
-                _ => Vec::new(),
-            })
-            .collect();
-        let configs = lists_of(&rows, |rows| rows.iter().map(super::describe_configs::creatable));
-        let topics: Vec<CreatableTopicResult<'_>> = results
-            .iter()
-            .zip(&self.names)
-            .zip(&configs)
-            .map(|((result, (name, is_shown)), configs)| match result {
-                Ok(created) if *is_shown => success(created, configs),
-                Ok(created) => CreatableTopicResult {
-                    name,
-                    topic_id: created.id,
-                    topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
-                    ..Default::default()
-                },
-                Err((code, message)) => CreatableTopicResult {
-                    name,
-                    error_code: code.code(),
-                    error_message: Some(message),
-                    ..Default::default()
-                },
-            })
-            .collect();
+        let named = || results.iter().zip(&self.names);
+        let rows = lists_of(named(), |(result, (_, is_shown))| match result {
+            Ok(created) if *is_shown => topic_rows(&ctx.view.settings, &created.settings, |_| true),
+            _ => Vec::new(),
+        });
+        let configs = lists_of(&rows, |rows| rows.iter().map(creatable));
+        let topics = nest(named(), &configs, |(result, (name, is_shown)), configs| match result {
+            Ok(created) if *is_shown => CreatableTopicResult {
+                name: &created.name,
+                topic_id: created.id,
+                num_partitions: created.partitions,
+                replication_factor: created.replication_factor,
+                configs: Some(configs),
+                ..Default::default()
+            },
+            Ok(created) => CreatableTopicResult {
+                name,
+                topic_id: created.id,
+                topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                ..Default::default()
+            },
+            Err((code, message)) => CreatableTopicResult {
+                name,
+                error_code: code.code(),
+                error_message: Some(message),
+                ..Default::default()
+            },
+        });
         let topics = Array::new(&topics);
         ctx.write(&CreateTopicsResponse { topics, ..Default::default() });
         Step::Responded
-    }
-}
-
-fn success<'a>(
-    created: &'a CreatedTopic,
-    configs: &'a [CreatableTopicConfigs<'a>],
-) -> CreatableTopicResult<'a> {
-    CreatableTopicResult {
-        name: &created.name,
-        topic_id: created.id,
-        num_partitions: created.partitions,
-        replication_factor: created.replication_factor,
-        configs: Some(Array::new(configs)),
-        ..Default::default()
     }
 }

@@ -109,6 +109,11 @@ impl DeleteRecords {
 impl PartitionApi for DeleteRecords {
     type Item = DeletionItem;
 
+    fn store(&mut self, item: &mut DeletionItem, answer: Answer) -> bool {
+        item.result = Some(answer_of!(answer, Answer::Deleted).map_err(ask_error_code));
+        true
+    }
+
     fn answered(
         &mut self,
         ctx: &mut Context<'_>,
@@ -116,15 +121,13 @@ impl PartitionApi for DeleteRecords {
         item: &mut DeletionItem,
         answer: Answer,
     ) -> bool {
-        let deleted = answer_of!(answer, Answer::Deleted);
-        let result = deleted.map_err(ask_error_code);
+        let result = answer_of!(&answer, Answer::Deleted).map_err(ask_error_code);
         self.audit(ctx, item, result);
         if let (Ok(offset), Some(until), Some(id)) = (result, self.until, item.at_leader.take()) {
             let answer = ctx.ask(id, Ask::AwaitDeletion { offset, until }, index);
             return answer.is_some_and(|answer| self.answered(ctx, index, item, answer));
         }
-        item.result = Some(result);
-        true
+        self.store(item, answer)
     }
 
     fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<DeletionItem>) {

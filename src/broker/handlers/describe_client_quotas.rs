@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::calls::arrays::{lists_of, nest};
 use crate::controller::QUOTA_ENTITY_TYPES;
 use crate::handlers::refusals::refuse;
 use crate::metadata::QuotaEntity;
@@ -30,27 +31,18 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         Ok(filter) => filter,
         Err((code, message)) => return refuse(ctx, frame, (code, &message)),
     };
-    let quotas = std::sync::Arc::clone(&ctx.image.quotas);
+    let quotas = &ctx.image.quotas;
     let found: Vec<_> =
         quotas.iter().filter(|(entity, _)| matches(&filter, request.strict, entity)).collect();
-    let parts: Vec<(Vec<EntityData<'_>>, Vec<ValueData<'_>>)> = found
-        .iter()
-        .map(|(entity, quotas)| {
-            let parts = entity.iter().map(|(entity_type, entity_name)| EntityData {
-                entity_type,
-                entity_name: entity_name.as_deref(),
-            });
-            let values = quotas.iter().map(|(key, value)| ValueData { key, value: value.get() });
-            (parts.collect(), values.collect())
-        })
-        .collect();
-    let entries: Vec<EntryData<'_>> = parts
-        .iter()
-        .map(|(entity, values)| EntryData {
-            entity: Array::new(entity),
-            values: Array::new(values),
-        })
-        .collect();
+    let entities = lists_of(&found, |(entity, _)| {
+        entity
+            .iter()
+            .map(|(kind, name)| EntityData { entity_type: kind, entity_name: name.as_deref() })
+    });
+    let values = lists_of(&found, |(_, quotas)| {
+        quotas.iter().map(|(key, value)| ValueData { key, value: value.get() })
+    });
+    let entries = nest(&entities, &values, |it, values| EntryData { entity: it.into(), values });
     let entries = Some(Array::new(&entries));
     ctx.respond(&DescribeClientQuotasResponse { entries, ..Default::default() })
 }

@@ -1,7 +1,7 @@
 //! DescribeGroups: state, members and assignments.
 
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::nest;
+use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::Array;
 use crate::protocol::messages::describe_groups::{
@@ -29,20 +29,24 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         (frame.requester.clone(), request.include_authorized_operations);
     let api = |places| DescribeGroups { places, requester, has_operations };
     let groups = (request.groups.iter().map(str::to_owned), String::as_str);
-    ctx.ask_about_groups(
-        frame,
-        AclOperation::Describe,
-        groups,
-        |groups| Request::Describe { groups },
-        api,
-    )
+    let question = |groups| Request::Describe { groups };
+    ctx.ask_about_groups(frame, AclOperation::Describe, groups, question, api)
 }
 
 impl Respond for DescribeGroups {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let described = answers.into_iter().flat_map(|it| answer_of!(it, Response::Describe));
         let groups = in_order(&self.places, described);
-        let members: Vec<Vec<DescribedGroupMember<'_>>> = groups.iter().map(members_of).collect();
+        let members = lists_of(&groups, |group| {
+            group.members.iter().map(|member| DescribedGroupMember {
+                member_id: &member.member_id,
+                group_instance_id: member.instance_id.as_deref(),
+                client_id: &member.client_id,
+                client_host: &member.client_host,
+                member_metadata: &member.metadata,
+                member_assignment: &member.assignment,
+            })
+        });
         let groups = nest(&groups, &members, |group, members| Described {
             error_code: error_code(group, ctx.version),
             error_message: group.message.as_deref(),
@@ -69,19 +73,4 @@ fn error_code(group: &DescribedGroup, version: i16) -> i16 {
     let known =
         |error: &GroupError| version >= NOT_FOUND_FROM || *error != GroupError::GroupIdNotFound;
     group.error.filter(known).map_or(0, |error| group_error_code(error).code())
-}
-
-fn members_of(group: &DescribedGroup) -> Vec<DescribedGroupMember<'_>> {
-    group
-        .members
-        .iter()
-        .map(|member| DescribedGroupMember {
-            member_id: &member.member_id,
-            group_instance_id: member.instance_id.as_deref(),
-            client_id: &member.client_id,
-            client_host: &member.client_host,
-            member_metadata: &member.metadata,
-            member_assignment: &member.assignment,
-        })
-        .collect()
 }

@@ -77,13 +77,7 @@ fn partitions_in(
 impl PartitionApi for DescribeLogDirs {
     type Item = ReplicaItem;
 
-    fn answered(
-        &mut self,
-        _: &mut Context<'_>,
-        _: usize,
-        item: &mut ReplicaItem,
-        answer: Answer,
-    ) -> bool {
+    fn store(&mut self, item: &mut ReplicaItem, answer: Answer) -> bool {
         item.size = answer_of!(answer, Answer::Size).ok();
         true
     }

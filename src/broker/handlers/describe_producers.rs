@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::nest;
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
@@ -70,13 +71,7 @@ impl DescribeProducers {
 impl PartitionApi for DescribeProducers {
     type Item = ProducersItem;
 
-    fn answered(
-        &mut self,
-        _: &mut Context<'_>,
-        _: usize,
-        item: &mut ProducersItem,
-        answer: Answer,
-    ) -> bool {
+    fn store(&mut self, item: &mut ProducersItem, answer: Answer) -> bool {
         item.1 = Some(self.take(answer));
         true
     }
@@ -87,8 +82,7 @@ impl PartitionApi for DescribeProducers {
             producers.into_iter().flatten().map(producer_state).collect()
         };
         let producers: Vec<Vec<ProducerState>> = items.iter().map(found).collect();
-        let partitions: Vec<PartitionResponse<'_>> =
-            items.iter().zip(&producers).map(|(item, list)| partition(item, list)).collect();
+        let partitions = nest(items.iter(), &producers, partition);
         let topics =
             items.group(&partitions, |name, partitions| TopicResponse { name, partitions });
         let topics = Array::new(&topics);
@@ -107,16 +101,13 @@ fn producer_state(producer: &ActiveProducer) -> ProducerState {
     }
 }
 
-fn partition<'a>(item: &ProducersItem, producers: &'a [ProducerState]) -> PartitionResponse<'a> {
+fn partition<'a>(item: &ProducersItem, list: Array<'a, ProducerState>) -> PartitionResponse<'a> {
     let (partition_index, found) = item;
-    let error = match found.as_ref().expect("every item was answered") {
-        Ok(_) => None,
-        Err(error) => Some(*error),
-    };
+    let error = found.as_ref().expect("every item was answered").as_ref().err().copied();
     PartitionResponse {
         partition_index: *partition_index,
         error_code: error.map_or(0, |(code, _)| code.code()),
         error_message: error.map(|(_, reason)| reason),
-        active_producers: Array::new(producers),
+        active_producers: list,
     }
 }

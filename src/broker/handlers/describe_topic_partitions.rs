@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::{lists_of, nest};
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::describe_topic_partitions::{
@@ -35,27 +36,17 @@ impl Shown<'_> {
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeTopicPartitionsRequest, "a DescribeTopicPartitions");
     if request.cursor.is_some_and(|cursor| cursor.partition_index < 0) {
-        let refused = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-            error_code: ErrorCode::InvalidRequest.code(),
-            name: Some(topic.name),
-            ..Default::default()
-        });
-        let refused: Vec<_> = refused.collect();
+        let names = request.topics.iter().map(|topic| topic.name);
+        let refused = Vec::from_iter(names.map(|name| failed(name, ErrorCode::InvalidRequest)));
         let topics = Array::new(&refused);
         return ctx.respond(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
     let image = Arc::clone(ctx.image);
     let from = request.cursor.map_or("", |cursor| cursor.topic_name);
+    let is_ahead = |name: &&str| *name >= from;
     let names: BTreeSet<&str> = match request.topics.is_empty() {
-        true => {
-            image.topics().map(|topic| &*topic.name).filter(|name| *name >= from).collect_tree()
-        }
-        false => request
-            .topics
-            .iter()
-            .map(|topic| topic.name)
-            .filter(|name| *name >= from)
-            .collect_tree(),
+        true => image.topics().map(|topic| &*topic.name).filter(is_ahead).collect_tree(),
+        false => request.topics.iter().map(|topic| topic.name).filter(is_ahead).collect_tree(),
     };
     let (who, describe) = (frame.requester, AclOperation::Describe);
     let (names, denied): (Vec<&str>, Vec<&str>) = match request.topics.is_empty() {
@@ -94,12 +85,9 @@ fn respond(
     (shown, denied): (&[Shown<'_>], &[&str]),
     next_cursor: Option<Cursor<'_>>,
 ) -> Handled {
-    let replicas =
-        shown.iter().map(|shown| Replicas::of(ctx.image, frame.listener, shown.states()));
-    let replicas: Vec<Vec<Replicas>> = replicas.collect();
-    let partitions: Vec<Vec<DescribeTopicPartitionsResponsePartition<'_>>> =
-        shown.iter().zip(&replicas).map(|(shown, of)| partitions_of(shown, of)).collect();
-    let topics = shown.iter().zip(&partitions).map(|(shown, partitions)| {
+    let replicas = lists_of(shown, |it| Replicas::of(ctx.image, frame.listener, it.states()));
+    let partitions = lists_of(shown.iter().zip(&replicas), |(shown, of)| partitions_of(shown, of));
+    let mut topics = nest(shown, &partitions, |shown, partitions| {
         let operations =
             ctx.authorized_operations(frame.requester, true, AclResource::Topic, shown.name);
         DescribeTopicPartitionsResponseTopic {
@@ -107,12 +95,7 @@ fn respond(
             ..topic(shown, partitions)
         }
     });
-    let denied = denied.iter().map(|name| DescribeTopicPartitionsResponseTopic {
-        error_code: ErrorCode::TopicAuthorizationFailed.code(),
-        name: Some(name),
-        ..Default::default()
-    });
-    let topics: Vec<DescribeTopicPartitionsResponseTopic<'_>> = topics.chain(denied).collect();
+    topics.extend(denied.iter().map(|name| failed(name, ErrorCode::TopicAuthorizationFailed)));
     let topics = Array::new(&topics);
     ctx.respond(&DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() })
 }
@@ -139,23 +122,25 @@ fn partitions_of<'a>(
 
 fn topic<'a>(
     shown: &Shown<'a>,
-    partitions: &'a [DescribeTopicPartitionsResponsePartition<'a>],
+    partitions: Array<'a, DescribeTopicPartitionsResponsePartition<'a>>,
 ) -> DescribeTopicPartitionsResponseTopic<'a> {
-    let name = Some(shown.name);
     let Some(topic) = shown.topic else {
         let error = match validate_topic_name(shown.name) {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
             Err(_) => ErrorCode::InvalidTopicException,
         };
-        let error_code = error.code();
-        return DescribeTopicPartitionsResponseTopic { error_code, name, ..Default::default() };
+        return failed(shown.name, error);
     };
     DescribeTopicPartitionsResponseTopic {
-        error_code: 0,
-        name,
+        name: Some(shown.name),
         topic_id: topic.id,
         is_internal: is_internal(&topic.name),
-        partitions: Array::new(partitions),
+        partitions,
         ..Default::default()
     }
+}
+
+fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic<'_> {
+    let (error_code, name) = (error.code(), Some(name));
+    DescribeTopicPartitionsResponseTopic { error_code, name, ..Default::default() }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
+use crate::calls::arrays::lists_of;
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
@@ -48,22 +49,16 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 impl Respond<TransactionResponse> for DescribeTransactions {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
-        let partitions: Vec<_> = answers
-            .iter()
-            .map(|answer| match answer {
-                TransactionResponse::Described(metadata) => metadata.partitions.by_topic(),
-                _ => Vec::new(),
-            })
-            .collect();
-        let topics: Vec<Vec<_>> = partitions
-            .iter()
-            .map(|topics| {
-                let topics = topics.iter().filter(|(topic, _)| {
-                    ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, topic)
-                });
-                topics.map(|(topic, it)| TopicData { topic, partitions: Array::new(it) }).collect()
-            })
-            .collect();
+        let partitions = lists_of(&answers, |answer| match answer {
+            TransactionResponse::Described(metadata) => metadata.partitions.by_topic(),
+            _ => Vec::new(),
+        });
+        let topics = lists_of(&partitions, |topics| {
+            let topics = topics.iter().filter(|(topic, _)| {
+                ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, topic)
+            });
+            Vec::from_iter(topics.map(|(topic, it)| TopicData { topic, partitions: it.into() }))
+        });
         let states = self.ids.iter().zip(&answers).zip(&topics);
         let states = states.map(|((id, it), topics)| state(id, it, topics, ctx.version));
         let denied = self.denied.iter().map(|transactional_id| TransactionState {

@@ -92,7 +92,8 @@ fn denial(
 
 impl Pending for FindCoordinator {
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
-        let created = ctx.coordinator_topic_created(self.kind, answer).map(|()| self.kind);
+        let created =
+            self.kind.created(answer, &mut ctx.service.outbound().events).map(|()| self.kind);
         let created = created.map_err(|problem| (ErrorCode::CoordinatorNotAvailable, problem));
         respond(ctx, &self.listener, &self.keys, &created);
         Step::Responded

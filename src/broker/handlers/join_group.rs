@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use crate::coordinator::group::{JoinRefused, JoinRequest, Joined, Request, Response};
+use crate::coordinator::group::{JoinRefused, JoinRequest, Request, Response};
 use crate::protocol::Array;
 use crate::protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,
@@ -55,41 +55,37 @@ fn millis(millis: i32) -> Duration {
 
 impl Respond for JoinGroup {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
-        let result = answer_of!(only(answers), Response::Join);
-        match result {
-            Ok(joined) => respond_joined(ctx, &joined),
+        let no_protocol = (ctx.version < NO_PROTOCOL_FROM).then_some("");
+        let joined = match answer_of!(only(answers), Response::Join) {
+            Ok(joined) => joined,
             Err(JoinRefused { error, member_id }) => {
-                ctx.write(&JoinGroupResponse {
+                return ctx.write(&JoinGroupResponse {
                     error_code: group_error_code(error).code(),
                     generation_id: -1,
-                    protocol_name: (ctx.version < NO_PROTOCOL_FROM).then_some(""),
+                    protocol_name: no_protocol,
                     member_id: &member_id,
                     ..Default::default()
                 });
             }
-        }
+        };
+        let members: Vec<JoinGroupResponseMember<'_>> = joined
+            .members
+            .iter()
+            .map(|member| JoinGroupResponseMember {
+                member_id: &member.member_id,
+                group_instance_id: member.instance_id.as_deref(),
+                metadata: &member.metadata,
+            })
+            .collect();
+        ctx.write(&JoinGroupResponse {
+            generation_id: joined.generation,
+            protocol_type: joined.protocol_type.as_deref(),
+            protocol_name: joined.protocol.as_deref().or(no_protocol),
+            leader: &joined.leader,
+            skip_assignment: joined.skip_assignment,
+            member_id: &joined.member_id,
+            members: Array::new(&members),
+            ..Default::default()
+        });
     }
-}
-
-fn respond_joined(ctx: &mut Context<'_>, joined: &Joined) {
-    let members: Vec<JoinGroupResponseMember<'_>> = joined
-        .members
-        .iter()
-        .map(|member| JoinGroupResponseMember {
-            member_id: &member.member_id,
-            group_instance_id: member.instance_id.as_deref(),
-            metadata: &member.metadata,
-        })
-        .collect();
-    let no_protocol = (ctx.version < NO_PROTOCOL_FROM).then_some("");
-    ctx.write(&JoinGroupResponse {
-        generation_id: joined.generation,
-        protocol_type: joined.protocol_type.as_deref(),
-        protocol_name: joined.protocol.as_deref().or(no_protocol),
-        leader: &joined.leader,
-        skip_assignment: joined.skip_assignment,
-        member_id: &joined.member_id,
-        members: Array::new(&members),
-        ..Default::default()
-    });
 }

@@ -29,19 +29,11 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         0 => *kind == resource_type::CLIENT_METRICS,
         _ => wanted.is_empty() || wanted.contains(kind),
     };
-    let image = std::sync::Arc::clone(ctx.image);
-    let named: Vec<(i8, String)> = TYPES
-        .into_iter()
-        .filter(is_wanted)
-        .flat_map(|kind| names(&image, kind).into_iter().map(move |name| (kind, name)))
-        .collect();
-    let resources: Vec<ConfigResource<'_>> = named
-        .iter()
-        .map(|(resource_type, resource_name)| ConfigResource {
-            resource_name,
-            resource_type: *resource_type,
-        })
-        .collect();
+    let kinds = TYPES.into_iter().filter(is_wanted);
+    let named = Vec::from_iter(kinds.map(|kind| (kind, names(ctx.image, kind))));
+    let resources = Vec::from_iter(named.iter().flat_map(|(kind, names)| {
+        names.iter().map(|resource_name| ConfigResource { resource_name, resource_type: *kind })
+    }));
     let config_resources = Array::new(&resources);
     ctx.respond(&ListConfigResourcesResponse { config_resources, ..Default::default() })
 }

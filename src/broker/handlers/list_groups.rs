@@ -34,8 +34,7 @@ impl Respond for ListGroups {
         let mut error_code = 0;
         let mut groups = Vec::new();
         for answer in answers {
-            let result = answer_of!(answer, Response::List);
-            match result {
+            match answer_of!(answer, Response::List) {
                 Ok(listed) => groups.extend(listed),
                 // As in Kafka, the groups of the other partitions are still listed.
                 Err(error) => error_code = group_error_code(error).code(),

@@ -49,20 +49,17 @@ struct ListOffsets {
 struct OffsetItem {
     partition: i32,
     timestamp: i64,
-    result: Option<Result<ListedOffset, ErrorCode>>,
+    result: Option<Result<FoundRecord, ErrorCode>>,
     /// The last stable offset, set for a `read_committed` search by timestamp. Records at or after
     /// this offset are not reported.
     last_stable: Option<Offset>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ListedOffset {
-    offset: i64,
-    timestamp: i64,
-    leader_epoch: i32,
-}
-
-const NONE: ListedOffset = ListedOffset { offset: -1, timestamp: -1, leader_epoch: -1 };
+const NONE: FoundRecord = FoundRecord {
+    offset: Offset::new(-1),
+    timestamp: Timestamp::new(-1),
+    leader_epoch: LeaderEpoch::new(-1),
+};
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, ListOffsetsRequest, "a ListOffsets");
@@ -108,7 +105,7 @@ impl ListOffsets {
         topic: &str,
         wanted: &ListOffsetsPartition,
         (index, item): (usize, &mut OffsetItem),
-    ) -> Option<Result<ListedOffset, ErrorCode>> {
+    ) -> Option<Result<FoundRecord, ErrorCode>> {
         let timestamp = wanted.timestamp;
         let known = SPECIAL
             .iter()
@@ -148,13 +145,7 @@ impl ListOffsets {
 impl PartitionApi for ListOffsets {
     type Item = OffsetItem;
 
-    fn answered(
-        &mut self,
-        _: &mut Context<'_>,
-        _: usize,
-        item: &mut OffsetItem,
-        answer: Answer,
-    ) -> bool {
+    fn store(&mut self, item: &mut OffsetItem, answer: Answer) -> bool {
         item.result = item.take(answer, self.read_committed);
         item.result.is_some()
     }
@@ -176,7 +167,7 @@ impl OffsetItem {
         &mut self,
         answer: Answer,
         read_committed: bool,
-    ) -> Option<Result<ListedOffset, ErrorCode>> {
+    ) -> Option<Result<FoundRecord, ErrorCode>> {
         let is_stable = |found: &FoundRecord| self.last_stable.is_none_or(|end| found.offset < end);
         let result = match answer {
             Answer::Bounds(bounds) if self.timestamp >= 0 || self.timestamp == MAX_TIMESTAMP => {
@@ -184,7 +175,7 @@ impl OffsetItem {
                 return None;
             }
             Answer::Bounds(bounds) => bounds.map(|it| latest(&it, read_committed)),
-            Answer::Found(found) => found.map(|found| found.filter(is_stable).map_or(NONE, record)),
+            Answer::Found(found) => found.map(|found| found.filter(is_stable).unwrap_or(NONE)),
             Answer::Read(Err(error)) => Err(error),
             other => unreachable!("an offset was answered by {other:?}"),
         };
@@ -192,18 +183,10 @@ impl OffsetItem {
     }
 }
 
-fn latest(bounds: &Bounds, read_committed: bool) -> ListedOffset {
+fn latest(bounds: &Bounds, read_committed: bool) -> FoundRecord {
     let offset = if read_committed { bounds.last_stable } else { bounds.high_watermark };
     // The leader epoch lets the client detect a truncation later.
-    record(FoundRecord::at(offset, Some(bounds.leader_epoch)))
-}
-
-fn record(found: FoundRecord) -> ListedOffset {
-    ListedOffset {
-        offset: found.offset.get(),
-        timestamp: found.timestamp.get(),
-        leader_epoch: found.leader_epoch.get(),
-    }
+    FoundRecord::at(offset, Some(bounds.leader_epoch))
 }
 
 fn partition_response(item: &OffsetItem, version: i16) -> ListOffsetsPartitionResponse {
@@ -212,9 +195,9 @@ fn partition_response(item: &OffsetItem, version: i16) -> ListOffsetsPartitionRe
         Ok(found) => ListOffsetsPartitionResponse {
             partition_index,
             error_code: 0,
-            timestamp: found.timestamp,
-            offset: found.offset,
-            leader_epoch: found.leader_epoch,
+            timestamp: found.timestamp.get(),
+            offset: found.offset.get(),
+            leader_epoch: found.leader_epoch.get(),
         },
         Err(error) => ListOffsetsPartitionResponse {
             partition_index,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::calls::arrays::lists_of;
+use crate::calls::arrays::{lists_of, nest};
 use crate::metadata::PartitionState;
 use crate::protocol::Array;
 use crate::protocol::messages::list_partition_reassignments::{
@@ -35,10 +35,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     let rows = lists_of(moving.values(), |it| it.iter().map(ongoing));
-    let topics = moving.keys().zip(&rows);
-    let topics =
-        topics.map(|(name, rows)| OngoingTopicReassignment { name, partitions: Array::new(rows) });
-    let topics: Vec<_> = topics.collect();
+    let topics = nest(moving.keys(), &rows, |name, partitions| OngoingTopicReassignment {
+        name,
+        partitions,
+    });
     let topics = Array::new(&topics);
     ctx.respond(&ListPartitionReassignmentsResponse { topics, ..Default::default() })
 }

@@ -12,9 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::calls::arrays::{lists_of, nest};
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
-use crate::metadata::{Broker, Image, Topic, validate_topic_name};
+use crate::metadata::{Broker, Image, PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
@@ -69,10 +70,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         request.include_cluster_authorized_operations,
         request.include_topic_authorized_operations,
     );
-    let everything = match &request.topics {
-        None => true,
-        Some(topics) => frame.version == 0 && topics.is_empty(),
-    };
+    let everything = request.topics.is_none_or(|topics| frame.version == 0 && topics.is_empty());
     let wanted = (!everything).then(|| {
         let topics = request.topics.iter().flat_map(|topics| topics.iter());
         let mut seen = BTreeSet::new();
@@ -242,21 +240,13 @@ impl MetadataQuery {
                 Wanted::Id(id) => image.topic(*id),
             })
             .collect();
-        let replicas = found
-            .iter()
-            .map(|topic| Replicas::of_topic(&image, &self.listener, topic.map(|topic| &**topic)));
-        let replicas: Vec<Vec<Replicas>> = replicas.collect();
-        let partitions: Vec<Vec<MetadataResponsePartition<'_>>> = found
-            .iter()
-            .zip(&replicas)
-            .map(|(topic, of)| partitions_of(self.version, *topic, of))
-            .collect();
-        let topics: Vec<MetadataResponseTopic<'_>> = wanted
-            .iter()
-            .zip(found)
-            .zip(&partitions)
-            .map(|((wanted, topic), partitions)| self.topic(*wanted, topic, partitions))
-            .collect();
+        let states = || found.iter().map(|topic| topic.map_or(&[][..], |it| &it.partitions));
+        let replicas = lists_of(states(), |states| Replicas::of(&image, &self.listener, states));
+        let partitions =
+            lists_of(states().zip(&replicas), |(it, of)| partitions_of(self.version, it, of));
+        let topics = nest(wanted.iter().zip(found), &partitions, |(wanted, topic), partitions| {
+            self.topic(*wanted, topic, partitions)
+        });
         let cluster_id = image.cluster_id.to_string();
         ctx.write(&MetadataResponse {
             brokers: Array::new(&brokers),
@@ -275,7 +265,7 @@ impl MetadataQuery {
         &'a self,
         (wanted, operations): (&'a Wanted, Option<i32>),
         topic: Option<&'a Arc<Topic>>,
-        partitions: &'a [MetadataResponsePartition<'a>],
+        partitions: Array<'a, MetadataResponsePartition<'a>>,
     ) -> MetadataResponseTopic<'a> {
         let asked = operations.unwrap_or(NO_OPERATIONS);
         if let Some(topic) = topic {
@@ -284,20 +274,21 @@ impl MetadataQuery {
                 name: Some(&topic.name),
                 topic_id: topic.id,
                 is_internal: is_internal(&topic.name),
-                partitions: Array::new(partitions),
+                partitions,
                 topic_authorized_operations: asked,
             };
         }
         let (name, topic_id, error) = match wanted {
             Wanted::Id(id) => (None, *id, ErrorCode::UnknownTopicId),
             Wanted::Name(name) => {
-                let refused = self.refused.get(name).copied();
-                let error = match (validate_topic_name(name), refused) {
-                    (Err(_), _) => ErrorCode::InvalidTopicException,
-                    (Ok(()), Some(error)) => error,
-                    (Ok(()), None) => ErrorCode::UnknownTopicOrPartition,
-                };
-                (Some(name.as_str()), Uuid::ZERO, error)
+                let invalid =
+                    validate_topic_name(name).err().map(|_| ErrorCode::InvalidTopicException);
+                let error = invalid.or(self.refused.get(name).copied());
+                (
+                    Some(name.as_str()),
+                    Uuid::ZERO,
+                    error.unwrap_or(ErrorCode::UnknownTopicOrPartition),
+                )
             }
         };
         let error = operations.map_or(ErrorCode::TopicAuthorizationFailed, |_| error);
@@ -314,12 +305,11 @@ impl MetadataQuery {
 
 fn partitions_of<'a>(
     version: i16,
-    topic: Option<&'a Arc<Topic>>,
+    states: &[PartitionState],
     replicas: &'a [Replicas],
 ) -> Vec<MetadataResponsePartition<'a>> {
-    let states = topic.iter().flat_map(|topic| &topic.partitions);
     (0..)
-        .zip(states.zip(replicas))
+        .zip(states.iter().zip(replicas))
         .map(|(partition_index, (state, replicas))| MetadataResponsePartition {
             error_code: match replicas.error {
                 ErrorCode::ListenerNotFound if version < LISTENER_NOT_FOUND_FROM => {

@@ -11,8 +11,8 @@ use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
 use crate::protocol::messages::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse,
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
@@ -39,7 +39,7 @@ pub(super) struct OutlinedTopic {
     pub(super) name: String,
     pub(super) id: Uuid,
     /// Each partition's index, with an error code if it is rejected without asking the coordinator.
-    partitions: Vec<(i32, Option<ErrorCode>)>,
+    pub(super) partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
 /// A commit by a client that is not a member of the group, which is how tools reset offsets.
@@ -60,12 +60,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut outline = CommitOutline::new(denial);
     let topics = request.topics.iter().filter_map(|topic| {
         let id = (frame.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
-        outline.look_up(
-            ctx,
-            who,
-            (topic.name, id),
-            topic.partitions.iter().map(|it| commit_partition(&it)),
-        )
+        let partitions = topic.partitions.iter().map(|partition| CommitPartition {
+            partition: PartitionIndex::new(partition.partition_index),
+            offset: Offset::new(partition.committed_offset),
+            leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
+            metadata: partition.committed_metadata.map(str::to_owned),
+        });
+        outline.look_up(ctx, who, (topic.name, id), partitions)
     });
     let topics: Vec<CommitTopic> = topics.collect();
     if topics.is_empty() {
@@ -172,15 +173,6 @@ pub(super) fn commit_codes(
     let committed = answer_of!(response, Response::Commit);
     let results = committed.into_iter().flat_map(|topic| topic.partitions);
     results.map(move |(_, result)| result.err().map_or(ErrorCode::None, &code))
-}
-
-fn commit_partition(partition: &OffsetCommitRequestPartition<'_>) -> CommitPartition {
-    CommitPartition {
-        partition: PartitionIndex::new(partition.partition_index),
-        offset: Offset::new(partition.committed_offset),
-        leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
-        metadata: partition.committed_metadata.map(str::to_owned),
-    }
 }
 
 fn error_code(error: GroupError, version: i16) -> ErrorCode {

@@ -1,6 +1,7 @@
 //! OffsetDelete: deletes a group's offsets for topics that it no longer consumes (KIP-496).
 
 use super::audit_trail::{ChangeAuthor, short_name};
+use super::offset_commit::{CommitOutline, OutlinedTopic};
 use crate::acl::{AclOperation, AclResource};
 use crate::calls::arrays::nest;
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
@@ -12,21 +13,14 @@ use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, only};
 use crate::request::error::group_error_code;
-use crate::types::PartitionIndex;
+use crate::types::{PartitionIndex, Uuid};
 
 /// The request's topics, kept for the response.
 #[derive(Debug)]
 struct OffsetDelete {
     group: String,
-    topics: Vec<Topic>,
+    outline: CommitOutline,
     author: ChangeAuthor,
-}
-
-#[derive(Debug)]
-struct Topic {
-    name: String,
-    /// Each partition's index, with an error code if it is rejected without asking the coordinator.
-    partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -37,7 +31,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return ctx
             .respond(&OffsetDeleteResponse { error_code: error.code(), ..Default::default() });
     }
-    let mut outline = Vec::new();
+    let mut outline = CommitOutline::new(None);
     let mut topics = Vec::new();
     for topic in request.topics {
         let denial = ctx.denial(who, AclOperation::Read, AclResource::Topic, topic.name);
@@ -46,7 +40,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let refused =
             |index| denial.or((!exists(index)).then_some(ErrorCode::UnknownTopicOrPartition));
         let partitions = indexes().map(|index| (index, refused(index))).collect();
-        outline.push(Topic { name: topic.name.to_owned(), partitions });
+        let name = topic.name.to_owned();
+        outline.topics.push(OutlinedTopic { name, id: Uuid::ZERO, partitions });
         let known: Vec<PartitionIndex> =
             indexes().filter(|index| refused(*index).is_none()).map(PartitionIndex::new).collect();
         if !known.is_empty() {
@@ -56,14 +51,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let delete = DeleteOffsetsRequest { group: request.group_id.to_owned(), topics };
     let question = Request::DeleteOffsets(delete);
     let (group, author) = (short_name(request.group_id).to_owned(), ChangeAuthor::of(ctx, frame));
-    ctx.ask_group(request.group_id, question, OffsetDelete { group, topics: outline, author })
-        .into()
+    ctx.ask_group(request.group_id, question, OffsetDelete { group, outline, author }).into()
 }
 
 impl Respond for OffsetDelete {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
-        let result = answer_of!(only(answers), Response::DeleteOffsets);
-        let deleted = match result {
+        let deleted = match answer_of!(only(answers), Response::DeleteOffsets) {
             Ok(deleted) => deleted,
             Err(error) => {
                 let error_code = group_error_code(error).code();
@@ -72,20 +65,12 @@ impl Respond for OffsetDelete {
                 return ctx.write(&OffsetDeleteResponse { error_code, ..Default::default() });
             }
         };
-        let mut results = deleted.iter().flat_map(|topic| &topic.partitions);
-        let mut partition = |(partition_index, refused): (i32, Option<ErrorCode>)| {
-            let error_code = refused.map(ErrorCode::code).unwrap_or_else(|| {
-                let (_, result) = results.next().expect("each partition is answered");
-                result.err().map_or(0, |error| group_error_code(error).code())
-            });
+        let results = deleted.iter().flat_map(|topic| &topic.partitions);
+        let codes = results.map(|(_, it)| it.err().map_or(ErrorCode::None, group_error_code));
+        let partitions = self.outline.results(codes, |partition_index, error_code| {
             OffsetDeleteResponsePartition { partition_index, error_code }
-        };
-        let partitions: Vec<Vec<OffsetDeleteResponsePartition>> = self
-            .topics
-            .iter()
-            .map(|topic| topic.partitions.iter().copied().map(&mut partition).collect())
-            .collect();
-        for (Topic { name, .. }, results) in self.topics.iter().zip(&partitions) {
+        });
+        for (OutlinedTopic { name, .. }, results) in self.outline.topics.iter().zip(&partitions) {
             for OffsetDeleteResponsePartition { partition_index, error_code } in results {
                 self.author.record(ctx, *error_code, || {
                     format!(
@@ -95,7 +80,7 @@ impl Respond for OffsetDelete {
                 });
             }
         }
-        let topics = nest(&self.topics, &partitions, |topic, partitions| {
+        let topics = nest(&self.outline.topics, &partitions, |topic, partitions| {
             OffsetDeleteResponseTopic { name: &topic.name, partitions }
         });
         ctx.write(&OffsetDeleteResponse { topics: Array::new(&topics), ..Default::default() });

@@ -58,15 +58,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 impl PartitionApi for OffsetForLeaderEpoch {
     type Item = EpochItem;
 
-    fn answered(
-        &mut self,
-        _: &mut Context<'_>,
-        _: usize,
-        item: &mut EpochItem,
-        answer: Answer,
-    ) -> bool {
-        let found = answer_of!(answer, Answer::EpochEnd);
-        item.result = Some(found.map_err(ask_error_code));
+    fn store(&mut self, item: &mut EpochItem, answer: Answer) -> bool {
+        item.result = Some(answer_of!(answer, Answer::EpochEnd).map_err(ask_error_code));
         true
     }
 

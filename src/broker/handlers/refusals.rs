@@ -260,10 +260,9 @@ fn refuse_reassignments(ctx: &mut Context<'_>, frame: &Frame<'_>, why: Reason<'_
         ReassignablePartitionResponse as Row, ReassignableTopicResponse,
     };
     let asked = AlterPartitionReassignmentsRequest::decode(frame.body, frame.version)?.topics;
-    let rows = asked.iter().map(|topic| {
+    let rows = lists_of(asked, |topic| {
         topic.partitions.iter().map(|it| coded!(why, Row, partition_index: it.partition_index))
     });
-    let rows: Vec<Vec<_>> = rows.map(Iterator::collect).collect();
     let topics = nest(asked, &rows, |it, partitions| ReassignableTopicResponse {
         name: it.name,
         partitions,

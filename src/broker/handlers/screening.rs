@@ -100,23 +100,13 @@ pub(super) fn settings_denial(
     operation: AclOperation,
     (kind, name): (i8, &str),
 ) -> Option<Reason<'static>> {
-    let (resource, name, denial) = match kind {
-        resource_type::TOPIC => (
-            AclResource::Topic,
-            name,
-            (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed."),
-        ),
-        resource_type::GROUP => (
-            AclResource::Group,
-            name,
-            (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
-        ),
-        resource_type::BROKER | resource_type::BROKER_LOGGER | resource_type::CLIENT_METRICS => (
-            AclResource::Cluster,
-            CLUSTER_NAME,
-            (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed."),
-        ),
+    let (resource, name, message) = match kind {
+        resource_type::TOPIC => (AclResource::Topic, name, "Topic authorization failed."),
+        resource_type::GROUP => (AclResource::Group, name, "Group authorization failed."),
+        resource_type::BROKER | resource_type::BROKER_LOGGER | resource_type::CLIENT_METRICS => {
+            (AclResource::Cluster, CLUSTER_NAME, "Cluster authorization failed.")
+        }
         _ => return None,
     };
-    (!ctx.may(frame.requester, operation, resource, name)).then_some(denial)
+    ctx.denial(frame.requester, operation, resource, name).map(|code| (code, message))
 }

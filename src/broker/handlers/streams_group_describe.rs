@@ -73,20 +73,16 @@ impl DescribeApi for StreamsGroupDescribe {
 
 /// Returns the settings of each internal topic, as lists for the response to borrow.
 fn settings(topics: &[InternalTopic]) -> Vec<Vec<KeyValue<'_>>> {
-    let settings = topics
-        .iter()
-        .map(|topic| topic.settings.iter().map(|(key, value)| KeyValue { key, value }).collect());
-    settings.collect()
+    lists_of(topics, |topic| topic.settings.iter().map(|(key, value)| KeyValue { key, value }))
 }
 
 fn infos<'a>(topics: &'a [InternalTopic], settings: &'a [Vec<KeyValue<'a>>]) -> Vec<TopicInfo<'a>> {
-    let infos = topics.iter().zip(settings).map(|(topic, settings)| TopicInfo {
+    nest(topics, settings, |topic, topic_configs| TopicInfo {
         name: &topic.name,
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
-        topic_configs: settings.into(),
-    });
-    infos.collect()
+        topic_configs,
+    })
 }
 
 /// For each subtopology, the settings of its repartition topics and of its changelog topics.

@@ -277,9 +277,7 @@ fn task_ids(tasks: &[SubtopologyTasks]) -> Vec<TaskIds<'_>> {
 }
 
 fn topic_partitions(topics: &[(String, Vec<i32>)]) -> Vec<TopicPartition<'_>> {
-    let topics = topics.iter();
-    let topics = topics.map(|(topic, of)| TopicPartition { topic, partitions: of.into() });
-    topics.collect()
+    topics.iter().map(|(topic, of)| TopicPartition { topic, partitions: of.into() }).collect()
 }
 
 fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat) {
@@ -287,14 +285,10 @@ fn respond(ctx: &mut Context<'_>, beat: &StreamsHeartbeat) {
     let statuses: Vec<Status<'_>> = statuses
         .map(|(status, detail)| Status { status_code: status_code(*status), status_detail: detail })
         .collect();
-    let tasks = beat
-        .tasks
-        .as_ref()
-        .map(|tasks| [&tasks.active, &tasks.standby, &tasks.warmup].map(|tasks| task_ids(tasks)));
-    let [active_tasks, standby_tasks, warmup_tasks] = match &tasks {
-        Some(tasks) => tasks.each_ref().map(|tasks| Some(tasks.into())),
-        None => [None; 3],
-    };
+    let tasks = beat.tasks.as_ref().map(|it| [&it.active, &it.standby, &it.warmup]);
+    let tasks = tasks.map(|roles| roles.map(|tasks| task_ids(tasks)));
+    let [active_tasks, standby_tasks, warmup_tasks] =
+        tasks.as_ref().map_or([None; 3], |it| it.each_ref().map(|ids| Some(ids.into())));
     let endpoints = beat.endpoints.as_ref();
     let partitions: Vec<_> = endpoints
         .into_iter()

@@ -64,7 +64,6 @@ pub struct Outbound {
     pub commands: Vec<(Reply, Command)>,
     /// Jobs for the worker threads.
     pub jobs: Vec<Job>,
-    /// Events to log.
     pub events: Vec<Event>,
     bodies: VecDeque<Buffer>,
     /// Buffers retired from `bodies` that may still be referenced elsewhere.

@@ -1,12 +1,10 @@
 //! The topics of the metadata image, each with its effective settings on this broker.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::config::{
-    self, BrokerSettings, Described, TierMode, Timestamps, TopicSettings, describe_topic,
-};
+use crate::config::{self, BrokerSettings, TierMode, Timestamps, TopicSettings};
 use crate::log::LogSettings;
 use crate::metadata::{Image, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic};
 use crate::partition::{Durability, PartitionSettings};
@@ -203,22 +201,12 @@ impl Topics {
         self.has_objectives =
             !self.with_objectives.is_empty() || !broker.topic_defaults.objectives.is_empty();
     }
-
-    /// Returns a topic's settings as reported to clients, sorted by name.
-    pub fn describe(
-        &self,
-        broker: &BrokerSettings,
-        overrides: &BTreeMap<String, String>,
-        wanted: impl Fn(&str) -> bool,
-    ) -> Vec<Described> {
-        let mut rows = describe_topic(broker, overrides, wanted);
-        rows.sort_by(|one, other| one.name.cmp(&other.name));
-        rows
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::config::{Machine, Sources};
 

@@ -23,7 +23,7 @@ pub struct Identity {
 }
 
 /// Cluster state that is not part of the metadata image. The first shard reports it to all shards.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterView {
     /// False for a standalone broker.
     pub is_member: bool,
@@ -39,14 +39,7 @@ pub struct ClusterView {
 
 impl ClusterView {
     pub fn new(is_member: bool) -> Self {
-        let session_until = is_member.then_some(Instant::new(0));
-        Self {
-            is_member,
-            controller: None,
-            controller_versions: None,
-            session_until,
-            applied: Offset::new(0),
-        }
+        Self { is_member, session_until: is_member.then_some(Instant::new(0)), ..Self::default() }
     }
 }
 

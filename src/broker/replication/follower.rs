@@ -1,7 +1,5 @@
 //! Decides how a follower's log changes in reaction to the leader's responses.
 
-use core::fmt;
-
 use super::{FetchPosition, OffsetLookup};
 use crate::log::LeaderEpochs;
 use crate::partition::Partition;
@@ -21,26 +19,20 @@ pub enum LogRepair {
 }
 
 /// The reason why the first batch of a response cannot be appended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnfitBatch {
     /// The empty log has to begin at this offset instead.
+    #[error("a batch does not continue this replica's log")]
     BeginsAt(Offset),
     /// The leader became a follower after it accepted the fetch (KAFKA-18723).
+    #[error("a batch has a later leader epoch than this node knows")]
     LaterEpoch,
+    #[error("a batch does not continue this replica's log")]
     Overlaps,
+    #[error("its log has message format 0 or 1, which is not supported")]
     OldFormat,
+    #[error("a batch is damaged: check the leader's disk")]
     Damaged,
-}
-
-impl fmt::Display for UnfitBatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::BeginsAt(_) | Self::Overlaps => "a batch does not continue this replica's log",
-            Self::LaterEpoch => "a batch has a later leader epoch than this node knows",
-            Self::OldFormat => "its log has message format 0 or 1, which is not supported",
-            Self::Damaged => "a batch is damaged: check the leader's disk",
-        })
-    }
 }
 
 #[derive(Clone, Copy, Debug)]

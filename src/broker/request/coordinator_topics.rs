@@ -144,17 +144,8 @@ impl Context<'_> {
     }
 
     /// Asks the controller to create the topic. Pass the answer to
-    /// [`Context::coordinator_topic_created`].
+    /// [`CoordinatorKind::created`].
     pub(crate) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
         self.command(kind.creation(&self.view.settings, self.image));
-    }
-
-    /// See [`CoordinatorKind::created`].
-    pub(crate) fn coordinator_topic_created(
-        &mut self,
-        kind: CoordinatorKind,
-        answer: Answer,
-    ) -> Result<(), String> {
-        kind.created(answer, &mut self.service.outbound().events)
     }
 }

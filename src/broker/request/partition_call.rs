@@ -14,15 +14,19 @@ pub(crate) trait PartitionApi: Debug + Send + 'static {
     /// The state of one partition of the request.
     type Item: Debug + Send;
 
-    /// Stores an answer in `item`, which has the number `index`. Returns `false` if the item waits
-    /// for a further answer.
+    /// Stores an answer in `item`. Returns `false` if the item waits for a further answer.
+    fn store(&mut self, item: &mut Self::Item, answer: Answer) -> bool;
+
+    /// Like [`Self::store`], but may ask a further question for `item`, which has the number `index`.
     fn answered(
         &mut self,
-        ctx: &mut Context<'_>,
-        index: usize,
+        _ctx: &mut Context<'_>,
+        _index: usize,
         item: &mut Self::Item,
         answer: Answer,
-    ) -> bool;
+    ) -> bool {
+        self.store(item, answer)
+    }
 
     /// Writes the response. Items are unanswered only if the deadline has passed.
     fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<Self::Item>);

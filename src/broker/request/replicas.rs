@@ -1,6 +1,6 @@
 //! A partition's replicas as reported to clients.
 
-use crate::metadata::{Image, PartitionState, Topic};
+use crate::metadata::{Image, PartitionState};
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 
@@ -24,17 +24,8 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     /// Returns the replicas of each partition in `states`.
-    pub(crate) fn of<'a>(
-        image: &Image,
-        listener: &str,
-        states: impl IntoIterator<Item = &'a PartitionState>,
-    ) -> Vec<Self> {
-        states.into_iter().map(|state| Self::of_one(image, listener, state)).collect()
-    }
-
-    /// Returns the replicas of each partition of `topic`, or an empty list for `None`.
-    pub(crate) fn of_topic(image: &Image, listener: &str, topic: Option<&Topic>) -> Vec<Self> {
-        Self::of(image, listener, topic.iter().flat_map(|topic| &topic.partitions))
+    pub(crate) fn of(image: &Image, listener: &str, states: &[PartitionState]) -> Vec<Self> {
+        states.iter().map(|state| Self::of_one(image, listener, state)).collect()
     }
 
     fn of_one(image: &Image, listener: &str, state: &PartitionState) -> Self {

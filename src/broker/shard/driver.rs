@@ -107,7 +107,6 @@ impl Shard {
         image.filter(|_| !self.request_state.authorizer.is_loading)
     }
 
-    /// Replaces the quota limits.
     pub fn set_quotas(&mut self, limits: Limits) {
         self.throttle.quotas.set_limits(limits);
     }

@@ -22,11 +22,18 @@ use super::trials::SecurityTrial;
 #[derive(Debug)]
 pub enum Effect {
     /// Open a connection, and secure it as `target` requires. [`Effect::Close`] may follow before the attempt has completed.
-    Connect { connection: ConnectionId, address: SocketAddr, target: Box<DialTarget> },
+    Connect {
+        connection: ConnectionId,
+        address: SocketAddr,
+        target: Box<DialTarget>,
+    },
     /// Check a client's SASL token off the core.
     CheckLogin(Box<LoginCheck>),
     /// Try a client's change of TLS or SASL off the core.
-    Try { connection: ConnectionId, trial: Box<SecurityTrial> },
+    Try {
+        connection: ConnectionId,
+        trial: Box<SecurityTrial>,
+    },
     /// Write events to the audit log.
     Audit(Box<AuditBatch>),
     /// Resolve a host name. Every shard gets the result, as
@@ -37,15 +44,24 @@ pub enum Effect {
     /// Read from a connection again.
     Resume(ConnectionId),
     /// Give a connection's socket to another shard, which gets [`Input::Adopted`](super::Input::Adopted).
-    HandOver { connection: ConnectionId, to: ShardId, state: Box<TransferredConnection> },
+    HandOver {
+        connection: ConnectionId,
+        to: ShardId,
+        state: Box<TransferredConnection>,
+    },
     /// Measure the thread's CPU time and reply with [`Input::CpuTime`](super::Input::CpuTime).
     MeasureCpu,
-    /// Submit a disk request.
     Disk(DiskRequest),
     /// Send a request to the bucket, and reply with [`Input::Bucket`](super::Input::Bucket).
-    Bucket { token: u64, op: Box<BucketOp> },
+    Bucket {
+        token: u64,
+        op: Box<BucketOp>,
+    },
     /// Send a message to another shard.
-    Send { to: ShardId, message: Message },
+    Send {
+        to: ShardId,
+        message: Message,
+    },
     /// Run a job on a worker thread; the result returns as an input.
     Compute(Box<Job>),
     /// The result of the oldest [`Input::LookUp`](super::Input::LookUp). An entry is `None` if the
@@ -55,13 +71,11 @@ pub enum Effect {
     ClientMetrics(Box<PushedMetrics>),
     /// Gather figures of all shards, and reply with [`Input::Figures`](super::Input::Figures).
     Figures(Box<FigureOrder>),
-    /// Write a log line.
     Log(Event),
     /// Accept connections on the controller listeners from now on; only the first shard has them.
     ListenForNodes,
     /// Accept connections on the other listeners from now on.
     Listen,
-    /// Stop accepting connections.
     StopListening,
     /// End this shard, or the whole process if it has failed.
     Exit(Exit),

@@ -22,7 +22,6 @@ use super::replica_host::ReplicationInput;
 /// An event that the driver passes to a shard.
 #[derive(Debug)]
 pub enum Input {
-    /// Begin startup.
     Start,
     /// A client has connected.
     Opened {

@@ -68,7 +68,7 @@ struct DelayedFailure {
     problem: String,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Logins {
     /// When each stranger connected, and its buffer size. Ids ascend, so the oldest comes first.
     strangers: BTreeMap<ConnectionId, (Instant, usize)>,
@@ -82,14 +82,7 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn new(request_bytes_max: usize) -> Self {
-        Self {
-            strangers: BTreeMap::new(),
-            stranger_bytes: 0,
-            stranger_bytes_max: request_bytes_max / STRANGERS_SHARE,
-            checks: BTreeMap::new(),
-            failures: VecDeque::new(),
-            due: None,
-        }
+        Self { stranger_bytes_max: request_bytes_max / STRANGERS_SHARE, ..Self::default() }
     }
 
     #[inline]

@@ -17,7 +17,7 @@ const STALL_MAX: Duration = Duration::from_secs(5);
 /// clients may follow.
 const STALL_AGAIN_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Unsent {
     bytes_max: usize,
     bytes_used: usize,
@@ -39,16 +39,7 @@ pub(super) struct Unsent {
 
 impl Unsent {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes_max,
-            bytes_used: 0,
-            shared_bytes: 0,
-            is_tight: false,
-            waiting: FairQueues::default(),
-            granted: None,
-            grants_since_stall: None,
-            large_apis: Vec::new(),
-        }
+        Self { bytes_max, ..Self::default() }
     }
 
     pub(super) fn changed(&mut self, before: usize, after: usize) {

@@ -9,7 +9,6 @@ use hyper::body::Bytes;
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use millstream_security::http::HttpLogin;
-use millstream_security::sasl::{Credentials, ScramCredential};
 
 use super::pages::words;
 use super::{AdminClient, TARGET};
@@ -18,8 +17,9 @@ use crate::audit::{AccessOutcome, AuditBuffer, AuditEvent, bounded};
 use crate::clock;
 use crate::config::Secret;
 use crate::log::{LeftOut, Limiter};
+use crate::metadata::Image;
 use crate::security::{ADMIN_LISTENER, Security, StoredCredentials};
-use crate::types::{Principal, Requester, Timestamp};
+use crate::types::{Principal, Requester, Uuid};
 
 /// The names of the mechanisms in logs.
 pub(super) const CERTIFICATE: &str = "TLS";
@@ -60,19 +60,6 @@ impl AdminRefusal {
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
         response
-    }
-}
-
-/// Until the metadata is loaded, only the users in the settings can log in.
-struct NotLoaded;
-
-impl Credentials for NotLoaded {
-    fn scram(&self, _mechanism: i8, _user: &str) -> Option<ScramCredential> {
-        None
-    }
-
-    fn token(&self, _id: &str) -> Option<(Principal, Timestamp)> {
-        None
     }
 }
 
@@ -157,12 +144,9 @@ impl AdminLogins {
         let (security, hashing) = (Arc::clone(&self.security), Arc::clone(&self.hashing));
         let check = move || {
             let _turn = lock(&hashing);
-            let carried = security.latest().1;
-            let stored = carried.as_ref().map(StoredCredentials);
-            let stored: &dyn Credentials = match &stored {
-                Some(stored) => stored,
-                None => &NotLoaded,
-            };
+            // Until the metadata is loaded, only the users in the settings can log in.
+            let carried = security.latest().1.unwrap_or_else(|| Image::new(Uuid::ZERO).carried);
+            let stored = &StoredCredentials(&carried);
             security.all_sasl().find_map(|it| it.check_password(&user, &password.0, stored))
         };
         tokio::task::spawn_blocking(check).await.map_err(|_| AdminRefusal::Busy)
@@ -200,8 +184,7 @@ impl AdminLogins {
     ) {
         let (user, cause) = (user.map(bounded), bounded(cause));
         let admitted = lock(&self.limiter).admit(clock::instant(), (host, mechanism));
-        if let Some(LeftOut { same, others }) = admitted {
-            let left_out = Some(same + others).filter(|count| *count > 0);
+        if let Some(left_out) = admitted.map(LeftOut::total) {
             tracing::warn!(target: TARGET, %host, user, mechanism, cause, left_out, "login at the admin port failed");
         }
         let principal = user.map_or_else(Principal::anonymous, Principal::user);

@@ -17,15 +17,8 @@ pub struct SparseHistogram(Vec<(usize, u64)>);
 
 impl From<&Histogram> for SparseHistogram {
     fn from(histogram: &Histogram) -> Self {
-        Self(
-            histogram
-                .counts()
-                .iter()
-                .copied()
-                .enumerate()
-                .filter(|(_, count)| *count > 0)
-                .collect(),
-        )
+        let counts = histogram.counts().iter().copied().enumerate();
+        Self(counts.filter(|(_, count)| *count > 0).collect())
     }
 }
 

@@ -26,7 +26,7 @@ use crate::clock;
 use crate::observer::Observer;
 pub use crate::protocol::FigureQuery;
 use crate::request::FigureOrder;
-use crate::shard::ReportScope;
+use crate::shard::{Input, ReportScope};
 use crate::status::Status;
 use crate::workers::{Done, Doorbell};
 
@@ -85,7 +85,7 @@ impl FigureKeeper {
             match orders.recv_timeout(tick.saturating_duration_since(Instant::now())) {
                 Ok((FigureOrder { reply, query }, doorbell)) => {
                     let document = self.answer(query);
-                    doorbell.ring(Done::Figures { reply, document });
+                    doorbell.ring(Done::ForShard(Input::Figures { reply, document }));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,

@@ -34,6 +34,13 @@ pub(crate) struct LeftOut {
     pub(crate) others: u64,
 }
 
+impl LeftOut {
+    /// `None` in place of 0, so that the line omits the field.
+    pub(crate) fn total(self) -> Option<u64> {
+        Some(self.same + self.others).filter(|count| *count > 0)
+    }
+}
+
 impl<K: Ord> Limiter<K> {
     pub(crate) const fn new() -> Self {
         Self { subjects: BTreeMap::new(), others: Subject { written: None, left_out: 0 } }

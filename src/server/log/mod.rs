@@ -124,24 +124,7 @@ fn disconnected(shard: u16, client: &DisconnectedClient, left_out: LeftOut) {
     );
 }
 
-fn dead_letters(
-    shard: u16,
-    group: &str,
-    topic: &str,
-    problem: &str,
-    records: u64,
-    left_out: LeftOut,
-) {
-    let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
-    if records > 0 {
-        log!(error, shard, group, topic, records, problem, left_out, "dead letters dropped");
-    } else {
-        log!(warn, shard, group, topic, problem, left_out, "dead letters delayed");
-    }
-}
-
-fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
-    let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
+fn transactions(shard: u16, event: &TransactionEvent, left_out: Option<u64>) {
     match event {
         TransactionEvent::NoTopic { problem } => {
             log!(error, shard, problem, "no transactions: __transaction_state cannot be created");
@@ -183,17 +166,18 @@ fn share_states(shard: u16, event: &ShareStateEvent) {
     }
 }
 
-fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
-    let shard = shard.get();
+fn line(shard: ShardId, event: &Event, omitted: LeftOut) {
+    let (shard, left_out) = (shard.get(), omitted.total());
     match event {
-        Event::ClientDisconnected(client) => disconnected(shard, client, left_out),
+        Event::ClientDisconnected(client) => disconnected(shard, client, omitted),
         Event::TopicNotCreated { topic, problem } => {
-            let left_out = left_out.same + left_out.others;
-            let left_out = (left_out > 0).then_some(left_out);
             log!(warn, shard, topic, left_out, "topic not created on demand: {problem}");
         }
-        Event::NoDeadLetters { group, topic, problem, dropped } => {
-            dead_letters(shard, group, topic, problem, *dropped, left_out)
+        Event::NoDeadLetters { group, topic, problem, dropped: 0 } => {
+            log!(warn, shard, group, topic, problem, left_out, "dead letters delayed");
+        }
+        Event::NoDeadLetters { group, topic, problem, dropped: records } => {
+            log!(error, shard, group, topic, records, problem, left_out, "dead letters dropped");
         }
         Event::DeadLetterSettingIgnored { group, problem } => {
             log!(warn, shard, group, problem, "dead letter setting ignored");

@@ -321,14 +321,8 @@ impl Pump {
         if !self.ready.is_empty() || self.has_work() {
             return Some(Duration::ZERO);
         }
-        let deadline = self
-            .core
-            .shard
-            .deadline()
-            .into_iter()
-            .chain(self.accept_again)
-            .chain(self.sending.deadline())
-            .min()?;
+        let deadlines = self.core.shard.deadline().into_iter().chain(self.accept_again);
+        let deadline = deadlines.chain(self.sending.deadline()).min()?;
         Some(deadline.since(clock::now().instant))
     }
 
@@ -370,8 +364,7 @@ impl Pump {
 
     fn done(&mut self, now: Now, done: Done) {
         let input = match done {
-            Done::Disk { owner, token, result } => Input::Disk { owner, token, result },
-            Done::Job { id, reply, result } => Input::Computed { id, reply, result },
+            Done::ForShard(input) => input,
             Done::Warm { connection, device_bytes } => {
                 return self.warmed(now, connection, device_bytes);
             }
@@ -398,11 +391,7 @@ impl Pump {
                 }
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
-            Done::Bucket { token, result } => Input::Bucket { token, result },
-            Done::Tried { connection, problem } => Input::Tried { connection, problem },
             Done::BucketProbed => return self.effect(now, Effect::Listen),
-            Done::Resolved(lookup) => Input::Resolved(lookup),
-            Done::Figures { reply, document } => Input::Figures { reply, document },
         };
         self.core.shard.handle(now, input);
     }
@@ -623,8 +612,9 @@ impl Pump {
             },
             Effect::Bucket { token, op } => {
                 let (bucket, bell) = (self.core.bucket.as_ref(), self.core.door.bell());
-                let done =
-                    move |result| bell.ring(Done::Bucket { token, result: Box::new(result) });
+                let done = move |result| {
+                    bell.ring(Done::ForShard(Input::Bucket { token, result: Box::new(result) }))
+                };
                 bucket.expect("tiered storage is on").submit(*op, done);
             }
             Effect::Send { to, message } => self.core.mesh.send(to, Mail::Message(message)),

@@ -23,10 +23,8 @@ impl Pump {
                 Question::Stage(answer) => drop(answer.send(self.core.shard.stage())),
                 Question::Report(scope @ ReportScope::All, answer) => {
                     // Build one report for all queries of this turn.
-                    drop(
-                        answer
-                            .send(Arc::clone(full.get_or_insert_with(|| self.report(now, &scope)))),
-                    );
+                    let report = full.get_or_insert_with(|| self.report(now, &scope));
+                    drop(answer.send(Arc::clone(report)));
                 }
                 Question::Report(scope, answer) => drop(answer.send(self.report(now, &scope))),
                 Question::Read(read) => {
@@ -60,7 +58,7 @@ impl Pump {
     pub(super) fn order_figures(&self, order: FigureOrder) {
         let reply = order.reply;
         if self.core.figures.try_send((order, self.core.door.bell())).is_err() {
-            self.core.door.bell().ring(Done::Figures { reply, document: None });
+            self.core.door.bell().ring(Done::ForShard(Input::Figures { reply, document: None }));
         }
     }
 }

@@ -47,7 +47,7 @@ const COLD_SENDS: u8 = 64;
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The settings of one core's sends.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SendLimits {
     /// Limit on the memory pinned by zero-copy sends.
     pinned_max: Pinned,
@@ -91,7 +91,7 @@ impl SendLimits {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Sending {
     limits: SendLimits,
     /// Bytes sent from files in this event loop turn. Once the budget is used up, connections wait
@@ -111,17 +111,7 @@ pub(super) struct Sending {
 
 impl Sending {
     pub(super) fn new(limits: SendLimits) -> Self {
-        Self {
-            limits,
-            turn_file_bytes: 0,
-            deferred: VecDeque::new(),
-            files_until: Instant::new(0),
-            pacer: ReadPacer::default(),
-            paced: VecDeque::new(),
-            paced_until: Instant::new(0),
-            counts: SendCounts::default(),
-            tls: TlsScratch::default(),
-        }
+        Self { limits, ..Self::default() }
     }
 
     /// When [`Pump::send_deferred`] has work.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{AclCodes, UNKNOWN, UNKNOWN_CODE, admit, audit_text};
 use crate::acl::{Acl, AclOperation};
-use crate::controller::{Answer, Command, SecurityAnswer, SecurityCommand, SecurityRefusal};
+use crate::calls::arrays::lists_of;
+use crate::controller::{Answer, Command, SecurityAnswer, SecurityCommand};
 use crate::handlers::refusals::refuse;
 use crate::protocol::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest,
@@ -49,14 +50,6 @@ pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::wait_for(DeleteAcls { requester, are_valid })
 }
 
-fn refused<'a>(refusal: SecurityRefusal) -> DeleteAclsFilterResult<'a> {
-    DeleteAclsFilterResult {
-        error_code: refusal.code.code(),
-        error_message: Some(refusal.message),
-        matching_acls: Array::default(),
-    }
-}
-
 fn matching(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
     DeleteAclsMatchingAcl {
         error_code: 0,
@@ -83,16 +76,16 @@ impl Pending for DeleteAcls {
             let api = ApiKey::DeleteAcls.name();
             ctx.audit_change_by(&self.requester, api, || audit_text("deleted", acl));
         }
-        let lists = deleted.iter().map(|acls| Vec::from_iter(acls.iter().map(matching)));
-        let lists = Vec::from_iter(lists);
+        let lists = lists_of(&deleted, |acls| acls.iter().map(matching));
         let mut lists = lists.iter();
         let results = Vec::from_iter(self.are_valid.iter().map(|is_valid| {
-            match refusal.or((!is_valid).then_some(UNKNOWN_CODE)) {
-                Some(refusal) => refused(refusal),
-                None => DeleteAclsFilterResult {
-                    error_code: 0,
-                    error_message: None,
-                    matching_acls: Array::new(lists.next().expect("one list for each filter")),
+            let refusal = refusal.or((!is_valid).then_some(UNKNOWN_CODE));
+            DeleteAclsFilterResult {
+                error_code: refusal.map_or(0, |it| it.code.code()),
+                error_message: refusal.map(|it| it.message),
+                matching_acls: match refusal {
+                    Some(_) => Array::default(),
+                    None => Array::new(lists.next().expect("one list for each filter")),
                 },
             }
         }));

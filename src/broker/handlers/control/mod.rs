@@ -6,8 +6,8 @@ pub(crate) mod nodes;
 pub(crate) mod partitions;
 
 use super::{
-    alter_partition_reassignments, describe_configs, elect_leaders, list_partition_reassignments,
-    refusals, unregister_broker, unregister_controller,
+    alter_partition_reassignments, elect_leaders, list_partition_reassignments, refusals,
+    unregister_broker, unregister_controller,
 };
 use crate::acl::AclOperation;
 use crate::controller::{ActiveController, ControlError, NOT_CONTROLLER};
@@ -21,14 +21,6 @@ pub(crate) type InOffice<'a> = Result<&'a mut ActiveController, ControlError>;
 /// latest metadata image, or the committed image on a standby. The caller must hold the response
 /// back until the controller's records are committed.
 pub type ControllerHandler = fn(&mut Context<'_>, &Frame<'_>, InOffice<'_>) -> Handled;
-
-pub(crate) fn describe_configs(
-    ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
-    _: InOffice<'_>,
-) -> Handled {
-    describe_configs::handle_on_controller(ctx, frame)
-}
 
 pub(crate) fn unregister_broker(
     ctx: &mut Context<'_>,

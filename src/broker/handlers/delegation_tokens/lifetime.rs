@@ -1,7 +1,8 @@
 //! RenewDelegationToken and ExpireDelegationToken.
 
-use super::{NO_TIMESTAMP, ask_controller, audit, changed_token, may_use_tokens};
+use super::{ask_controller, audit, changed_token, may_use_tokens};
 use crate::controller::{Answer, SecretBytes, TokenChange};
+use crate::handlers::refusals::refuse;
 use crate::protocol::messages::expire_delegation_token::{
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
 };
@@ -34,20 +35,23 @@ pub(crate) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 fn begin(ctx: &mut Context<'_>, frame: &Frame<'_>, change: TokenChange) -> Handled {
-    let requester = frame.requester.clone();
-    let pending = ChangeLifetime { api: frame.api, requester };
     if !may_use_tokens(&frame.requester.principal) {
-        let result = (ErrorCode::DelegationTokenRequestNotAllowed, NO_TIMESTAMP);
-        pending.respond(ctx, result);
-        return Handled::Responded;
+        return refuse(ctx, frame, (ErrorCode::DelegationTokenRequestNotAllowed, ""));
     }
     ask_controller(ctx, change);
-    Handled::wait_for(pending)
+    Handled::wait_for(ChangeLifetime { api: frame.api, requester: frame.requester.clone() })
 }
 
-impl ChangeLifetime {
-    fn respond(&self, ctx: &mut Context<'_>, result: (ErrorCode, i64)) {
-        let (error_code, expiry_timestamp_ms, throttle_time_ms) = (result.0.code(), result.1, 0);
+impl Pending for ChangeLifetime {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
+        let (code, expiry_timestamp_ms) = match changed_token(answer) {
+            Ok(token) => {
+                audit(ctx, &self.requester, self.api, &token);
+                (ErrorCode::None, token.expires.get())
+            }
+            Err(code) => (code, 0),
+        };
+        let (error_code, throttle_time_ms) = (code.code(), 0);
         if self.api == ApiKey::RenewDelegationToken {
             let response =
                 RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
@@ -57,19 +61,6 @@ impl ChangeLifetime {
                 ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms };
             ctx.write(&response);
         }
-    }
-}
-
-impl Pending for ChangeLifetime {
-    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) -> Step {
-        let result = match changed_token(answer) {
-            Ok(token) => {
-                audit(ctx, &self.requester, self.api, &token);
-                (ErrorCode::None, token.expires.get())
-            }
-            Err(code) => (code, 0),
-        };
-        self.respond(ctx, result);
         Step::Responded
     }
 }

@@ -10,15 +10,16 @@ mod unused;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::control::InOffice;
 use super::refusals::Reason;
 use super::screening::settings_denial;
 use crate::acl::AclOperation;
+use crate::calls::arrays::{lists_of, nest};
 use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
-    describe_client_metrics, describe_group,
+    describe_client_metrics, describe_group, describe_topic,
 };
 use crate::metadata::{Image, resource_type, validate_topic_name};
-use crate::partitions::Topics;
 use crate::protocol::messages::create_topics::CreatableTopicConfigs;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -44,7 +45,6 @@ type Denials<'a> = BTreeMap<(i8, &'a str), Reason<'static>>;
 /// The state from which the response is built.
 struct Known<'a> {
     settings: &'a BrokerSettings,
-    topics: &'a Topics,
     image: &'a Image,
     node: NodeId,
 }
@@ -55,7 +55,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 /// Handles the request on the controller listener. Dynamic settings are read from the cluster's
 /// metadata image, because a controller without the broker role keeps them nowhere else.
-pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffice<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
         ["", &ctx.view.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
@@ -64,21 +64,14 @@ pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> 
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
     let request = decode!(frame, DescribeConfigsRequest, "a DescribeConfigs");
-    let known = Known {
-        settings,
-        topics: &ctx.view.topics,
-        image: ctx.image,
-        node: ctx.view.identity.node,
-    };
+    let known = Known { settings, image: ctx.image, node: ctx.view.identity.node };
     let mut denials = Denials::new();
     for resource in request.resources {
         let key = (resource.resource_type, resource.resource_name);
         let denial = settings_denial(ctx, frame, AclOperation::DescribeConfigs, key);
         denials.extend(denial.map(|denial| (key, denial)));
     }
-    known.answer(&request, &denials, |response| {
-        ctx.write(response);
-    });
+    known.answer(&request, &denials, |response| ctx.write(response));
     Handled::Responded
 }
 
@@ -115,31 +108,34 @@ impl Known<'_> {
             rows
         };
         let described: Vec<Rows> = resources.iter().map(describe).collect();
-        let synonyms: Vec<Vec<Vec<DescribeConfigsSynonym<'_>>>> = described
-            .iter()
-            .map(|rows| {
-                let rows = rows.iter().flatten().filter(|_| request.include_synonyms);
-                rows.map(|row| row.synonyms.iter().map(synonym).collect()).collect()
-            })
-            .collect();
-        let configs: Vec<Vec<DescribeConfigsResourceResult<'_>>> = described
-            .iter()
-            .zip(&synonyms)
-            .map(|(rows, synonyms)| {
-                let rows = rows.iter().flatten().enumerate();
-                rows.map(|(index, row)| DescribeConfigsResourceResult {
+        let synonyms = lists_of(&described, |rows| {
+            let rows = rows.iter().flatten().filter(|_| request.include_synonyms);
+            lists_of(rows, |row| row.synonyms.iter().map(synonym))
+        });
+        let configs = lists_of(described.iter().zip(&synonyms), |(rows, synonyms)| {
+            rows.iter().flatten().enumerate().map(move |(index, row)| {
+                DescribeConfigsResourceResult {
+                    name: &row.name,
+                    value: row.value.as_deref(),
+                    read_only: row.read_only,
+                    config_source: source_number(row.source),
+                    is_sensitive: row.sensitive,
+                    config_type: row.kind.map_or(0, kind_number),
                     synonyms: synonyms.get(index).map_or(Array::EMPTY, |list| Array::new(list)),
                     documentation: documentation(row, request),
-                    ..setting(row)
-                })
-                .collect()
+                }
             })
-            .collect();
-        let results: Vec<DescribeConfigsResult<'_>> = resources
-            .iter()
-            .zip(described.iter().zip(&configs))
-            .map(|(resource, (rows, configs))| result(resource, rows, configs))
-            .collect();
+        });
+        let results = nest(resources.iter().zip(&described), &configs, |(it, rows), configs| {
+            let error = rows.as_ref().err();
+            DescribeConfigsResult {
+                error_code: error.map_or(0, |(code, _)| code.code()),
+                error_message: Some(error.map_or("", |(_, message)| message)),
+                resource_type: it.resource_type,
+                resource_name: it.resource_name,
+                configs,
+            }
+        });
         send(&DescribeConfigsResponse { results: Array::new(&results), ..Default::default() });
     }
 
@@ -182,7 +178,7 @@ impl Known<'_> {
             let code = ErrorCode::UnknownTopicOrPartition;
             return Err((code, format!("the topic {name} does not exist")));
         };
-        Ok(self.topics.describe(self.settings, &topic.settings, wanted))
+        Ok(topic_rows(self.settings, &topic.settings, wanted))
     }
 
     /// Checks that `name` is this broker's id: a broker describes only its own settings.
@@ -214,34 +210,15 @@ fn invalid(message: String) -> (ErrorCode, String) {
     (ErrorCode::InvalidRequest, message)
 }
 
-fn result<'a>(
-    resource: &DescribeConfigsResource<'a>,
-    rows: &'a Rows,
-    configs: &'a [DescribeConfigsResourceResult<'a>],
-) -> DescribeConfigsResult<'a> {
-    let (code, message) = match rows {
-        Ok(_) => (ErrorCode::None, ""),
-        Err((code, message)) => (*code, message.as_str()),
-    };
-    DescribeConfigsResult {
-        error_code: code.code(),
-        error_message: Some(message),
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name,
-        configs: Array::new(configs),
-    }
-}
-
-fn setting(row: &Described) -> DescribeConfigsResourceResult<'_> {
-    DescribeConfigsResourceResult {
-        name: &row.name,
-        value: row.value.as_deref(),
-        read_only: row.read_only,
-        config_source: source_number(row.source),
-        is_sensitive: row.sensitive,
-        config_type: row.kind.map_or(0, kind_number),
-        ..Default::default()
-    }
+/// Returns a topic's settings as reported to clients, sorted by name.
+pub(super) fn topic_rows(
+    broker: &BrokerSettings,
+    overrides: &BTreeMap<String, String>,
+    wanted: impl Fn(&str) -> bool,
+) -> Vec<Described> {
+    let mut rows = describe_topic(broker, overrides, wanted);
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
+    rows
 }
 
 fn synonym(synonym: &Synonym) -> DescribeConfigsSynonym<'_> {
@@ -337,11 +314,8 @@ mod tests {
         check: impl FnOnce(&DescribeConfigsResult<'_>),
     ) {
         let (settings, image) = (settings(), image());
-        let mut topics = Topics::default();
-        let ids: Vec<Uuid> = image.topics().map(|topic| topic.id).collect();
-        topics.update(&image, &ids, &settings);
         let node = NodeId::new(1);
-        let known = Known { settings: &settings, topics: &topics, image: &image, node };
+        let known = Known { settings: &settings, image: &image, node };
         let resources = [DescribeConfigsResource {
             resource_type: kind,
             resource_name: name,
@@ -478,9 +452,9 @@ mod tests {
 
     #[test]
     fn what_is_asked_again_and_again_is_answered_once() {
-        let (settings, image, topics) = (settings(), image(), Topics::default());
+        let (settings, image) = (settings(), image());
         let node = NodeId::new(1);
-        let known = Known { settings: &settings, topics: &topics, image: &image, node };
+        let known = Known { settings: &settings, image: &image, node };
         let resources = vec![resource(4, "1"); 1000];
         let resources = Array::new(&resources);
         let request = DescribeConfigsRequest { resources, ..Default::default() };
@@ -489,9 +463,9 @@ mod tests {
 
     #[test]
     fn an_answer_is_bounded() {
-        let (settings, image, topics) = (settings(), image(), Topics::default());
+        let (settings, image) = (settings(), image());
         let node = NodeId::new(1);
-        let known = Known { settings: &settings, topics: &topics, image: &image, node };
+        let known = Known { settings: &settings, image: &image, node };
         let names: Vec<String> = (0..50_000).map(|group| format!("g{group}")).collect();
         let resources: Vec<_> = names.iter().map(|name| resource(32, name)).collect();
         let resources = Array::new(&resources);
@@ -515,9 +489,8 @@ mod tests {
     #[test]
     fn resources_are_answered_in_their_order() {
         let (settings, image) = (settings(), Arc::new(image()));
-        let topics = Topics::default();
         let node = NodeId::new(1);
-        let known = Known { settings: &settings, topics: &topics, image: &image, node };
+        let known = Known { settings: &settings, image: &image, node };
         let resources = [resource(4, "1"), resource(2, "gone"), resource(4, "")];
         let request = DescribeConfigsRequest {
             resources: Array::new(&resources),

@@ -36,27 +36,18 @@ const RECORD_LIMIT: i8 = 1;
 pub(crate) fn fetch(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, ShareFetchRequest, "a ShareFetch");
     let begun = begin_fetch(ctx, frame, &request);
-    wait_or_refuse(ctx, frame, begun)
+    begun.map_or_else(|failure| refuse(ctx, frame, &failure), Handled::wait_for)
 }
 
 pub(crate) fn acknowledge(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, ShareAcknowledgeRequest, "a ShareAcknowledge");
     let begun = begin_acknowledge(ctx, frame, &request);
-    wait_or_refuse(ctx, frame, begun)
+    begun.map_or_else(|failure| refuse(ctx, frame, &failure), Handled::wait_for)
 }
 
-fn wait_or_refuse(
-    ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
-    begun: Result<ShareExchange, ShareFailure>,
-) -> Handled {
-    match begun {
-        Ok(exchange) => Handled::wait_for(exchange),
-        Err(failure) => {
-            response::refuse(ctx, frame.api, &failure);
-            Handled::Responded
-        }
-    }
+fn refuse(ctx: &mut Context<'_>, frame: &Frame<'_>, failure: &ShareFailure) -> Handled {
+    response::refuse(ctx, frame.api, failure);
+    Handled::Responded
 }
 
 fn begin_fetch(

@@ -20,7 +20,10 @@ fn admit(
     operation: AclOperation,
     group: &str,
 ) -> Result<(), Refused> {
-    check_enabled(ctx)?;
+    if !ctx.has_feature(SHARE_VERSION) {
+        let message = "Share groups are disabled: the feature share.version has level 0.";
+        return Err(Refused { error: GroupError::UnsupportedVersion, message: message.to_owned() });
+    }
     match ctx.may(frame.requester, operation, AclResource::Group, group) {
         true => Ok(()),
         false => Err(GroupError::GroupAuthorizationFailed.into()),
@@ -36,14 +39,6 @@ fn admit_change(
 ) -> Result<(), Refused> {
     admit(ctx, frame, operation, group)?;
     if group.is_empty() { Err(GroupError::InvalidGroupId.into()) } else { Ok(()) }
-}
-
-fn check_enabled(ctx: &Context<'_>) -> Result<(), Refused> {
-    if ctx.has_feature(SHARE_VERSION) {
-        return Ok(());
-    }
-    let message = "Share groups are disabled: the feature share.version has level 0.".to_owned();
-    Err(Refused { error: GroupError::UnsupportedVersion, message })
 }
 
 /// The fields `error_code` and `error_message` for a refusal.

@@ -151,7 +151,7 @@ impl Others {
     }
 
     /// Checks that all directories belong to this node and cluster, and have distinct ids.
-    fn check(&self, first: MetaProperties, node: NodeId) -> Result<(), String> {
+    pub(super) fn check(&self, first: MetaProperties, node: NodeId) -> Result<(), String> {
         let mut ids = BTreeSet::from([first.directory_id]);
         let found = self.places.iter().filter_map(|place| Some((&place.path, place.properties?)));
         for (path, found) in found {
@@ -343,17 +343,7 @@ impl Boot {
         }
     }
 
-    /// Checks that all log directories belong to this broker.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a log directory belongs to another broker or is a copy of another log directory.
-    pub(super) fn check_directories(&self) -> Result<(), String> {
-        let (first, node) = (self.first_properties(), self.node);
-        self.others.check(first, node)
-    }
-
-    fn first_properties(&self) -> MetaProperties {
+    pub(super) fn first_properties(&self) -> MetaProperties {
         let node = Some(self.node);
         MetaProperties { cluster_id: self.cluster_id, node, directory_id: self.directory_id }
     }

@@ -13,18 +13,6 @@ use crate::store::Sources;
 use crate::types::Now;
 use crate::wal::{LaneClaim, Replayed};
 
-#[derive(Debug, Default)]
-pub(super) struct EarlierLanes {
-    /// State with which startup resumes once the lanes are read.
-    rest: Option<(Arc<Image>, Sources)>,
-}
-
-impl EarlierLanes {
-    pub(super) fn is_reading(&self) -> bool {
-        self.rest.is_some()
-    }
-}
-
 impl Boot {
     /// Has the shards read the claimed lanes of all directories that are present.
     pub(super) fn read_lanes(&mut self, image: Arc<Image>, sources: Sources) {
@@ -41,7 +29,7 @@ impl Boot {
         if logs.is_empty() {
             return self.survey(image, sources);
         }
-        self.lanes.rest = Some((image, sources));
+        self.awaiting_lanes = Some((image, sources));
         self.replay(logs);
     }
 
@@ -50,7 +38,7 @@ impl Boot {
         now: Now,
         logs: Vec<(u64, Result<Replayed, DiskError>)>,
     ) {
-        let (image, mut sources) = self.lanes.rest.take().expect("the start waits");
+        let (image, mut sources) = self.awaiting_lanes.take().expect("the start waits");
         let directory_of = |wal_id: u64| {
             sources.lanes.iter().find(|it| it.wal_id == wal_id).expect("it is claimed").directory
         };

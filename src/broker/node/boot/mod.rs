@@ -14,7 +14,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use self::directories::Others;
-use self::lanes::EarlierLanes;
 use self::strays::Strays;
 use self::survey::Survey;
 use super::journal::JournalStart;
@@ -182,7 +181,8 @@ pub struct Boot {
     /// The paths in `log.dirs` other than the first.
     configured: Vec<FileName>,
     wals: Vec<(u64, FileName)>,
-    lanes: EarlierLanes,
+    /// State with which startup resumes once the lanes of earlier runs are read.
+    awaiting_lanes: Option<(Arc<Image>, Sources)>,
     /// Write-ahead logs that are renamed for deletion.
     doomed: Vec<FileName>,
     renames_missing: u32,
@@ -205,23 +205,16 @@ pub struct Boot {
 }
 
 /// A snapshot that was corrupted after it was completely written and renamed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the metadata snapshot {path} is damaged, and the write-ahead logs no longer have all \
+     that is in it: restore this file from a copy. Without it the broker would go on with \
+     older topics and settings, and delete records by them"
+)]
 struct DamagedSnapshot {
     path: FileName,
     /// Index of the last metadata entry in the snapshot.
     index: u64,
-}
-
-impl fmt::Display for DamagedSnapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { path, .. } = self;
-        write!(
-            f,
-            "the metadata snapshot {path} is damaged, and the write-ahead logs no longer have all \
-             that is in it: restore this file from a copy. Without it the broker would go on with \
-             older topics and settings, and delete records by them"
-        )
-    }
 }
 
 impl Boot {
@@ -257,7 +250,7 @@ impl Boot {
             is_closed: false,
             has_lost_records: false,
             wals: Vec::new(),
-            lanes: EarlierLanes::default(),
+            awaiting_lanes: None,
             doomed: Vec::new(),
             renames_missing: 0,
             snapshots: Vec::new(),
@@ -399,12 +392,7 @@ impl Boot {
         };
         let done = match (asked, result) {
             (BootRequest::Tidy, _) => return,
-            (BootRequest::RemoveRestored, _) => {
-                return self.ask_outside(
-                    BootRequest::Tidy,
-                    DiskOp::SyncDirectory { path: self.root.clone() },
-                );
-            }
+            (BootRequest::RemoveRestored, _) => return self.sync_root(BootRequest::Tidy),
             (BootRequest::ReadFormatted, result) => return self.formatted_read(result),
             (_, Ok(done)) => done,
             (BootRequest::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
@@ -418,9 +406,8 @@ impl Boot {
             (BootRequest::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(prng, &logs),
             (BootRequest::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
             (BootRequest::WriteMeta, _) => {
-                let root = self.root.clone();
-                let (from, to) =
-                    (root.join(&temporary(META_PROPERTIES)), root.join(META_PROPERTIES));
+                let from = self.root.join(&temporary(META_PROPERTIES));
+                let to = self.root.join(META_PROPERTIES);
                 self.ask_outside(BootRequest::RenameMeta, DiskOp::Rename { from, to });
             }
             (BootRequest::RenameMeta, _) => self.make_directories(),
@@ -431,8 +418,7 @@ impl Boot {
             (BootRequest::MakeMetadata, _) => self.read_marker(),
             (BootRequest::ReadMarker, DiskDone::Bytes(bytes)) => {
                 self.is_closed = bytes == clean_marker(self.node, false);
-                let path = self.root.clone();
-                self.ask_outside(BootRequest::SyncRoot, DiskOp::SyncDirectory { path });
+                self.sync_root(BootRequest::SyncRoot);
             }
             (BootRequest::SyncRoot, _) => {
                 let path = self.root.join(WAL_DIRECTORY);
@@ -447,10 +433,7 @@ impl Boot {
             (BootRequest::SyncWals, _) => self.remove_wals(),
             (BootRequest::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(prng, &bytes),
             (BootRequest::SetAside, _) => self.continue_strays(),
-            (BootRequest::WriteMarker, _) => {
-                let path = self.root.clone();
-                self.ask_outside(BootRequest::SyncMarker, DiskOp::SyncDirectory { path });
-            }
+            (BootRequest::WriteMarker, _) => self.sync_root(BootRequest::SyncMarker),
             (BootRequest::SyncMarker, _) => self.outputs.push_back(BootOutput::Stopped),
             (asked, done) => unreachable!("{asked:?} was answered by {done:?}"),
         }
@@ -539,10 +522,9 @@ impl Boot {
 
     /// Writes `meta.properties` into a new directory, once the cluster id is known.
     pub fn write_meta(&mut self, cluster_id: ClusterId) {
-        let (root, node, directory_id) = (self.root.clone(), Some(self.node), self.directory_id);
         self.cluster_id = cluster_id;
-        let bytes = MetaProperties { cluster_id, node, directory_id }.encode();
-        let path = root.join(&temporary(META_PROPERTIES));
+        let bytes = self.first_properties().encode();
+        let path = self.root.join(&temporary(META_PROPERTIES));
         self.ask_outside(BootRequest::WriteMeta, DiskOp::WriteFile { path, bytes });
     }
 
@@ -569,18 +551,16 @@ impl Boot {
     /// Reads the clean-shutdown marker, if there is one, but does not remove it yet. Startup may
     /// still fail a check, and without the marker the next startup would assume a crash.
     fn read_marker(&mut self) {
-        let root = self.root.clone();
-        let clean = self.has(CLEAN_MARKER);
-        self.clean = clean;
-        if clean {
-            let path = root.join(CLEAN_MARKER);
-            self.ask_outside(
-                BootRequest::ReadMarker,
-                DiskOp::ReadFile { path, bytes_max: META_BYTES_MAX },
-            );
-        } else {
-            self.ask_outside(BootRequest::SyncRoot, DiskOp::SyncDirectory { path: root });
+        self.clean = self.has(CLEAN_MARKER);
+        if !self.clean {
+            return self.sync_root(BootRequest::SyncRoot);
         }
+        let (path, bytes_max) = (self.root.join(CLEAN_MARKER), META_BYTES_MAX);
+        self.ask_outside(BootRequest::ReadMarker, DiskOp::ReadFile { path, bytes_max });
+    }
+
+    fn sync_root(&mut self, asked: BootRequest) {
+        self.ask_outside(asked, DiskOp::SyncDirectory { path: self.root.clone() });
     }
 
     /// Removes the `restored` marker file. Call once the cluster knows that this node has lost
@@ -619,13 +599,9 @@ impl Boot {
 
     /// Reads the newest snapshot that has not been tried.
     fn read_snapshot(&mut self) {
-        match self.newest_snapshot() {
-            Some((path, _)) => {
-                let bytes_max = SNAPSHOT_BYTES_MAX;
-                self.ask_outside(BootRequest::ReadSnapshot, DiskOp::ReadFile { path, bytes_max });
-            }
-            None => self.read_formatted(),
-        }
+        let Some((path, _)) = self.newest_snapshot() else { return self.read_formatted() };
+        let bytes_max = SNAPSHOT_BYTES_MAX;
+        self.ask_outside(BootRequest::ReadSnapshot, DiskOp::ReadFile { path, bytes_max });
     }
 
     /// The path and last entry index of the newest snapshot that has not been tried.
@@ -690,11 +666,8 @@ impl Boot {
     /// Renames an obsolete write-ahead log before it is deleted. If a crash interrupts the
     /// deletion, the new name keeps the next startup from replaying the remains.
     fn doom_wal(&mut self, wal_id: u64) {
-        let from = self.wal_directory(wal_id);
-        let to = self
-            .root
-            .join(WAL_DIRECTORY)
-            .join(&format!("{}{DELETED_SUFFIX}", crate::wal::directory_name(wal_id)));
+        let (parent, name) = (self.root.join(WAL_DIRECTORY), crate::wal::directory_name(wal_id));
+        let (from, to) = (parent.join(&name), parent.join(&format!("{name}{DELETED_SUFFIX}")));
         self.doomed.push(to.clone());
         self.renames_missing += 1;
         self.ask_outside(BootRequest::RenameWal, DiskOp::Rename { from, to });
@@ -713,9 +686,5 @@ impl Boot {
         for path in std::mem::take(&mut self.doomed).into_iter().chain(self.earlier_lanes()) {
             self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
-    }
-
-    fn wal_directory(&self, wal_id: u64) -> FileName {
-        self.root.join(WAL_DIRECTORY).join(&crate::wal::directory_name(wal_id))
     }
 }

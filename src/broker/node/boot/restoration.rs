@@ -36,7 +36,7 @@ impl Boot {
             return;
         }
         let logs = std::mem::take(&mut self.replayed);
-        if self.lanes.is_reading() {
+        if self.awaiting_lanes.is_some() {
             return self.lanes_replayed(now, logs);
         }
         let logs = logs.into_iter().map(|(id, log)| (id, log.expect("an error ends the start")));
@@ -80,7 +80,7 @@ impl Boot {
         if image.is_member && !self.is_member {
             return self.refuse_member_directory();
         }
-        match self.check_directories() {
+        match self.others.check(self.first_properties(), self.node) {
             Ok(()) => self.read_lanes(image, sources),
             Err(problem) => self.fail(problem),
         }

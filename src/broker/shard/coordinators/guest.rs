@@ -159,12 +159,8 @@ impl Guest for Transactions {
     }
 
     fn replay(&mut self, _: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
-        match entry {
-            LoadedEntry::Record(record, _) => {
-                Self::replay(self, &record.key, record.value.as_deref())
-            }
-            LoadedEntry::Marker { .. } => Ok(()),
-        }
+        let LoadedEntry::Record(record, _) = entry else { return Ok(()) };
+        Self::replay(self, &record.key, record.value.as_deref())
     }
 
     fn loaded(&mut self, now: Now, _: &Loading, _: &Image) -> GuestEffects {
@@ -188,12 +184,8 @@ impl Guest for ShareStates {
     }
 
     fn replay(&mut self, offset: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
-        match entry {
-            LoadedEntry::Record(record, _) => {
-                Self::replay(self, offset, &record.key, record.value.as_deref())
-            }
-            LoadedEntry::Marker { .. } => Ok(()),
-        }
+        let LoadedEntry::Record(record, _) = entry else { return Ok(()) };
+        Self::replay(self, offset, &record.key, record.value.as_deref())
     }
 
     fn loaded(&mut self, now: Now, _: &Loading, _: &Image) -> GuestEffects {

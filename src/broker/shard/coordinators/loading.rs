@@ -28,7 +28,7 @@ const REPAIR_WAITS_MAX: u8 = 3;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Progress of loading one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Loading {
     next: Offset,
     /// The log end offset when this broker took over. The previous leader may have acknowledged
@@ -47,15 +47,7 @@ pub(super) struct Loading {
 
 impl Loading {
     pub(super) fn new(start: Offset, end: Offset) -> Self {
-        Self {
-            next: start,
-            end,
-            parts: VecDeque::new(),
-            bytes: Vec::new(),
-            repair_waits: 0,
-            deleted: Vec::new(),
-            ended: BTreeMap::new(),
-        }
+        Self { next: start, end, ..Self::default() }
     }
 
     /// Continues at `log_start`, and returns whether that skips anything.

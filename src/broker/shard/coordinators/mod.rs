@@ -273,10 +273,7 @@ impl Coordinators {
         if !self.to_load.is_empty() {
             return Some(Instant::new(0));
         }
-        match (self.due.first(), self.retry_at) {
-            (Some(due), Some(retry)) => Some(due.0.min(retry)),
-            (due, retry) => due.map(|(instant, _)| *instant).or(retry),
-        }
+        super::earlier(self.due.first().map(|(due, _)| *due), self.retry_at)
     }
 }
 

@@ -91,10 +91,8 @@ impl RemoteItem {
     }
 
     fn share_request(&self) -> Option<&ShareRequest> {
-        match self {
-            Self::Share(item) => Some(&item.request),
-            Self::Transaction(_) | Self::EndOffset(_) => None,
-        }
+        let Self::Share(item) = self else { return None };
+        Some(&item.request)
     }
 
     /// The topic and the partition whose end offset is wanted.

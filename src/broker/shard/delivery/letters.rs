@@ -4,14 +4,12 @@
 use super::{DeliveryHost, HostedShare};
 use crate::calls::letters::{self, append_fault};
 use crate::controller::{self, Allowance, Command, NewTopic};
-use crate::coordinator::share::ShareKey;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::NO_LEADER;
 use crate::partitions::dead_letters::{
     AttemptId, AuthorCheck, LEVEL_TOO_LOW, LetterBatch, LetterFault, LetterOutput, LetterRoute,
     LetterWriter, ReaderCheck,
 };
-use crate::partitions::delivery::DeadRange;
 use crate::partitions::{Answer, Ask, Job, Prepared, ShardView};
 use crate::peers::Lane;
 use crate::protocol::{Call, CallResult, ErrorCode};
@@ -20,14 +18,14 @@ use crate::request::error::{append_error_code, create_topic_error_code};
 use crate::shard::cluster::Caller;
 use crate::store::{AppendError, Destination, Owner, Reply};
 use crate::trace::Event;
-use crate::types::{Instant, NodeId, Now, TopicPartition};
+use crate::types::{NodeId, Now, TopicPartition};
 
 /// Tags the disk requests that read the originals of dead letters.
 pub(in crate::shard) const LETTERS_DISK: u32 = 5;
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct DeadLetters {
-    writer: LetterWriter,
+    pub(super) writer: LetterWriter,
     readers: ReaderCheck,
     /// Produce requests for other brokers. The shard sends them right after the job that composed
     /// their batches.
@@ -35,10 +33,6 @@ pub(in crate::shard) struct DeadLetters {
 }
 
 impl DeadLetters {
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.writer.deadline()
-    }
-
     /// Sends the queued Produce requests. Returns the attempts whose broker cannot be called.
     pub(in crate::shard) fn send(&mut self, now: Now, caller: &mut Caller<'_>) -> Vec<AttemptId> {
         let mut unsent = Vec::new();
@@ -61,16 +55,6 @@ fn attempt_of(key: u64) -> AttemptId {
 }
 
 impl DeliveryHost<'_> {
-    /// Takes a range whose state `Archiving` is stored.
-    pub(super) fn hand_over(&mut self, key: &ShareKey, range: DeadRange) {
-        self.delivery.letters.writer.push(self.now.instant, key, range);
-    }
-
-    /// Drops the ranges of a share partition. Its next load hands them over again.
-    pub(super) fn forget_letters(&mut self, key: &ShareKey) {
-        self.delivery.letters.writer.forget(key);
-    }
-
     /// Warns if the group names a dead letter topic, but `share.version` rules letters out.
     pub(super) fn warn_of_ignored_letters(&mut self, share: &HostedShare) {
         if share.settings.has_dead_letter_topic && !self.rules(&share.settings).has_dead_letters {

@@ -32,15 +32,6 @@ pub(super) enum LoadStep {
     Paused(Instant),
 }
 
-impl LoadStep {
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        match self {
-            Self::Paused(until) => Some(*until),
-            Self::Reading | Self::Searching(_) | Self::Storing(_) => None,
-        }
-    }
-}
-
 impl DeliveryHost<'_> {
     /// Returns the share partition that serves a fetch, and starts to load it if necessary.
     pub(super) fn share_for_fetch(

@@ -98,7 +98,8 @@ impl HostedShare {
 
     fn deadline(&self) -> Option<Instant> {
         match &self.stage {
-            ShareStage::Loading(step) => step.deadline(),
+            ShareStage::Loading(LoadStep::Paused(until)) => Some(*until),
+            ShareStage::Loading(_) => None,
             ShareStage::Loaded(machine) => {
                 machine.deadline().into_iter().chain([self.last_used.after(IDLE_MAX)]).min()
             }
@@ -158,7 +159,7 @@ impl Delivery {
     /// Updates [`Delivery::deadline`] after an input.
     pub(super) fn reschedule(&mut self) {
         let timer = self.timers.first().map(|(due, _)| *due);
-        self.due = timer.into_iter().chain(self.letters.deadline()).min();
+        self.due = timer.into_iter().chain(self.letters.writer.deadline()).min();
     }
 
     fn next_id(&mut self) -> ShareId {
@@ -399,17 +400,18 @@ impl DeliveryHost<'_> {
             self.delivery.timers.insert((due, share.id));
         }
         let dead = share.machine().map(SharePartition::take_dead).unwrap_or_default();
-        let key = (!dead.is_empty()).then(|| share.key.clone());
-        self.delivery.shares.insert(share.id, share);
-        if let Some(key) = key {
-            dead.into_iter().for_each(|range| self.hand_over(&key, range));
+        // The state `Archiving` of these ranges is stored.
+        for range in dead {
+            self.delivery.letters.writer.push(self.now.instant, &share.key, range);
         }
+        self.delivery.shares.insert(share.id, share);
     }
 
     fn unload(&mut self, share: HostedShare, reason: Unload) {
         let HostedShare { id, key, due, waiting, queued, reading, unwritten, writing, .. } = share;
         stop_watching_log(self.view.shard, self.service.store_mut(), id, key.partition);
-        self.forget_letters(&key);
+        // The next load hands the ranges over again.
+        self.delivery.letters.writer.forget(&key);
         let delivery = &mut *self.delivery;
         delivery.shares_bytes -= memory_bytes(&key);
         due.map(|due| delivery.timers.remove(&(due, id)));

@@ -215,12 +215,8 @@ impl TieringHost<'_> {
         let (machine, parked) = (&mut hosted.machine, core::mem::take(&mut hosted.parked));
         let (mut problems, start) =
             (machine.take_problems(), machine.claimed_manifest().map(|it| it.start));
-        let due = machine
-            .deadline()
-            .into_iter()
-            .chain(hosted.held_until)
-            .chain(hosted.checking_until)
-            .min();
+        let deadlines = [machine.deadline(), hosted.held_until, hosted.checking_until];
+        let due = deadlines.into_iter().flatten().min();
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
@@ -293,10 +289,6 @@ impl TieringHost<'_> {
         }
     }
 
-    fn is_hosted(&self, id: TopicPartition, serial: u64) -> bool {
-        self.tiering.leaders.get(&id).is_some_and(|hosted| hosted.serial == serial)
-    }
-
     pub(super) fn aborted_found(&mut self, id: TopicPartition, serial: u64, answer: Answer) {
         let aborted = match answer {
             Answer::Read(Ok(read)) if !read.parts.is_empty() => Some(read.aborted),
@@ -323,7 +315,7 @@ impl TieringHost<'_> {
         if let Ok(BucketDone::Uploaded(uploaded)) = &result {
             self.metrics.uploaded_bytes += uploaded.segment.map_or(0, |segment| segment.bytes);
         }
-        if !self.is_hosted(id, serial) {
+        if self.tiering.leaders.get(&id).is_none_or(|hosted| hosted.serial != serial) {
             return;
         }
         if let Some(slot) = self.hosted_slot(id) {

@@ -19,7 +19,7 @@ use super::TARGET;
 use crate::audit::{AccessOutcome, AuditBatch, AuditEvent, AuditRoom};
 use crate::clock;
 use crate::config::SecuritySettings;
-use crate::log::{LeftOut, Limiter};
+use crate::log::Limiter;
 use crate::types::{Requester, Timestamp};
 
 /// How often the thread looks for drops, and how long a shutdown waits for the thread.
@@ -193,7 +193,7 @@ impl AuditWriter {
         counter.fetch_add(count, Ordering::Relaxed);
         if let AuditEvent::Access { outcome, operation, resource, name } = event
             && self.file.is_none()
-            && let Some(LeftOut { same, others }) =
+            && let Some(left_out) =
                 self.limiter.admit(clock::instant(), format!("{who:?}{event:?}"))
         {
             let verb = if *outcome == AccessOutcome::Denied { "denied" } else { "would be denied" };
@@ -204,7 +204,7 @@ impl AuditWriter {
                 operation = operation.name(),
                 resource_type = resource.name(),
                 resource_name = name,
-                left_out = (same + others > 0).then_some(same + others),
+                left_out = left_out.total(),
                 "{verb} by the ACLs: see `millstream acls explain`"
             );
         }
