@@ -22,6 +22,7 @@ mod retention;
 mod runs;
 mod scan;
 mod scrub;
+mod sealed;
 mod segment;
 mod survey;
 mod swap;

@@ -7,10 +7,9 @@
 
 use std::collections::VecDeque;
 
-use super::active::Active;
 use super::segment::{FileKind, INDEXES, SealedSegment, file_name};
 use super::writer::UNSYNCED_BYTES_MAX;
-use super::{Directory, Log, LogDirectory, METADATA_FILE, Names, Place, ReadError};
+use super::{Log, LogDirectory, METADATA_FILE, Place, ReadError};
 use crate::io::{
     BLOCK_BYTES, Buffer, DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName,
     MemoryRange, OpenMode,
@@ -344,49 +343,4 @@ fn files_of(segment: &SealedSegment) -> impl Iterator<Item = Wanted> + use<> {
     ];
     let log = Wanted { name: file_name(base, FileKind::Log), log: Some((end, size)) };
     others.into_iter().map(other).chain([log])
-}
-
-impl Log {
-    /// The name of the log's directory.
-    pub fn name(&self) -> &str {
-        self.directory.rsplit('/').next().unwrap_or_default()
-    }
-
-    /// Bytes in segments that are not yet sealed.
-    pub fn unsealed_bytes(&self) -> u64 {
-        let sealing: u64 = self.sealing.iter().map(|sealing| sealing.size.get()).sum();
-        sealing + self.active.as_ref().map_or(0, |active| active.size.get())
-    }
-
-    /// Whether a segment is being sealed.
-    pub fn is_sealing(&self) -> bool {
-        !self.sealing.is_empty()
-    }
-
-    /// Whether all data is in sealed segments and no file is being written.
-    pub fn is_sealed_whole(&self) -> bool {
-        let is_unused = |active: &Active| active.size == Position::ZERO && active.writer.is_quiet();
-        self.sealing.is_empty() && self.active.as_ref().is_none_or(is_unused)
-    }
-
-    /// Switches to the log directory `parent`, which has a complete, durable copy.
-    ///
-    /// # Panics
-    ///
-    /// If any data is not sealed.
-    pub fn relocate(&mut self, parent: &LogDirectory) {
-        assert!(self.is_sealed_whole(), "only what is sealed was copied");
-        self.directory = parent.path.join(self.name());
-        self.parent = parent.clone();
-        let own_durable = self.directory_state == Directory::Present;
-        self.names = Names { own_durable, ..Names::default() };
-        if let Some(base) = self.active.as_ref().map(Active::base) {
-            let serial = self.take_serial();
-            self.active = Some(Active::new(base, serial));
-        }
-        // Cancel pending file removals: the old directory is deleted as a whole, with those files.
-        self.removals.forget();
-        self.sealed.iter_mut().for_each(SealedSegment::let_go);
-        self.layout += 1;
-    }
 }

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::SegmentScan;
 use super::recovery::RecoveryError;
 use super::segment::{
     CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, REPLACED_INDEXES, SWAP_SUFFIX, file_name,
     parse_file_name, swap_name,
 };
-use super::{Log, SealedSegment, SegmentScan};
 use crate::io::{DirectoryEntry, DiskError, DiskOp, DiskResult, FileName};
 use crate::planted::{Bug, planted};
 use crate::record::Batches;
@@ -140,59 +140,13 @@ impl Swap {
     }
 }
 
-impl Log {
-    /// The segments that may be compacted: sealed, and before the durable checkpoint.
-    pub fn compactable(&self) -> impl Iterator<Item = &SealedSegment> {
-        self.sealed.iter().filter(|segment| segment.base_offset < self.checkpointed)
-    }
-
-    /// Replaces the consecutive segments `old` with `new`.
-    ///
-    /// # Panics
-    ///
-    /// If the log does not have those segments.
-    pub fn replace(&mut self, old: &[Offset], new: SealedSegment, chunks: &mut super::Chunks) {
-        let at = self.sealed.iter().position(|segment| segment.base_offset == old[0]);
-        let at = at.expect("nothing else changes a log that is compacted");
-        let replaced: Vec<SealedSegment> = self.sealed.drain(at..at + old.len()).collect();
-        assert!(replaced.iter().map(|segment| &segment.base_offset).eq(old));
-        let bytes: u64 = replaced.iter().map(|segment| segment.size.get()).sum();
-        self.removals.count.compacted_bytes += bytes.saturating_sub(new.size.get());
-        // The previous segment was kept open while compaction renamed its files. Those renames are
-        // done by now, so close it.
-        at.checked_sub(1).into_iter().for_each(|before| self.sealed[before].let_go());
-        self.sealed.insert(at, new);
-        self.layout += 1;
-        // Evict the in-memory chunks of the replaced segments: their bytes and positions do not
-        // match the compacted segment.
-        while self.tail.first_segment().is_some_and(|base| old.last() >= Some(&base)) {
-            assert!(self.evict(chunks), "what is sealed is durable");
-        }
-    }
-
-    /// Whether a compaction, move or truncation has exclusive use of the sealed segments.
-    pub fn is_claimed(&self) -> bool {
-        self.is_claimed
-    }
-
-    /// Claims or releases exclusive use of the sealed segments. On release, all segment files must
-    /// have their final names.
-    pub fn claim(&mut self, is_claimed: bool) {
-        self.is_claimed = is_claimed;
-        if !is_claimed {
-            let pinned = self.sealed.iter_mut().filter(|segment| segment.is_pinned);
-            pinned.for_each(SealedSegment::let_go);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
     use crate::io::EntryKind;
-    use crate::log::LogDirectory;
+    use crate::log::{Log, LogDirectory, SealedSegment};
 
     fn entries(names: &[&str]) -> Vec<DirectoryEntry> {
         let entry = |name: &&str| DirectoryEntry {
@@ -270,14 +224,14 @@ mod tests {
         let mut chunks = crate::log::Chunks::new(1 << 20);
         let mut log = Log::new(&LogDirectory::only("/data"), "a-0", Vec::new());
         log.sealed = [0, 10, 20].map(|base| segment(base, false)).into();
-        log.claim(true);
+        log.claim_segments();
         let held = |log: &Log| log.sealed.iter().map(|it| it.offsets.is_some()).collect::<Vec<_>>();
         log.replace(&[Offset::new(0), Offset::new(10)], segment(0, true), &mut chunks);
         log.unload(Offset::ZERO);
         assert_eq!(held(&log), [true, true]);
         log.replace(&[Offset::new(20)], segment(20, true), &mut chunks);
         assert_eq!(held(&log), [false, true]);
-        log.claim(false);
+        log.release_segments();
         assert_eq!(held(&log), [false, false]);
     }
 }

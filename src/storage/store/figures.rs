@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use super::Store;
 use crate::metrics::Histogram;
 use crate::types::{Instant, Now, Timestamp};
 
@@ -57,23 +56,4 @@ impl StoreFigures {
 
 fn nanos_between(begun: Instant, now: Instant) -> u64 {
     now.get().saturating_sub(begun.get())
-}
-
-impl Store {
-    pub fn figures(&self) -> &StoreFigures {
-        &self.figures
-    }
-
-    /// Whether a commit is in flight on a device that has space for it.
-    pub fn awaits_disk(&self) -> bool {
-        (self.lanes.open().any(|lane| lane.wal.is_committing()) || !self.bypass.is_empty())
-            && !self.lanes.open().any(|lane| lane.lacks_space)
-            && !self.directories().any(|directory| directory.is_full)
-    }
-
-    /// Returns the number of appends that are not yet durable, and the number that wait for room.
-    pub fn waiting_appends(&self) -> (usize, usize) {
-        let committing: usize = self.lanes.iter().map(|lane| lane.commits.len()).sum();
-        (committing + self.bypass.waiting(), self.backlog.len())
-    }
 }

@@ -1,107 +1,93 @@
 //! The storage of one shard: its partitions, the write-ahead log that makes appends durable, and
 //! the checkpoints that sync them to segments. This module decides the order of disk requests and
 //! when an append may be acknowledged.
+//!
+//! [`Store`] routes between machines that own their state. A machine may borrow the partition
+//! table, the outputs and the pool of chunks, and may read the configuration and the state of the
+//! log directories. It changes no other machine.
+//!
+//! | file | routes |
+//! |---|---|
+//! | `mod.rs` | timers, disk requests and disk results |
+//! | `appending.rs` | a batch, up to its acknowledgement |
+//! | `background.rs` | the inputs and outputs of jobs |
+//! | `lifecycle.rs` | partitions that come, change their role, or go |
+//! | `access.rs` | the shard's questions and settings |
 
+mod access;
 mod append;
-mod barriers;
-mod bypass;
-mod checkpoint;
-mod commits;
-mod compaction;
+mod appending;
+mod background;
 mod directories;
 mod figures;
-mod following;
-mod full;
-mod high_watermark;
-mod lanes;
+mod jobs;
+mod lane;
 mod layout;
-mod memory;
+mod lifecycle;
 mod meta_properties;
-mod moves;
-mod offline;
+mod output;
 mod owner;
-mod pace;
 mod reading;
 mod record;
-mod recycling;
-mod removal;
 mod reply;
-mod requests;
-mod retention;
 mod roles;
-mod saturation;
-mod scheduler;
-mod scrubbing;
-mod space;
 mod start;
-mod stored;
-mod strays;
 mod survey;
-mod transactions;
-mod transfers;
-mod truncation;
-mod usage;
+mod table;
+mod tails;
+mod watermarks;
 
 use core::time::Duration;
-use std::collections::VecDeque;
 
-use slab::Slab;
-
-use self::append::{Backlog, Lack};
-use self::bypass::Bypass;
-use self::checkpoint::Checkpointer;
-use self::compaction::Compactor;
-use self::directories::{Directories, FIRST};
-use self::high_watermark::Unreplicated;
-use self::lanes::{Lane, LaneIndex, Lanes};
-use self::moves::Moves;
-use self::offline::Offline;
+use self::directories::{Directories, DirectoryFault, FIRST, Offline};
+use self::jobs::compaction::Compactor;
+use self::jobs::deletion::Deletions;
+use self::jobs::moves::Moves;
+use self::jobs::removal::Removals;
+use self::jobs::retention::Retention;
+use self::jobs::scrubbing::Scrubber;
+use self::jobs::transfers::Transfers;
+use self::jobs::truncation::Truncations;
+use self::lane::{Committer, Lack, LaneIndex};
+use self::output::Outputs;
 use self::reading::Reading;
-use self::removal::Removals;
-use self::retention::Retention;
 use self::roles::Roles;
-use self::scrubbing::Scrubber;
-use self::space::Space;
-use self::stored::StoredPartition;
-use self::transfers::Transfers;
-use self::truncation::Truncations;
-use self::usage::Usage;
-use crate::io::{DiskError, DiskQueue, DiskRequest, DiskResult, FileName};
-use crate::log::{Chunks, CompactionStep, LogDirectory};
-use crate::partition::{Partition, ReplicaRole, Waiter};
+use self::table::{Claim, PartitionTable};
+use self::tails::Tails;
+use self::watermarks::Watermarks;
+use crate::io::{DiskError, DiskRequest, DiskResult, FileName};
+use crate::log::LogDirectory;
 use crate::planted::{Bug, planted};
-use crate::trace::Event;
-use crate::types::{Instant, Map, Now, Offset, ShardId, TopicPartition, Uuid};
+use crate::types::{Instant, Now, Offset, ShardId};
 use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
-pub use self::barriers::AppendBarrier;
-pub use self::compaction::{CompactionLimits, Skip};
-pub use self::directories::DirectorySpace;
+pub use self::directories::{DirectorySpace, RESERVE_PREFIX};
 pub use self::figures::StoreFigures;
+pub use self::jobs::compaction::{CompactionLimits, Skip};
+pub use self::jobs::deletion::{DeleteError, Deletion};
+pub use self::jobs::moves::FUTURE_SUFFIX;
+pub use self::jobs::removal::{DELETED_SUFFIX, STRAY_SUFFIX, is_name_aside, name_aside};
+pub use self::jobs::transfers::{TransferRoom, TransferredPartition};
 pub use self::layout::{
     CLEAN_MARKER, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, REPLACED_MARKER,
     RESTORED_MARKER, WAL_DIRECTORY, journal_snapshot_index, journal_snapshot_name,
     partition_metadata, partition_named, wal_id_named,
 };
 pub use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
-pub use self::moves::FUTURE_SUFFIX;
+pub use self::output::{StoreEvent, StoreFault};
 pub use self::owner::Owner;
 pub use self::reading::{LogQuery, ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
 pub use self::record::PartitionRecord;
-pub use self::removal::{DELETED_SUFFIX, is_name_aside, name_aside};
 pub use self::reply::{Acks, Destination, Reply};
-pub use self::retention::{DeleteError, Deletion};
-pub use self::space::RESERVE_PREFIX;
+pub use self::roles::AppendBarrier;
 pub use self::start::{
     DamagedRecord, PartitionSource, Recovery, RecoveryFault, Returning, Sources,
 };
-pub use self::strays::STRAY_SUFFIX;
 pub use self::survey::{
     KAFKA_REMEDY, LastUse, clean_marker, has_kafka_run, kafka_checkpoints,
     refuse_partitions_of_kafka,
 };
-pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;
 
 /// The configuration of a store.
@@ -128,7 +114,8 @@ pub struct StoreConfig {
     pub tail_bytes_max: usize,
     /// A checkpoint begins once this many bytes have been logged since the previous one.
     pub checkpoint_bytes: u64,
-    /// The same for a store that has logged little so far; see `Store::checkpoint_is_due`.
+    /// Logged bytes that trigger a checkpoint just after startup. The threshold then grows to
+    /// `checkpoint_bytes`.
     pub first_checkpoint_bytes: u64,
     /// A checkpoint also begins once this time has passed since the previous one.
     pub checkpoint_interval: Duration,
@@ -141,142 +128,60 @@ pub struct StoreConfig {
     pub compaction: CompactionLimits,
 }
 
-/// A notification from the store to its shard.
-#[derive(Debug)]
-pub enum StoreEvent {
-    /// An append has succeeded or failed.
-    Appended(Reply, AppendAnswer),
-    /// A deletion of records is durable. Carries the new log start offset.
-    Deleted(Reply, Offset),
-    /// Run this compaction step on a worker thread and pass the result to
-    /// [`Store::compaction_computed`].
-    Compact(TopicPartition, Box<CompactionStep>),
-    /// A waiting fetch may complete.
-    Readable(Waiter),
-    /// A read or search has finished.
-    Read(Reply, TopicPartition, ReadAnswer),
-    /// Appends that found no room may be tried again.
-    Room,
-    /// The write-ahead logs of previous runs are no longer needed: their data is in the segments or
-    /// in the current log.
-    Drained,
-    /// Old write-ahead log files cannot be recycled until their metadata entries are in a snapshot.
-    MetadataIsOld,
-    /// The first log directory may have free space again.
-    Plenty,
-    /// An event for the broker's log.
-    Log(Event),
-    /// The directory names of all deleted partitions can be reused.
-    Removed,
-    /// A partition that moves between log directories is completely copied to the directory with
-    /// this id. Appends wait until [`Store::end_move`].
-    Copied(TopicPartition, Uuid),
-    /// A truncation is durable, and the partition takes appends again.
-    Truncated(TopicPartition),
-    /// The partition was transferred from this shard, and recovery no longer needs that shard's
-    /// write-ahead log for it. Notify that shard.
-    TransferDurable(TopicPartition, ShardId),
-    /// A batch is damaged. Fetch another replica's batches from `offset` on and pass them to
-    /// [`Store::copy_arrived`].
-    WantsCopy { id: TopicPartition, offset: Offset, attempt: u32 },
-    /// A log directory has failed, and its partitions are offline.
-    DirectoryFailed(LogDirectory, DiskError),
-    /// Shutdown is complete: everything is on disk.
-    Stopped,
-}
-
 /// The store of one shard.
 #[derive(Debug)]
 pub struct Store {
     config: StoreConfig,
-    partitions: Slab<StoredPartition>,
-    slots: Map<TopicPartition, u32>,
-    lanes: Lanes,
-    chunks: Chunks,
-    backlog: Backlog,
-    /// Scratch buffer for woken fetches. Empty between calls.
-    woken: Vec<Waiter>,
-    bypass: Bypass,
-    checkpointer: Checkpointer,
-    reading: Reading,
+    table: PartitionTable,
+    out: Outputs,
+    tails: Tails,
+    committer: Committer,
     directories: Directories,
-    removals: Removals,
     offline: Offline,
-    retention: Retention,
-    compactor: Compactor,
-    moves: Moves,
-    unreplicated: Unreplicated,
+    watermarks: Watermarks,
     roles: Roles,
+    reading: Reading,
+    retention: Retention,
+    deletions: Deletions,
+    compactor: Compactor,
     scrubber: Scrubber,
+    moves: Moves,
     truncations: Truncations,
+    removals: Removals,
     transfers: Transfers,
-    usage: Usage,
-    figures: StoreFigures,
-    /// The eviction queue. Holds the partition's index for each full chunk, in the order in which
-    /// the chunks filled.
-    grown: VecDeque<u32>,
-    requests: Vec<DiskRequest>,
-    /// Number of disk requests in flight, by partition index.
-    outstanding: Vec<u32>,
-    events: Vec<StoreEvent>,
-    stopping: bool,
+    is_stopping: bool,
     /// Set once all partitions are recovered. No checkpoint runs before that, since it would omit
     /// some partitions.
-    recovered: bool,
+    is_recovered: bool,
     /// Set if startup may not have found all acknowledged records of some partition.
     may_have_lost: bool,
-    /// The most serious shortage that appends have met since the last [`StoreEvent::Room`].
-    room_wanted: Option<Lack>,
-    /// Bytes needed by the largest waiting append.
-    room_wanted_bytes: usize,
 }
 
 impl Store {
     pub fn new(config: StoreConfig) -> Self {
         Self {
-            lanes: Lanes::new(&config),
-            chunks: Chunks::new(config.tail_bytes_max),
-            checkpointer: Checkpointer::new(),
-            directories: Directories::default(),
+            tails: Tails::new(config.tail_bytes_max),
+            committer: Committer::new(&config),
+            moves: Moves::new(config.wal_id),
             config,
-            partitions: Slab::new(),
-            slots: Map::default(),
-            backlog: Backlog::default(),
-            woken: Vec::new(),
-            bypass: Bypass::default(),
-            reading: Reading::default(),
-            removals: Removals::default(),
+            table: PartitionTable::default(),
+            out: Outputs::default(),
+            directories: Directories::default(),
             offline: Offline::default(),
-            retention: Retention::default(),
-            compactor: Compactor::default(),
-            moves: Moves::default(),
-            unreplicated: Unreplicated::default(),
+            watermarks: Watermarks::default(),
             roles: Roles::default(),
+            reading: Reading::default(),
+            retention: Retention::default(),
+            deletions: Deletions::default(),
+            compactor: Compactor::default(),
             scrubber: Scrubber::default(),
             truncations: Truncations::default(),
+            removals: Removals::default(),
             transfers: Transfers::default(),
-            usage: Usage::default(),
-            figures: StoreFigures::default(),
-            grown: VecDeque::new(),
-            requests: Vec::new(),
-            outstanding: Vec::new(),
-            events: Vec::new(),
-            stopping: false,
-            recovered: false,
+            is_stopping: false,
+            is_recovered: false,
             may_have_lost: false,
-            room_wanted: None,
-            room_wanted_bytes: 0,
         }
-    }
-
-    /// Sets the NUMA node on which this shard runs. Call it before adding partitions.
-    pub fn set_numa_node(&mut self, node: u16) {
-        self.chunks.numa_node = node;
-    }
-
-    /// Sets how long idle producers are remembered.
-    pub fn set_producer_expiry(&mut self, expiry: Duration) {
-        self.config.producer_expiry = expiry;
     }
 
     /// Opens the store on these log directories: creates the write-ahead log and checks the free
@@ -284,124 +189,50 @@ impl Store {
     pub fn open(&mut self, now: Now, directories: Vec<LogDirectory>) {
         self.retention.begin(now.instant, self.config.retention_interval);
         self.compactor.begin(now.instant);
-        self.lanes.first.wal.create(&mut LaneIndex::FIRST.queue(&mut self.requests));
-        self.set_directories(directories, now.instant);
+        self.committer.lanes_mut().create_first(&mut self.out);
+        self.directories.open(directories, now.instant, &self.config, &mut self.out);
     }
 
-    /// Whether the store can accept appends.
-    pub fn is_open(&self) -> bool {
-        self.lanes.are_ready()
-    }
-
-    pub fn slot(&self, id: TopicPartition) -> Option<u32> {
-        self.slots.get(&id).copied()
-    }
-
-    /// The partition in `slot`.
-    ///
-    /// # Panics
-    ///
-    /// If the slot is empty.
-    pub fn partition(&self, slot: u32) -> &Partition {
-        &self.partitions[slot as usize]
-    }
-
-    /// The partition in `slot`.
-    ///
-    /// # Panics
-    ///
-    /// If the slot is empty.
-    pub fn partition_mut(&mut self, slot: u32) -> &mut Partition {
-        &mut self.partitions[slot as usize]
-    }
-
-    pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
-        self.partitions.iter().map(|(_, stored)| &stored.partition)
-    }
-
-    /// Adds a partition and returns its slot.
-    ///
-    /// # Panics
-    ///
-    /// If the store already has the partition.
-    pub fn add(&mut self, mut partition: Partition) -> u32 {
-        if self.roles.is_member {
-            partition.replica.role = ReplicaRole::Follower;
-        } else if !self.unreplicated.has_peers {
-            partition.set_replicated(None);
-        }
-        self.insert(partition)
-    }
-
-    fn insert(&mut self, partition: Partition) -> u32 {
-        let id = partition.id;
-        let space = self.directories.space_of(partition.log.log_directory());
-        space.reserved(0, partition.log.unreserved_bytes());
-        let lane = match self.recovered {
-            true => self.lanes.of_directory(partition.log.log_directory().index),
-            false => LaneIndex::FIRST,
-        };
-        let slot = u32::try_from(self.partitions.insert(StoredPartition::new(partition, lane)))
-            .expect("few partitions");
-        assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
-        self.checkpointer.added(slot);
-        self.usage.replace(slot, 0);
-        self.note_full_chunks(slot, 0);
-        slot
-    }
-
-    /// Memory held by the in-memory tails, in bytes.
-    pub fn tail_bytes(&self) -> usize {
-        self.chunks.bytes_used()
-    }
-
-    /// The memory limit of the in-memory tails. One large append may take the usage above this
-    /// limit.
-    pub fn tail_bytes_max(&self) -> usize {
-        self.chunks.bytes_max()
-    }
-
-    /// Pending events, for the shard to drain.
-    pub fn events(&mut self) -> &mut Vec<StoreEvent> {
-        &mut self.events
+    /// Begins shutdown and refuses further appends. [`StoreEvent::Stopped`] follows once everything
+    /// is on disk.
+    pub fn stop(&mut self, now: Now) {
+        self.is_stopping = true;
+        self.watermarks.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping, &mut self.out);
+        self.committer.admission_mut().release_appends();
+        self.continue_checkpoint(now);
     }
 
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let checkpoint = self.checkpoint_deadline().filter(|_| self.recovered);
+        let checkpoint = self.committer.checkpoint_deadline(&self.config, &self.table);
+        let checkpoint = checkpoint.filter(|_| self.is_recovered);
         // No move begins while a directory is being removed. A timer is not needed meanwhile,
         // because the removal's disk result resumes the moves.
         let moves = self.moves.deadline().filter(|_| !self.is_removing());
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
-        let cleanup = cleanup.filter(|_| self.recovered && !self.stopping);
-        let deadlines = [checkpoint, self.directories.deadline(), cleanup, self.lanes.deadline()];
+        let cleanup = cleanup.filter(|_| self.is_recovered && !self.is_stopping);
+        let deadlines =
+            [checkpoint, self.directories.deadline(), cleanup, self.committer.lanes().deadline()];
         deadlines.into_iter().flatten().min()
     }
 
     /// Runs the work that is due, and retries appends that waited for room.
     pub fn tick(&mut self, now: Now) {
-        self.directories.tick(now.instant, &mut self.requests);
+        self.directories.tick(now.instant, &mut self.out);
         self.tick_retention(now);
         self.tick_compaction(now);
         self.continue_moves(now);
-        if !self.truncations.is_empty() {
+        if !self.truncations.is_empty() && !self.is_stopping {
             self.continue_truncations(now);
         }
         self.continue_sealing();
         self.tick_checkpoint(now);
-        if !self.lanes.others.is_empty() {
-            self.tick_lanes();
+        if self.committer.lanes().len() > 1 {
+            self.committer.tick_lanes(&self.directories, &mut self.out);
         }
-        let told = !planted(Bug::ForgetRoom);
-        let waits = self.room_wanted.is_some();
-        if told && waits && (self.backlog.has_queued() || self.has_room_again()) {
-            (self.room_wanted, self.room_wanted_bytes) = (None, 0);
-            self.append_queued(now);
-            let requests_wait = std::mem::take(&mut self.backlog.requests_wait);
-            if self.room_wanted.is_none() || requests_wait {
-                self.events.push(StoreEvent::Room);
-            }
+        if self.committer.admission().lack().is_some() && !planted(Bug::ForgetRoom) {
+            self.retry_appends(now);
         }
     }
 
@@ -410,9 +241,39 @@ impl Store {
     pub fn end_turn(&mut self, now: Now) {
         // An append may have run out of room since the last tick and requested a checkpoint.
         self.continue_checkpoint(now);
-        self.continue_bypass(None);
-        self.begin_commits(now);
-        self.tick_schedulers(now.instant);
+        let Self { config, directories, table, out, .. } = self;
+        self.committer.continue_bypass(None, config, directories, table, out);
+        self.committer.begin_commits(now, self.is_stopping, config, directories, table, out);
+        self.committer.tick_schedulers(now.instant, self.is_stopping, &self.config);
+    }
+
+    /// Moves the disk requests that may start now to `ready`.
+    #[inline]
+    pub fn take_requests(&mut self, ready: &mut Vec<DiskRequest>) {
+        if !self.out.requests().is_empty() {
+            let Self { directories, table, out, .. } = self;
+            self.committer.lanes_mut().sort_requests(
+                self.moves.target(),
+                ready,
+                directories,
+                table,
+                out,
+            );
+        }
+        if self.committer.lanes().holds_requests() {
+            self.release_requests(ready);
+        }
+    }
+
+    fn release_requests(&mut self, ready: &mut Vec<DiskRequest>) {
+        let leaving = self.transfers.leaving();
+        let is_urgent = |slot| {
+            let has_claim = |claim| self.table.has_claim(slot, claim);
+            has_claim(Claim::Truncation) || has_claim(Claim::MoveEnd) || leaving.contains(&slot)
+        };
+        let has_urgent =
+            !self.truncations.is_empty() || self.moves.holds_back() || !leaving.is_empty();
+        self.committer.release_requests(has_urgent.then_some(is_urgent), ready);
     }
 
     /// Handles the result of a disk request.
@@ -427,9 +288,7 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let (encoded, is_done) = (owner.encode(), result.is_ok());
-        let continues = |lane: &mut Lane| lane.scheduler.continues(encoded, token, is_done);
-        if continues(&mut self.lanes.first) || self.lanes.others.iter_mut().any(continues) {
+        if self.committer.lanes_mut().continue_write(owner, token, result.is_ok()) {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
@@ -449,27 +308,51 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
+        self.table.request_completed(owner);
         match owner {
             Owner::Wal | Owner::Lane(_) => {
                 self.lane_completed(LaneIndex::of(owner), token, result, now)?;
             }
             Owner::Log(slot) => self.log_completed(slot, token, result)?,
             Owner::Checkpoint => self.checkpoint_completed(token, result, now)?,
-            Owner::Read(key) => self.read_completed(key, result),
-            Owner::Retention(slot) => self.retention_completed(slot, result, now),
-            Owner::Compaction(slot) => self.compaction_completed(slot, result, now)?,
-            Owner::Truncation(slot) => self.truncation_completed(slot, result, now)?,
-            Owner::Scrub(slot) => self.scrub_completed(slot, result)?,
+            Owner::Read(key) => self.reading.completed(key, result, &mut self.table, &mut self.out),
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
-            Owner::Move(_) => self.move_completed(token, result, now)?,
-            Owner::Removal(key) => self.removal_completed(key, token, result)?,
-            Owner::Replay(_) | Owner::Recovery(_) | Owner::Outside(_) => {
-                unreachable!("{owner:?} is not the store's")
-            }
+            _ => self.job_completed(owner, token, result, now)?,
         }
         self.continue_moves(now);
         self.continue_checkpoint(now);
+        Ok(())
+    }
+
+    fn lane_completed(
+        &mut self,
+        index: LaneIndex,
+        token: u32,
+        result: DiskResult,
+        now: Now,
+    ) -> Result<(), StoreFault> {
+        let Some(directory) = self.committer.lanes()[index].open_in() else { return Ok(()) };
+        let Self { config, out, .. } = self;
+        match self.committer.wal_completed(index, token, result, now.instant, config, out) {
+            Ok(false) => {}
+            Ok(true) => {
+                self.wal_committed(index, now);
+                let durable = self.committer.lanes()[index].wal().durable_lsn();
+                self.deletions.committed(index, durable, &mut self.table, &mut self.out);
+                self.continue_leaving();
+            }
+            Err(error) if index == LaneIndex::FIRST => return Err(StoreFault::Wal(error)),
+            Err(error) => return self.directory_failed(directory, error),
+        }
+        let lane = &mut self.committer.lanes_mut()[index];
+        if lane.check_space() {
+            let (space, mut queue) = self.directories.space(directory, &mut self.out);
+            if !space.give_back(&mut queue) && lane.wal().is_homeless() {
+                return Err(StoreFault::Wal(DiskError::Full));
+            }
+            self.continue_removals();
+        }
         Ok(())
     }
 
@@ -479,37 +362,14 @@ impl Store {
         token: u32,
         result: DiskResult,
     ) -> Result<(), StoreFault> {
-        self.outstanding[slot as usize] -= 1;
-        let partition = &mut self.partitions[slot as usize];
-        if !self.directories.is_online(partition.log.log_directory()) {
-            self.continue_leaving();
-            return Ok(());
-        }
-        let before = partition.log.unreserved_bytes();
-        let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-        let result = partition.log.completed(token, result, &mut queue);
-        let index = partition.log.log_directory().index;
-        if let Err(error) = result {
+        if self.is_online(slot)
+            && let Err(DirectoryFault(index, error)) =
+                self.directories.log_completed(slot, token, result, &mut self.table, &mut self.out)
+        {
             return self.directory_failed(index, error);
-        }
-        if let Some(to) = partition.log.take_stray() {
-            let (from, to) = (partition.log.directory().to_string(), to.to_string());
-            self.events.push(StoreEvent::Log(Event::StraySegments { from, to }));
-        }
-        let (after, starved) = (partition.log.unreserved_bytes(), partition.log.is_starved());
-        let (space, mut queue) = self.directories.space(index, &mut self.requests);
-        space.reserved(before, after);
-        if starved {
-            space.starved(slot, &mut queue);
         }
         self.continue_leaving();
         Ok(())
-    }
-
-    /// Drops deleted and offline partitions that no longer have requests in flight.
-    fn continue_leaving(&mut self) {
-        self.continue_removals();
-        self.continue_offline();
     }
 
     fn space_completed(
@@ -521,30 +381,17 @@ impl Store {
         if !self.directories.is_online(self.directories.place(index)) {
             return Ok(());
         }
-        if let Err(error) = &result
-            && index != FIRST
-            && Space::is_look(token)
-        {
-            // Treat a failed free space check as a disk failure. An idle directory gets no writes,
-            // so nothing else would reveal that its disk has failed.
-            return self.directory_failed(index, *error);
-        }
-        let (space, mut queue) = self.directories.space(index, &mut self.requests);
-        let may_have_space = space.completed(token, result, &mut queue);
-        if space.is_replaced() {
-            // The directory was removed, renamed or mounted over. Stop using it: a restart looks at
-            // the configured path, and would not find the records written to the open files.
-            if index == FIRST {
+        let may_have_space = match self.directories.completed(index, token, result, &mut self.out) {
+            Ok(may_have_space) => may_have_space,
+            Err(DiskError::Replaced) if index == FIRST => {
                 return Err(StoreFault::Replaced(self.directories.place(index).path.clone()));
             }
-            return self.directory_failed(index, DiskError::Replaced);
+            Err(error) => return self.directory_failed(index, error),
+        };
+        if !self.directories.is_full(index) {
+            self.committer.lanes_mut().space_seen(index);
         }
-        if !space.is_full()
-            && let Some(lane) = self.lanes.iter_mut().find(|lane| lane.directory == index)
-        {
-            lane.lacks_space = lane.wal.is_refused();
-        }
-        self.plan_lanes();
+        self.committer.lanes_mut().plan(&self.config, &self.directories, &mut self.out);
         if may_have_space {
             self.space_is_back(index);
         }
@@ -554,63 +401,79 @@ impl Store {
     /// Retries the work that failed because this log directory was full.
     fn space_is_back(&mut self, index: usize) {
         self.truncations.retry();
-        let (space, _) = self.directories.space(index, &mut self.requests);
-        let spare_bytes = space.spare_bytes();
-        for slot in space.take_starved() {
-            if let Some(partition) = self.partitions.get_mut(slot as usize) {
-                let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-                partition.log.retry(&mut queue);
-            }
+        self.directories.retry_starved(index, &mut self.table, &mut self.out);
+        self.committer.lane_has_space(index, self.directories.spare_bytes(index), &mut self.out);
+        if index == FIRST {
+            self.offline.retry();
+            self.next_archive();
+            self.out.events().push(StoreEvent::Plenty);
         }
-        self.lane_has_space(index, spare_bytes);
-        if index != FIRST {
-            return;
-        }
-        self.checkpointer.retry(self.waits_for_checkpoint());
-        self.retry_archive();
-        self.events.push(StoreEvent::Plenty);
     }
 
-    /// Begins shutdown and refuses further appends. [`StoreEvent::Stopped`] follows once everything
-    /// is on disk.
-    pub fn stop(&mut self, now: Now) {
-        self.stopping = true;
-        self.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping);
-        self.release_appends();
+    /// Whether all partitions are recovered, so that a checkpoint would omit none.
+    fn speaks_for_all(&self) -> bool {
+        self.is_recovered || (planted(Bug::CheckpointBeforeRecovery) && self.is_open())
+    }
+
+    fn tick_checkpoint(&mut self, now: Now) {
+        let due = self.committer.checkpoint_deadline(&self.config, &self.table);
+        if self.speaks_for_all() && due.is_some_and(|due| due <= now.instant) {
+            self.committer.begin_interval(now.instant, self.tails.chunks_mut(), &mut self.table);
+            if self.committer.has_checkpoint_work(&self.table) {
+                self.begin_checkpoint(now);
+            }
+        }
         self.continue_checkpoint(now);
     }
-}
 
-/// A disk failure after which nothing may be acknowledged.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StoreFault {
-    /// The write-ahead log cannot be written.
-    Wal(DiskError),
-    /// A partition's files cannot be written.
-    Log(FileName, DiskError),
-    /// A checkpoint file cannot be written.
-    Checkpoint(DiskError),
-    /// The data directory's path now leads to a different directory.
-    Replaced(FileName),
-}
-
-impl core::fmt::Display for StoreFault {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Wal(DiskError::Full) => {
-                write!(f, "the device has no room to begin a write-ahead log: free some space")
+    /// Starts a checkpoint if one is needed, and advances the current one as far as possible.
+    fn continue_checkpoint(&mut self, now: Now) {
+        if self.committer.checkpointer().is_idle() {
+            let Self { config, table, out, .. } = self;
+            let is_needed = self.committer.needs_checkpoint(self.is_stopping, config, table, out);
+            if !is_needed || !self.speaks_for_all() {
+                return;
             }
-            Self::Wal(error) => write!(f, "the write-ahead log cannot be written: {error}"),
-            Self::Log(path, error) => write!(f, "{path} cannot be written: {error}"),
-            Self::Checkpoint(error) => write!(f, "the checkpoint cannot be written: {error}"),
-            Self::Replaced(path) => write!(
-                f,
-                "{path} is another directory than the one this broker started on: a disk was mounted \
-                 over it, or it was renamed or removed. Below a mount point are the records that were \
-                 acknowledged since the start: unmount the disk to get at them, and let the broker start \
-                 after the mount (systemd: RequiresMountsFor={path})"
-            ),
+            self.begin_checkpoint(now);
         }
+        let Self { directories, table, out, .. } = self;
+        self.committer.advance_checkpoint(self.is_stopping, directories, table, out);
+    }
+
+    fn begin_checkpoint(&mut self, now: Now) {
+        assert!(self.speaks_for_all(), "a checkpoint speaks for every partition");
+        // Appends that a failed lane has lost become durable in an archive.
+        if self.is_stopping && !self.offline.is_archiving() {
+            self.committer.close_partitions(&self.directories, &mut self.table, &mut self.out);
+        }
+        self.committer.begin_checkpoint(now, &mut self.table, &mut self.out);
+    }
+
+    fn checkpoint_completed(
+        &mut self,
+        token: u32,
+        result: DiskResult,
+        now: Now,
+    ) -> Result<(), StoreFault> {
+        let Self { table, out, .. } = self;
+        if !self.committer.checkpoint_completed(token, result, now, self.is_stopping, table, out)? {
+            return Ok(());
+        }
+        let chunks = self.tails.chunks_mut();
+        if self.committer.admission().lack() == Some(Lack::Memory)
+            && !chunks.has_room(chunks.bytes_max() / 2)
+        {
+            self.tails.relieve(&mut self.table);
+        }
+        for (slot, partition) in self.table.iter_mut() {
+            // Recovery no longer needs the segments before the one that the checkpoint refers to.
+            let segment = partition.recorded_segment();
+            if segment > Offset::ZERO && self.directories.is_online(partition.log.log_directory()) {
+                partition.log.set_checkpointed(segment, &mut self.out.queue(Owner::Log(slot)));
+            }
+            partition.producers.expire(now, self.config.producer_expiry);
+        }
+        Ok(())
     }
 }
 

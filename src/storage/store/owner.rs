@@ -40,6 +40,18 @@ pub enum Owner {
 }
 
 impl Owner {
+    /// The partition that stays in the store until this owner's requests have completed.
+    pub(super) fn slot(self) -> Option<u32> {
+        match self {
+            Self::Log(slot)
+            | Self::Retention(slot)
+            | Self::Compaction(slot)
+            | Self::Scrub(slot)
+            | Self::Truncation(slot) => Some(slot),
+            _ => None,
+        }
+    }
+
     pub fn encode(self) -> u32 {
         let (kind, index) = match self {
             Self::Wal => (0, 0),

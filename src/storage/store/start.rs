@@ -3,14 +3,16 @@
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Owner, PartitionRecord, Store, partition_metadata, retention};
-use crate::io::{DiskQueue, DiskResult, FileName};
-use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
+use super::directories::Directories;
+use super::output::Outputs;
+use super::{Owner, PartitionRecord};
+use crate::io::{DiskResult, FileName};
+use crate::log::{Chunks, Log, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
-use crate::types::{LeaderEpoch, Lsn, Map, Now, TopicPartition, Uuid};
-use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry, Urgency};
+use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, TopicPartition, Uuid};
+use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry};
 
 /// Maximum logs recovered concurrently.
 const RECOVERIES_AT_ONCE: usize = 64;
@@ -198,7 +200,7 @@ impl Sources {
     }
 }
 
-fn encode_fence(wal_id: u64, last: Lsn) -> [u8; 16] {
+pub(super) fn encode_fence(wal_id: u64, last: Lsn) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&wal_id.to_le_bytes());
     bytes[8..].copy_from_slice(&last.get().to_le_bytes());
@@ -257,6 +259,7 @@ pub struct Recovery {
     /// partitions' payloads, or its share of the logs' disk size if larger. The disk size can be
     /// larger because commits are padded to whole blocks.
     earlier_bytes: u64,
+    may_have_lost: bool,
 }
 
 impl Recovery {
@@ -273,29 +276,39 @@ impl Recovery {
     pub fn is_done(&self) -> bool {
         self.waiting.is_empty() && self.under_way.is_empty()
     }
-}
 
-impl Store {
-    /// Starts recovering the next waiting partitions.
-    ///
-    /// # Errors
-    ///
-    /// A partition cannot be served.
-    pub fn recover(&mut self, recovery: &mut Recovery) -> Result<(), RecoveryFault> {
-        self.lanes.first.wal.set_earlier_bytes(recovery.earlier_bytes);
-        while recovery.under_way.len() < RECOVERIES_AT_ONCE
-            && let Some(mut returning) = recovery.waiting.pop_front()
+    pub(super) fn earlier_bytes(&self) -> u64 {
+        self.earlier_bytes
+    }
+
+    /// Whether acknowledged records of some partition may be missing.
+    pub(super) fn may_have_lost(&self) -> bool {
+        self.may_have_lost
+    }
+
+    pub(super) fn take_offline(&mut self) -> Vec<PartitionSource> {
+        std::mem::take(&mut self.offline)
+    }
+
+    /// Starts recovering the next waiting partitions. Returns early with a partition that has
+    /// nothing to recover; call it again then.
+    pub(super) fn advance(
+        &mut self,
+        directories: &Directories,
+        out: &mut Outputs,
+    ) -> Option<Partition> {
+        while self.under_way.len() < RECOVERIES_AT_ONCE
+            && let Some(mut returning) = self.waiting.pop_front()
         {
-            if self.log_directory(returning.log_directory).is_none() {
-                recovery.offline.push(returning.source);
+            if directories.log_directory(returning.log_directory).is_none() {
+                self.offline.push(returning.source);
                 continue;
             }
-            let log = self.new_log(returning.log_directory, returning.id, &returning.name);
+            let log = directories.new_log(returning.log_directory, returning.id, &returning.name);
             let nothing = returning.source.record.is_none() && returning.source.entries.is_empty();
             if nothing && !returning.has_directory {
                 let (id, epoch) = (returning.id, returning.leader_epoch);
-                self.add(Partition::new(id, log, epoch, returning.settings));
-                continue;
+                return Some(Partition::new(id, log, epoch, returning.settings));
             }
             // The partition has a directory, but no checkpoint or write-ahead log mentions it. A
             // write-ahead log may have been deleted, together with acknowledged records.
@@ -309,89 +322,50 @@ impl Store {
             if returning.source.ends_with_truncation() {
                 machine.follow_truncation();
             }
-            let key = recovery.next_key;
-            recovery.next_key += 1;
-            machine.start(&mut DiskQueue::new(Owner::Recovery(key).encode(), &mut self.requests));
-            recovery
-                .under_way
-                .insert(key, RunningRecovery { recovery: machine, directory, returning });
+            let key = self.next_key;
+            self.next_key += 1;
+            machine.start(&mut out.queue(Owner::Recovery(key)));
+            self.under_way.insert(key, RunningRecovery { recovery: machine, directory, returning });
         }
-        if recovery.is_done() {
-            self.keep(std::mem::take(&mut recovery.offline).into_iter());
-        }
-        Ok(())
+        None
     }
 
-    /// Handles the result of a recovery's disk request.
-    ///
-    /// # Errors
-    ///
-    /// The partition cannot be served.
-    pub fn recovery_completed(
+    /// The log directory of a running recovery.
+    pub(super) fn home_of(&self, key: u32) -> Option<Uuid> {
+        self.under_way.get(&key).map(|it| it.returning.log_directory)
+    }
+
+    /// Handles a disk result. Returns the partition once it is recovered.
+    pub(super) fn completed(
         &mut self,
-        recovery: &mut Recovery,
         key: u32,
         token: u32,
         result: DiskResult,
         now: Now,
-    ) -> Result<(), RecoveryFault> {
-        // Ignore a late result. A recovery ends as soon as its log directory fails, even if it
-        // still has requests in flight.
-        let Some(under_way) = recovery.under_way.get_mut(&key) else { return Ok(()) };
-        if let Some(home) = self.log_directory(under_way.returning.log_directory) {
-            let home = home.index;
-            let mut queue = DiskQueue::new(Owner::Recovery(key).encode(), &mut self.requests);
-            let step = under_way.recovery.completed(token, result, &mut self.chunks, &mut queue);
-            let fault = |error| RecoveryFault { directory: under_way.directory.clone(), error };
-            match step.map_err(fault) {
-                Ok(None) => return Ok(()),
-                Ok(Some(log)) => {
-                    let under_way = recovery.under_way.remove(&key).expect("still there");
-                    let partition = restore(log, under_way.returning, now)
-                        .map_err(|error| RecoveryFault { directory: under_way.directory, error })?;
-                    self.add(partition);
-                    return self.recover(recovery);
-                }
-                Err(fault) => {
-                    let Some(error) = fault.error.of_disk() else { return Err(fault) };
-                    self.directory_failed(home, error).map_err(|_| fault)?;
-                }
-            }
-        }
-        let under_way = recovery.under_way.remove(&key).expect("still there");
-        recovery.offline.push(under_way.returning.source);
-        self.recover(recovery)
+        chunks: &mut Chunks,
+        out: &mut Outputs,
+    ) -> Result<Option<Partition>, RecoveryFault> {
+        let under_way = self.under_way.get_mut(&key).expect("it asked");
+        let mut queue = out.queue(Owner::Recovery(key));
+        let step = under_way.recovery.completed(token, result, chunks, &mut queue);
+        let fault = |error| RecoveryFault { directory: under_way.directory.clone(), error };
+        let Some(log) = step.map_err(fault)? else { return Ok(None) };
+        let RunningRecovery { returning, directory, .. } =
+            self.under_way.remove(&key).expect("still there");
+        restore(log, returning, now).map(Some).map_err(|error| RecoveryFault { directory, error })
     }
 
-    /// Whether startup found all records that this shard's partitions had acknowledged from disk.
-    pub fn has_recovered_all(&self) -> bool {
-        !self.may_have_lost
+    /// Ends a recovery whose log directory has failed.
+    pub(super) fn give_up(&mut self, key: u32) {
+        let under_way = self.under_way.remove(&key).expect("still there");
+        self.offline.push(under_way.returning.source);
     }
+}
 
-    /// Creates an empty log for a partition.
-    ///
-    /// # Panics
-    ///
-    /// If the log directory is unknown or offline.
-    pub fn new_log(&self, log_directory: Uuid, id: TopicPartition, name: &str) -> Log {
-        let directory = self.log_directory(log_directory).expect("partitions go where one is");
-        let mut log = Log::new(directory, name, partition_metadata(id.topic));
-        log.hold_until_first_commit();
-        log
-    }
-
-    /// Ends the recovery. Begins the new write-ahead log with the `fences`: for each earlier
-    /// write-ahead log, its id and the last LSN accepted from it.
-    pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
-        assert!(self.is_open() && !self.recovered);
-        self.recovered = true;
-        let meta = EntryMeta::without_partition(EntryKind::Fence);
-        for (wal_id, last) in fences {
-            let payload = encode_fence(*wal_id, *last);
-            self.lanes.first.wal.append(&meta, &payload, &[], Urgency::MakesRoom);
-        }
-        self.open_lanes();
-    }
+/// The offset in an [`EntryKind::LogStart`] entry.
+fn decode_log_start(payload: &[u8]) -> Option<Offset> {
+    let offset = i64::from_le_bytes(*payload.first_chunk()?);
+    (offset >= 0).then(|| Offset::new(offset))
 }
 
 /// Sorts entries by the partition's sequence number. A copy of a partial last block comes after the
@@ -476,7 +450,7 @@ fn apply(
             log.end_offset = header.next_offset();
         }
         EntryKind::LogStart => {
-            let start = retention::decode_log_start(&entry.payload);
+            let start = decode_log_start(&entry.payload);
             let start = start.filter(|start| follows && *start <= log.end_offset);
             log.start_offset = start.ok_or(RecoveryError::Gap(place))?.max(log.start_offset);
             state.epochs.truncate_start(log.start_offset);

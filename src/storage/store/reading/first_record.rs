@@ -37,7 +37,7 @@ fn limits(offset: Offset, end: Offset) -> ReadLimits {
 }
 
 impl FirstRecordSearch {
-    pub(super) fn new(offset: Offset, end: Offset) -> Self {
+    pub(crate) fn new(offset: Offset, end: Offset) -> Self {
         let read = Read::new(limits(offset, end));
         Self { end, read, candidate: None, aborted: Vec::new(), skipped: 0 }
     }

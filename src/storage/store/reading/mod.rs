@@ -7,15 +7,18 @@ use std::collections::VecDeque;
 
 use slab::Slab;
 
-use self::first_record::FirstRecordSearch;
-use super::{Owner, Reply, Store, StoreEvent};
-use crate::io::{DiskDone, DiskQueue, DiskResult, MemoryRange};
+use super::output::Outputs;
+use super::table::PartitionTable;
+use super::{Owner, Reply, StoreEvent};
+use crate::io::{DiskDone, DiskResult, MemoryRange};
 use crate::log::{
     AbortedTransaction, BatchRuns, FoundBatch, Load, Log, Part, Parts, Place, Read, ReadError,
-    ReadLimits, ReadStep, RunSearch, TimestampSearch, TimestampTarget,
+    ReadStep, RunSearch, TimestampSearch,
 };
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
+
+pub(super) use self::first_record::FirstRecordSearch;
 
 /// Maximum reads with a disk request in flight. Others are queued.
 const READS_MAX: usize = 32;
@@ -34,6 +37,17 @@ pub enum ReadDone {
     /// The header of the first batch that has records for consumers.
     Header(BatchHeader),
     Runs(Box<BatchRuns>),
+}
+
+impl ReadDone {
+    #[inline]
+    pub fn bytes(&self) -> u64 {
+        match self {
+            Self::Parts(parts) | Self::WithAborted(parts, _) => parts.iter().map(Part::len).sum(),
+            Self::Runs(found) => found.bytes(),
+            Self::Found(_) | Self::Header(_) => 0,
+        }
+    }
 }
 
 pub type ReadAnswer = Result<ReadDone, ReadFailure>;
@@ -124,90 +138,43 @@ impl Reading {
     pub(super) fn has(&self, slot: u32) -> bool {
         self.jobs.iter().any(|(_, job)| job.slot == slot)
     }
-}
 
-impl ReadDone {
-    #[inline]
-    pub fn bytes(&self) -> u64 {
-        match self {
-            Self::Parts(parts) | Self::WithAborted(parts, _) => parts.iter().map(Part::len).sum(),
-            Self::Runs(found) => found.bytes(),
-            Self::Found(_) | Self::Header(_) => 0,
-        }
-    }
-}
-
-impl Store {
-    /// Reads a part of the log of `slot`.
-    pub fn read(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, LogQuery::Read(Read::new(limits)), reply)
-    }
-
-    /// Like [`Store::read`], but also returns the aborted transactions among the records.
-    pub fn read_committed(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, LogQuery::Read(Read::with_aborted(limits)), reply)
-    }
-
-    /// Reads the whole batches that hold ranges of offsets.
-    pub fn read_runs(&mut self, slot: u32, search: RunSearch, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, LogQuery::Runs(Box::new(search)), reply)
-    }
-
-    /// Looks for a timestamp in the log of `slot`.
-    pub fn search(&mut self, slot: u32, target: TimestampTarget, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, LogQuery::Search(TimestampSearch::new(target)), reply)
-    }
-
-    /// Reads the header of the first batch at or after `limits.offset` that is neither a
-    /// transaction marker nor aborted.
-    pub fn read_header(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        let search = FirstRecordSearch::new(limits.offset, limits.end.offset);
-        self.start_job(slot, LogQuery::Header(Box::new(search)), reply)
-    }
-
-    fn start_job(&mut self, slot: u32, mut kind: LogQuery, reply: Reply) -> ReadOutcome {
-        let log = &self.partitions[slot as usize].log;
-        match kind.step(log) {
-            Ok(ReadStep::Done(done)) => {
-                self.usage.count(slot, done.bytes());
-                return ReadOutcome::Done(Ok(done));
-            }
-            Err(error) => return ReadOutcome::Done(Err(ReadFailure::Segment(error))),
-            Ok(ReadStep::Load(_)) => {}
-        }
-        match &kind {
-            LogQuery::Read(read) => self.note_cold_read(slot, read.offset()),
-            LogQuery::Runs(search) => self.note_cold_read(slot, search.offset()),
-            LogQuery::Search(_) | LogQuery::Header(_) => {}
-        }
-        let id = self.partitions[slot as usize].id;
+    /// Takes a query that needs the disk. [`StoreEvent::Read`] follows.
+    pub(super) fn enqueue(
+        &mut self,
+        slot: u32,
+        kind: LogQuery,
+        reply: Reply,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let id = table[slot].id;
         let job = Job { slot, id, kind, reply, waits_for: None, layout: 0 };
-        let key = u32::try_from(self.reading.jobs.insert(job)).expect("bounded by connections");
-        self.reading.queued.push_back(key);
-        self.run_queued();
-        ReadOutcome::Pending
+        let key = u32::try_from(self.jobs.insert(job)).expect("bounded by connections");
+        self.queued.push_back(key);
+        self.run_queued(table, out);
     }
 
-    fn run_queued(&mut self) {
-        while self.reading.at_disk < READS_MAX
-            && let Some(key) = self.reading.queued.pop_front()
+    fn run_queued(&mut self, table: &mut PartitionTable, out: &mut Outputs) {
+        while self.at_disk < READS_MAX
+            && let Some(key) = self.queued.pop_front()
         {
-            if let Some(answer) = self.run(key) {
-                let job = self.reading.jobs.remove(key as usize);
-                answer.iter().for_each(|done| self.usage.count(job.slot, done.bytes()));
-                self.events.push(StoreEvent::Read(job.reply, job.id, answer));
+            if let Some(answer) = self.run(key, table, out) {
+                let job = self.jobs.remove(key as usize);
+                answer.iter().for_each(|done| table.count_usage(job.slot, done.bytes()));
+                out.events().push(StoreEvent::Read(job.reply, job.id, answer));
             }
         }
     }
 
     /// Runs a job until it is done or waits for the disk.
-    fn run(&mut self, key: u32) -> Option<ReadAnswer> {
-        let job = &mut self.reading.jobs[key as usize];
+    fn run(&mut self, key: u32, table: &PartitionTable, out: &mut Outputs) -> Option<ReadAnswer> {
+        let job = &mut self.jobs[key as usize];
         // The partition may have been removed, and its slot reused.
-        if self.slots.get(&job.id) != Some(&job.slot) {
+        if table.slot(job.id) != Some(job.slot) {
             return Some(Err(ReadFailure::Gone));
         }
-        let log = &self.partitions[job.slot as usize].log;
+        let log = &table[job.slot].log;
         let load = match job.kind.step(log) {
             Ok(ReadStep::Done(done)) => return Some(Ok(done)),
             Err(error) => return Some(Err(ReadFailure::Segment(error))),
@@ -215,28 +182,33 @@ impl Store {
         };
         let Some(op) = log.load(load) else { return Some(Err(ReadFailure::Gone)) };
         (job.waits_for, job.layout) = (Some(load), log.layout());
-        self.reading.at_disk += 1;
-        DiskQueue::new(Owner::Read(key).encode(), &mut self.requests).push(0, op);
+        self.at_disk += 1;
+        out.queue(Owner::Read(key)).push(0, op);
         None
     }
 
-    pub(super) fn read_completed(&mut self, key: u32, result: DiskResult) {
-        self.reading.at_disk -= 1;
-        let (slot, id) = (self.reading.jobs[key as usize].slot, self.reading.jobs[key as usize].id);
-        if self.slot(id) != Some(slot) {
+    pub(super) fn completed(
+        &mut self,
+        key: u32,
+        result: DiskResult,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        self.at_disk -= 1;
+        let (slot, id) = (self.jobs[key as usize].slot, self.jobs[key as usize].id);
+        if table.slot(id) != Some(slot) {
             // The partition is gone, and its slot may have been reused.
-            let job = self.reading.jobs.remove(key as usize);
-            self.events.push(StoreEvent::Read(job.reply, job.id, Err(ReadFailure::Gone)));
-            return self.run_queued();
+            let job = self.jobs.remove(key as usize);
+            out.events().push(StoreEvent::Read(job.reply, job.id, Err(ReadFailure::Gone)));
+            return self.run_queued(table, out);
         }
-        let job = &mut self.reading.jobs[key as usize];
+        let job = &mut self.jobs[key as usize];
         let load = job.waits_for.take().expect("a load was under way");
-        let slot = job.slot;
-        if job.layout != self.partitions[slot as usize].log.layout() {
+        if job.layout != table[slot].log.layout() {
             // Segment files were replaced or removed during the load, so its result may be stale.
             // Discard the result and run the job again.
-            self.reading.queued.push_front(key);
-            return self.run_queued();
+            self.queued.push_front(key);
+            return self.run_queued(table, out);
         }
         let failed = match (load, result) {
             (Load::Bytes { segment_base_offset, position, len }, Ok(DiskDone::Read(bytes))) => {
@@ -247,59 +219,54 @@ impl Store {
                 is_short.then_some(ReadError::Corrupt(Place { segment_base_offset, position }))
             }
             (Load::Bytes { .. }, Err(error)) => Some(ReadError::Disk(error)),
-            (load, result) => match self.partitions.get_mut(slot as usize) {
-                Some(partition) => {
-                    let failed = partition.log.loaded(load, result).err();
-                    self.remember(slot, load);
-                    failed
-                }
-                None => None,
-            },
+            (load, result) => {
+                let failed = table[slot].log.loaded(load, result).err();
+                self.remember(slot, load, table);
+                failed
+            }
         };
         if let Some(error) = failed {
-            let job = self.reading.jobs.remove(key as usize);
+            let job = self.jobs.remove(key as usize);
             let failure = ReadFailure::Segment(error);
-            self.events.push(StoreEvent::Read(job.reply, job.id, Err(failure)));
-        } else if matches!(
-            self.reading.jobs[key as usize].kind,
-            LogQuery::Search(_) | LogQuery::Header(_)
-        ) {
+            out.events().push(StoreEvent::Read(job.reply, job.id, Err(failure)));
+        } else if matches!(self.jobs[key as usize].kind, LogQuery::Search(_) | LogQuery::Header(_))
+        {
             // A search may read a whole segment, so let other reads go first.
-            self.reading.queued.push_back(key);
+            self.queued.push_back(key);
         } else {
-            self.reading.queued.push_front(key);
+            self.queued.push_front(key);
         }
-        self.run_queued();
+        self.run_queued(table, out);
     }
 
     /// Tracks the segments with loaded files or indexes, and unloads the oldest above the limit.
-    pub(super) fn remember(&mut self, slot: u32, load: Load) {
+    pub(super) fn remember(&mut self, slot: u32, load: Load, table: &mut PartitionTable) {
         let (Load::Offsets(base) | Load::Times(base) | Load::Aborted(base) | Load::File(base)) =
             load
         else {
             return;
         };
-        if !self.reading.segments.contains(&(slot, base)) {
-            self.reading.segments.push_back((slot, base));
+        if !self.segments.contains(&(slot, base)) {
+            self.segments.push_back((slot, base));
         }
-        if self.reading.segments.len() > SEGMENTS_MAX
-            && let Some((slot, base)) = self.reading.segments.pop_front()
-            && let Some(partition) = self.partitions.get_mut(slot as usize)
+        if self.segments.len() > SEGMENTS_MAX
+            && let Some((slot, base)) = self.segments.pop_front()
+            && let Some(partition) = table.get_mut(slot)
         {
             partition.log.unload(base);
         }
     }
 
     /// Closes the files and drops the indexes that reads of a partition have loaded.
-    pub(super) fn unload_segments(&mut self, slot: u32) {
-        let log = &mut self.partitions[slot as usize].log;
-        let loaded = self.reading.segments.iter().filter(|segment| segment.0 == slot);
+    pub(super) fn unload_segments(&mut self, slot: u32, table: &mut PartitionTable) {
+        let log = &mut table[slot].log;
+        let loaded = self.segments.iter().filter(|segment| segment.0 == slot);
         loaded.for_each(|(_, base)| log.unload(*base));
         self.forget_reads_of(slot);
     }
 
     /// Stops tracking the loaded segments of the partition in `slot`.
     pub(super) fn forget_reads_of(&mut self, slot: u32) {
-        self.reading.segments.retain(|segment| segment.0 != slot);
+        self.segments.retain(|segment| segment.0 != slot);
     }
 }

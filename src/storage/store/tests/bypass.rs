@@ -45,7 +45,11 @@ impl Busy {
         while self.world.append_of(producer, self.slot, sequence, value) == Outcome::NoRoom {
             self.turn();
             turns += 1;
-            assert!(turns < 100, "appends wait for ever: {:?}", self.world.store.checkpointer);
+            assert!(
+                turns < 100,
+                "appends wait for ever: {:?}",
+                self.world.store.committer.checkpointer()
+            );
         }
     }
 
@@ -115,7 +119,7 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
         busy.append(9, 0, b"first");
         busy.world.settle();
         busy.append(9, 1, &[7; 20 * KIB]);
-        assert_eq!(busy.world.store.bypass.has(busy.slot), disk == OTHER_DISK);
+        assert_eq!(busy.world.store.committer.is_bypassing(busy.slot), disk == OTHER_DISK);
     }
 }
 
@@ -130,7 +134,7 @@ fn small_batches_for_another_disk_bypass_a_log_that_is_saturated() {
             for slot in &slots {
                 busy.slot = *slot;
                 busy.append(9, sequence, &[7; 700]);
-                bypassed += usize::from(busy.world.store.bypass.has(*slot));
+                bypassed += usize::from(busy.world.store.committer.is_bypassing(*slot));
             }
             let now = &mut busy.world.now.instant;
             *now = now.after(Duration::from_micros(turn_micros));
@@ -168,7 +172,7 @@ fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     let slow = busy.world.add_partition_in(OTHER_DISK, 0, settings());
     busy.slot = busy.world.add_partition_with(1, settings());
     assert_eq!(busy.world.append_of(9, slow, 0, b"first"), Outcome::Pending);
-    busy.world.store.checkpointer.hurry();
+    busy.world.store.out.want_checkpoint();
     busy.world.settle();
     busy.stalled = Some(slow);
     assert_eq!(busy.world.append_of(9, slow, 1, &[7; 20 * KIB]), Outcome::Pending);
@@ -201,7 +205,7 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
             busy.append(9, sequence, &[7; 1500]);
         }
     }
-    assert_eq!(slots.map(|slot| busy.world.store.bypass.has(slot)), [true; 4]);
+    assert_eq!(slots.map(|slot| busy.world.store.committer.is_bypassing(slot)), [true; 4]);
     busy.end(2);
 }
 
@@ -214,7 +218,7 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     let (mut bypassed, mut live_bytes) = (0, 0);
     for sequence in 0..6000 {
         busy.append(9, sequence, &value);
-        bypassed += u32::from(busy.world.store.bypass.has(busy.slot));
+        bypassed += u32::from(busy.world.store.committer.is_bypassing(busy.slot));
         live_bytes = live_bytes.max(busy.world.store.wal().live_bytes());
         if sequence % 6 == 5 {
             busy.turn();
@@ -246,8 +250,11 @@ fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     }
     let store = &mut busy.world.store;
     let commit_bytes = store.config.wal.commit_bytes_max;
-    assert!(!store.has_state_room(0, commit_bytes, false), "what is left is for checkpoints");
-    assert!(store.has_state_room(0, commit_bytes, true));
+    assert!(
+        !store.committer.has_state_room(0, commit_bytes, false, &store.table, &mut store.out),
+        "what is left is for checkpoints"
+    );
+    assert!(store.committer.has_state_room(0, commit_bytes, true, &store.table, &mut store.out));
     busy.stalled = None;
     for _ in 0..2000 {
         busy.append(9, appended, &[7; KIB]);
@@ -265,7 +272,7 @@ fn appends_that_fill_a_log_that_cannot_grow_during_a_checkpoint_wait_for_the_nex
     busy.world.look_at_the_device(2 << 20);
     assert_eq!(busy.world.append_of(9, slow, 0, &[7; 8 * KIB]), Outcome::Pending);
     busy.stalled = Some(slow);
-    busy.world.store.checkpointer.hurry();
+    busy.world.store.out.want_checkpoint();
     let mut appended = 0;
     for _ in 0..100 {
         let outcome = busy.world.append_of(9, busy.slot, appended, &[7; KIB]);
@@ -275,7 +282,11 @@ fn appends_that_fill_a_log_that_cannot_grow_during_a_checkpoint_wait_for_the_nex
     assert!(appended < 100, "the log is full");
     busy.stalled = None;
     for _ in 0..200 {
-        assert!(!busy.world.store.refuses(busy.slot, KIB), "{:?}", busy.world.store.checkpointer);
+        assert!(
+            !busy.world.store.refuses(busy.slot, KIB),
+            "{:?}",
+            busy.world.store.committer.checkpointer()
+        );
         busy.turn();
     }
     busy.append(9, appended, &[7; KIB]);

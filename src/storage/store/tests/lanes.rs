@@ -96,8 +96,8 @@ fn a_partition_that_changed_its_lane_while_empty_takes_a_large_first_batch() {
     let mut it = TwoDisks::new();
     let (store, slot) = (&mut it.world.store, it.slots[1]);
     store.config.group_bytes_min = KIB;
-    store.partitions[slot as usize].log.hold_until_first_commit();
-    store.change_lane(slot, crate::store::lanes::LaneIndex::FIRST);
+    store.table[slot].log.hold_until_first_commit();
+    store.committer.change_lane(slot, LaneIndex::FIRST, &mut store.table);
     let (header, body) = it.world.batch_of(9, 0, &[7; 6 * KIB]);
     let batch = Batch { header: &header, body: &body, log_append_time: None };
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);
@@ -160,7 +160,7 @@ fn no_log_frees_a_file_until_the_partitions_of_a_failed_lane_are_archived() {
     for (stalled, frees) in [(Some(Owner::Archive), false), (None, true)] {
         it.stalled = stalled;
         it.settle();
-        it.world.store.checkpointer.hurry();
+        it.world.store.out.want_checkpoint();
         it.settle();
         assert_eq!(it.world.store.wal().oldest_generation() > oldest, frees);
     }

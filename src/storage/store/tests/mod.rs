@@ -3,6 +3,7 @@
 mod bypass;
 mod following;
 mod lanes;
+mod machines;
 mod moves;
 mod overload;
 mod pacing;
@@ -13,13 +14,14 @@ mod transfers;
 
 use super::*;
 use crate::config::CleanupSettings;
-use crate::io::{AnsweringDisk, DiskOp, FreeSpace, MemoryRange};
+use crate::io::{AnsweringDisk, DiskOp, DiskQueue, FreeSpace, MemoryRange};
 use crate::log::{LogSettings, ReadLimits, TimestampTarget};
-use crate::partition::{Durability, PartitionSettings};
+use crate::partition::{Durability, Partition, PartitionSettings};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord, Producer};
+use crate::trace::Event;
 use crate::types::{
     LeaderEpoch, Lsn, Offset, PartitionIndex, PartitionSequence, Position, ProducerEpoch,
-    ProducerId, Timestamp, Uuid,
+    ProducerId, Timestamp, TopicPartition, Uuid,
 };
 use crate::wal::{EntryKind, EntryMeta, ReplayedEntry, Urgency, Wal};
 
@@ -63,8 +65,17 @@ impl World {
         // The second file is made once the device's reserve is held.
         world.look_at_the_device(free_bytes);
         world.serve();
-        assert_eq!(world.store.lanes.first.wal.total_bytes(), 128 << 10);
+        assert_eq!(world.store.wal().total_bytes(), 128 << 10);
         world
+    }
+
+    fn first_lane(&mut self) -> &mut lane::CommitLane {
+        &mut self.store.committer.lanes_mut()[LaneIndex::FIRST]
+    }
+
+    fn bypass_is_full(&self, slot: u32) -> bool {
+        let Store { committer, config, directories, table, .. } = &self.store;
+        committer.bypass_is_full(slot, config, directories, table)
     }
 
     fn serve(&mut self) {
@@ -90,39 +101,10 @@ impl World {
 
     /// A store that has not been opened.
     fn new_store() -> Self {
-        let root = FileName::new("data");
-        let wal = WalLimits {
-            bytes_max: WAL_BYTES_MAX,
-            first_file_bytes: 64 << 10,
-            file_bytes_max: 64 << 10,
-            commit_bytes_max: 8 << 10,
-        };
-        let config = StoreConfig {
-            wal_parent: root.join("wal"),
-            lane_spare_bytes: Some(512 << 10),
-            wal_id: 1,
-            shard: ShardId::FIRST,
-            wal,
-            group_bytes_min: 512,
-            background_piece_bytes: 0,
-            tail_bytes_max: 1 << 20,
-            checkpoint_bytes: 1 << 30,
-            first_checkpoint_bytes: 1 << 30,
-            checkpoint_interval: Duration::from_secs(3600),
-            reserve_bytes: 1 << 20,
-            producer_expiry: Duration::from_secs(86_400),
-            retention_interval: Duration::from_secs(3600),
-            compaction: CompactionLimits {
-                enabled: false,
-                map_bytes_max: 64 << 10,
-                bytes_per_second: u64::MAX,
-                backoff: Duration::from_secs(3600),
-            },
-        };
         let now = Now::new(Instant::new(0), Timestamp::new(0));
         let disk = AnsweringDisk::new(TOTAL_BYTES);
         Self {
-            store: Store::new(config),
+            store: Store::new(config()),
             disk,
             now,
             refused: Vec::new(),
@@ -225,10 +207,10 @@ impl World {
             self.store.events().clear();
             // A batch held back by its partition's bypass limit gets no `StoreEvent::Room`. Poll
             // that limit instead.
-            let was_held_back = self.store.bypass_is_full(slot);
+            let was_held_back = self.bypass_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
-                (was_held_back && !self.store.bypass_is_full(slot))
+                (was_held_back && !self.bypass_is_full(slot))
                     || self.store.events().iter().any(|event| matches!(event, StoreEvent::Room))
             });
             assert!(is_told, "{base_sequence} waits for ever");
@@ -248,6 +230,38 @@ impl World {
         self.disk.free = FreeSpace { free_bytes, total_bytes: TOTAL_BYTES, ..FreeSpace::default() };
         self.now.instant = self.now.instant.after(Duration::from_secs(1));
         self.settle();
+    }
+}
+
+fn config() -> StoreConfig {
+    let root = FileName::new("data");
+    let wal = WalLimits {
+        bytes_max: WAL_BYTES_MAX,
+        first_file_bytes: 64 << 10,
+        file_bytes_max: 64 << 10,
+        commit_bytes_max: 8 << 10,
+    };
+    StoreConfig {
+        wal_parent: root.join("wal"),
+        lane_spare_bytes: Some(512 << 10),
+        wal_id: 1,
+        shard: ShardId::FIRST,
+        wal,
+        group_bytes_min: 512,
+        background_piece_bytes: 0,
+        tail_bytes_max: 1 << 20,
+        checkpoint_bytes: 1 << 30,
+        first_checkpoint_bytes: 1 << 30,
+        checkpoint_interval: Duration::from_secs(3600),
+        reserve_bytes: 1 << 20,
+        producer_expiry: Duration::from_secs(86_400),
+        retention_interval: Duration::from_secs(3600),
+        compaction: CompactionLimits {
+            enabled: false,
+            map_bytes_max: 64 << 10,
+            bytes_per_second: u64::MAX,
+            backoff: Duration::from_secs(3600),
+        },
     }
 }
 
@@ -284,7 +298,7 @@ fn full() -> (World, u32) {
     let slot = world.add_partition();
     // Enough for appends, too little for another file of the write-ahead log.
     world.look_at_the_device(2 << 20);
-    while world.store.lanes.first.wal.has_room(4 * KIB, Urgency::Ordinary) {
+    while world.first_lane().wal_mut().has_room(4 * KIB, Urgency::Ordinary) {
         let _ = world.store.log_metadata(&[7; 4 * KIB]);
         world.settle();
     }
@@ -329,7 +343,7 @@ fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
     assert!(appended.contains(&0), "{appended:?}");
     let urgency = Urgency::MakesRoom;
     assert!(
-        world.store.lanes.first.wal.has_room(KIB, urgency),
+        world.first_lane().wal_mut().has_room(KIB, urgency),
         "what would free space can still be logged"
     );
     world.look_at_the_device(1 << 30);
@@ -519,7 +533,11 @@ fn an_idle_partition_keeps_what_it_has_in_memory_until_others_need_that() {
     world.store.recovered(&[]);
     let append = |world: &mut World, slot, sequence| {
         while world.append_of(9, slot, sequence, &[7; KIB]) == Outcome::NoRoom {
-            assert_ne!(world.store.room_wanted, Some(Lack::Memory), "others give theirs at once");
+            assert_ne!(
+                world.store.committer.admission().lack(),
+                Some(Lack::Memory),
+                "others give theirs at once"
+            );
             world.settle();
         }
         world.settle();
@@ -594,14 +612,14 @@ fn appends_get_what_earlier_logs_left_until_a_start_has_drained_them() {
     {
         let mut world = World::starting(logs_bytes);
         assert_eq!(
-            world.store.lanes.first.wal.has_room(KIB, Urgency::Ordinary),
+            world.first_lane().wal_mut().has_room(KIB, Urgency::Ordinary),
             room,
             "{logs_bytes}"
         );
-        assert!(world.store.lanes.first.wal.has_room(KIB, Urgency::MakesRoom));
+        assert!(world.first_lane().wal_mut().has_room(KIB, Urgency::MakesRoom));
         world.store.recovered(&[]);
         world.settle();
-        assert!(world.store.lanes.first.wal.has_room(KIB, Urgency::Ordinary), "drained");
+        assert!(world.first_lane().wal_mut().has_room(KIB, Urgency::Ordinary), "drained");
     }
 }
 
@@ -653,7 +671,7 @@ fn segments_whose_records_have_no_timestamp_are_not_read_for_one() {
     world.settle();
     world.now.instant = world.now.instant.after(Duration::from_secs(3600));
     world.settle();
-    world.store.relieve();
+    world.store.tails.relieve(&mut world.store.table);
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);
     let wanted = TimestampTarget::since(Timestamp::new(0));
     assert!(matches!(world.store.search(slot, wanted, reply), ReadOutcome::Done(_)));

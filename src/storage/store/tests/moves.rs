@@ -91,7 +91,7 @@ impl Move {
             if requests.iter().all(is_copy) && left == 0 && error.is_none() {
                 // Leave this request pending until after the test's next action.
                 let is_asking = !requests.is_empty();
-                store.requests.extend(requests);
+                store.out.requests().extend(requests);
                 return is_asking;
             }
             if requests.is_empty() {
@@ -200,7 +200,11 @@ fn the_old_files_stay_where_the_new_directory_has_failed_meanwhile() {
 #[test]
 fn a_copy_does_not_fill_its_device() {
     let mut it = Move::begun();
-    it.world.store.end_active(it.slot);
+    it.world.store.directories.end_active(
+        it.slot,
+        &mut it.world.store.table,
+        &mut it.world.store.out,
+    );
     assert!(it.go_on(1, None));
     it.world.disk.free.free_bytes = 0;
     it.world.now.instant = it.world.now.instant.after(Duration::from_secs(1));
@@ -212,7 +216,11 @@ fn a_copy_does_not_fill_its_device() {
 #[test]
 fn a_new_rate_is_for_what_is_copied_from_then_on() {
     let mut it = Move::begun();
-    it.world.store.end_active(it.slot);
+    it.world.store.directories.end_active(
+        it.slot,
+        &mut it.world.store.table,
+        &mut it.world.store.out,
+    );
     while it.world.store.moved(it.id).is_none_or(|(bytes, _)| bytes == 0) {
         assert!(it.go_on(1, None));
     }

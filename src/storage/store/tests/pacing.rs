@@ -76,7 +76,7 @@ impl Paced {
     fn produce_until_held(&mut self) {
         let is_held = (0..5000).any(|_| {
             self.produce(1);
-            self.world.store.lanes.first.scheduler.has_waiting()
+            self.world.store.committer.lanes().holds_requests()
         });
         assert!(is_held);
     }
@@ -119,13 +119,13 @@ fn held_requests_have_a_deadline_when_commits_end() {
     let mut it = Paced::new(PIECE_BYTES);
     it.produce_until_held();
     for _ in 0..10_000 {
-        if it.asked.is_empty() && it.world.store.lanes.first.scheduler.has_waiting() {
+        if it.asked.is_empty() && it.world.store.committer.lanes().holds_requests() {
             let deadline = it.world.store.deadline().unwrap();
             assert!(deadline.since(it.world.now.instant) <= Duration::from_millis(1));
         }
         it.turn();
     }
-    assert!(!it.world.store.lanes.first.scheduler.has_waiting());
+    assert!(!it.world.store.committer.lanes().holds_requests());
 }
 
 #[test]
@@ -136,11 +136,12 @@ fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
         if stops {
             it.world.store.stop(it.world.now);
         } else {
-            it.world.store.room_wanted = Some(Lack::Checkpoint);
+            let admission = it.world.store.committer.admission_mut();
+            admission.wait_for(Lack::Checkpoint, 0, &mut Outputs::default());
         }
         it.world.store.end_turn(it.world.now);
         it.world.store.take_requests(&mut it.asked);
-        assert!(!it.world.store.lanes.first.scheduler.has_waiting());
+        assert!(!it.world.store.committer.lanes().holds_requests());
     }
 }
 

@@ -18,7 +18,7 @@ fn a_checkpoint_knows_since_when_a_segment_and_a_producer_are_there() {
         assert_eq!(world.append(slot, sequence), Outcome::Pending);
         world.settle();
     }
-    let bytes = world.store.record_of(slot);
+    let bytes = world.store.table.record_of(slot);
     world.set_millis(9000);
     let record = record::decode(&bytes, world.now).unwrap();
     assert_eq!(record.log.first_timestamp, Some(Timestamp::new(500)));

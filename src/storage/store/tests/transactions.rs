@@ -84,7 +84,7 @@ fn checkpoints_stay_small_however_many_transactions_abort() {
         world.open_transaction(slot, 1, sequence);
         world.abort(slot, 1);
     }
-    let state = record::decode(&world.store.record_of(slot), world.now).unwrap();
+    let state = record::decode(&world.store.table.record_of(slot), world.now).unwrap();
     assert_eq!((state.log.end_offset.get(), state.aborted.len()), (8200, 4));
     assert_eq!(world.store.partition(slot).log.transaction_indexes(), [Offset::ZERO]);
 }

@@ -9,7 +9,7 @@ const TARGET: ShardId = ShardId::new(1);
 fn store() -> World {
     let mut world = World::new();
     world.store.set_metadata_generation(None);
-    world.store.checkpointer.hurry();
+    world.store.out.want_checkpoint();
     world.settle();
     world
 }
@@ -38,7 +38,7 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     let slot = target.store.slot(id).unwrap();
     assert!(!target.store.may_transfer(slot), "a restart would need three logs");
 
-    source.store.checkpointer.hurry();
+    source.store.out.want_checkpoint();
     source.settle();
     assert_eq!(source.store.wal().oldest_generation(), oldest);
 

@@ -308,7 +308,7 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     let second = follower.fetch(0, first).pop().unwrap();
     follower.store.set_replicated(0, Some(high_watermark));
     while follower.step() {}
-    follower.store.checkpointer.hurry();
+    follower.store.out.want_checkpoint();
     while follower.step() {}
     follower.restart();
     assert_eq!(follower.content(), second);

@@ -1,0 +1,551 @@
+//! The append path. An append reserves room first; after that, only a disk failure can fail it. It
+//! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
+
+use super::append::AppendClass;
+use super::lane::{Commit, Lack, LaneIndex, PendingBatch, Queued, with_carried};
+use super::table::Claim;
+use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
+use crate::io::MemoryRange;
+use crate::partition::{Marker, ProducerBatch};
+use crate::planted::{Bug, planted};
+use crate::record::{BatchHeader, Batches, HEADER_BYTES};
+use crate::types::{Now, Timestamp, TopicPartition};
+use crate::wal::Logged;
+
+/// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
+const ROOM_SLACK_BYTES: usize = 64 << 10;
+impl Store {
+    /// Appends a batch to the partition with the index `slot`. Without a `reply`, no completion
+    /// event is emitted.
+    #[inline]
+    pub fn append(
+        &mut self,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        self.append_as(&AppendClass::Ordinary, slot, batch, reply, now)
+    }
+
+    /// Appends a batch whose body another core has copied, or queues it until there is room.
+    pub fn append_or_queue(
+        &mut self,
+        slot: u32,
+        batch: &Batch<'_>,
+        body: &MemoryRange,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let kept = || body.clone();
+        self.append_or_queue_as(&AppendClass::Ordinary, slot, batch, kept, Some(reply), now)
+    }
+
+    /// Appends a marker, or queues it until there is room.
+    pub fn end_transaction(
+        &mut self,
+        slot: u32,
+        marker: Marker,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let (header, body) = marker.batch(now.timestamp);
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let kept = || MemoryRange::copy_of(&body);
+        self.append_or_queue_as(&AppendClass::Marker(marker), slot, &batch, kept, Some(reply), now)
+    }
+
+    /// As [`Store::append_or_queue`], for a coordinator's record that ends an open transaction.
+    pub fn append_decision(
+        &mut self,
+        slot: u32,
+        batch: &Batch<'_>,
+        body: &MemoryRange,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let kept = || body.clone();
+        self.append_or_queue_as(&AppendClass::Decision, slot, batch, kept, Some(reply), now)
+    }
+
+    /// Appends one batch with the offsets and the epoch that its leader gave it.
+    pub fn append_as_follower(&mut self, slot: u32, batch: &Batch<'_>, now: Now) -> Outcome {
+        let after = self.table[slot].end().offset;
+        self.append_as(&AppendClass::Follower { after, is_bulk: false }, slot, batch, None, now)
+    }
+
+    /// Appends one partition's validated batches from a fetch response of `response_bytes`. Batches
+    /// without room join the same queue as clients' batches. No event follows; the follower polls
+    /// [`Store::is_settled`].
+    ///
+    /// # Errors
+    ///
+    /// A batch was refused, and so were all later ones.
+    pub fn append_fetched(
+        &mut self,
+        slot: u32,
+        batches: &[u8],
+        response_bytes: usize,
+        now: Now,
+    ) -> Result<(), AppendError> {
+        let Self { config, directories, .. } = self;
+        let is_bulk = self.committer.is_bulk(
+            &self.table[slot],
+            batches.len(),
+            response_bytes,
+            config,
+            directories,
+        );
+        let mut after = self.table[slot].end().offset;
+        let (mut position, mut rest) = (0, None);
+        for fetched in Batches::new(batches) {
+            let (mut header, body) = (*fetched.header(), fetched.stored_section());
+            if planted(Bug::StampFollowerEpoch) {
+                header.leader_epoch = self.table[slot].leader_epoch;
+            }
+            let keep = || {
+                let (start, copy) = rest
+                    .get_or_insert_with(|| (position, MemoryRange::copy_of(&batches[position..])));
+                let body_start = position - *start + HEADER_BYTES;
+                copy.slice(body_start..body_start + body.len())
+            };
+            let class = AppendClass::Follower { after, is_bulk };
+            let batch = Batch { header: &header, body, log_append_time: None };
+            let outcome = self.append_or_queue_as(&class, slot, &batch, keep, None, now);
+            if let Outcome::Answered(Err(error)) = outcome {
+                return Err(error);
+            }
+            (after, position) = (header.next_offset(), position + header.total_bytes());
+            let partition = &mut self.table[slot];
+            partition.unsettled.queued += u32::from(outcome == Outcome::NoRoom);
+            if !partition.acknowledges_from_memory(&header) {
+                partition.unsettled.end = after;
+            }
+        }
+        Ok(())
+    }
+
+    fn append_or_queue_as(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        body: impl FnOnce() -> MemoryRange,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let outcome = self.append_as(class, slot, batch, reply, now);
+        if outcome == Outcome::NoRoom {
+            let (id, header) = (self.table[slot].id, *batch.header);
+            let (class, log_append_time) = (*class, batch.log_append_time);
+            self.enqueue(Queued { class, id, header, body: body(), log_append_time, reply });
+        }
+        outcome
+    }
+
+    fn append_as(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let outcome = self.try_append(class, slot, batch, reply, now);
+        if let Outcome::Answered(Ok(appended)) = outcome {
+            let partition = &self.table[slot];
+            let may_be_early = partition.acknowledges_from_memory(batch.header)
+                || planted(Bug::AcknowledgeBeforeCommit);
+            let is_durable = appended.base_offset < partition.durable_end().offset;
+            assert!(is_durable || may_be_early, "what is acknowledged at once is on disk");
+        }
+        outcome
+    }
+
+    fn try_append(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let partition = &mut self.table[slot];
+        if partition.has_claim(Claim::Truncation) {
+            partition.producers.refused(batch.header, now);
+            return Outcome::Answered(Err(AppendError::NotHere));
+        }
+        if self.roles.checks_appends()
+            && let Err(error) =
+                self.roles.admit(class, partition, batch.header, reply, now, &mut self.out)
+        {
+            return Outcome::Answered(Err(error));
+        }
+        if self.committer.admission().has_queued() {
+            // Wait behind the queued appends. They may include this producer's earlier batches, so
+            // checking the sequence number now could report a false gap.
+            self.committer.admission_mut().wait_for(Lack::Commit, 0, &mut self.out);
+            return Outcome::NoRoom;
+        }
+        if self.holds_back(slot) {
+            return Outcome::NoRoom;
+        }
+        match class.check(&mut self.table[slot], batch.header) {
+            Ok(None) => {}
+            Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
+            Err(error) if matches!(class, AppendClass::Follower { .. }) => {
+                return Outcome::Answered(Err(error));
+            }
+            Err(error) => {
+                return Outcome::Answered(Err(self.soften_refusal(error, slot, batch.header, now)));
+            }
+        }
+        if self.is_stopping {
+            self.table[slot].producers.refused(batch.header, now);
+            return Outcome::Answered(Err(AppendError::Stopping));
+        }
+        let bytes = batch.header.total_bytes();
+        if self.refuses(slot, bytes) {
+            return self.append_to_full_device(class, slot, batch, reply, now);
+        }
+        let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
+        let Self { config, directories, table, .. } = self;
+        let bypasses = self.committer.bypasses(slot, bytes, is_bulk, config, directories, table);
+        let lane = self.table[slot].lane;
+        if lane != LaneIndex::FIRST
+            && !bypasses
+            && let Some(lack) = self.committer.lanes_mut()[lane].lacks(with_carried(bytes))
+        {
+            self.committer.wait_for_lane(lane, lack, bytes, &mut self.out);
+            return Outcome::NoRoom;
+        }
+        if let Some(lack) = self.make_room(slot, bytes, bypasses) {
+            self.committer.admission_mut().wait_for(lack, with_carried(bytes), &mut self.out);
+            return Outcome::NoRoom;
+        }
+        self.append_in_room(class, slot, batch, reply, bypasses, now)
+    }
+
+    /// Whether an append of `bytes` must be refused because it would wait for disk space, which the
+    /// store cannot free itself.
+    pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
+        let partition = &self.table[slot];
+        let (directory, lane) = (partition.log.log_directory().index, partition.lane);
+        self.directories.is_full(directory) || self.committer.refuses_bytes(lane, bytes)
+    }
+
+    #[cold]
+    fn soften_refusal(
+        &mut self,
+        error: AppendError,
+        slot: u32,
+        header: &BatchHeader,
+        now: Now,
+    ) -> AppendError {
+        let error = self.roles.soften_refusal(error, &mut self.table[slot], header, now);
+        let is_full =
+            error == AppendError::AwaitsEarlierBatch && self.refuses(slot, header.total_bytes());
+        if is_full { AppendError::StorageFull } else { error }
+    }
+
+    fn holds_back(&self, slot: u32) -> bool {
+        self.committer.holds_back(slot, &self.config, &self.directories, &self.table)
+            && !self.is_stopping
+    }
+
+    /// Tries to make room for an append of `bytes`, evicting memory if needed. Returns the reason
+    /// to wait, if any.
+    fn make_room(&mut self, slot: u32, bytes: usize, bypasses: bool) -> Option<Lack> {
+        if !self.directories.make_space(slot, bytes, &mut self.table, &mut self.out) {
+            return Some(Lack::Checkpoint);
+        }
+        let lack = if bypasses { None } else { self.lane_of_mut(slot).lacks(with_carried(bytes)) };
+        lack.or_else(|| {
+            (!self.tails.make_memory(slot, bytes, &mut self.table)).then_some(Lack::Memory)
+        })
+    }
+
+    fn append_in_room(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        bypasses: bool,
+        now: Now,
+    ) -> Outcome {
+        let partition = &self.table[slot];
+        let prepared = match class {
+            AppendClass::Follower { .. } => partition.place(*batch.header),
+            _ => partition.prepare(batch.header, batch.log_append_time),
+        };
+        let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
+        self.committer.log_append(slot, &prepared, (&head, batch.body), bypasses, &mut self.table);
+        let Self { table, out, .. } = self;
+        self.tails.append(slot, &prepared, (&head, batch.body), now, table, out);
+        let partition = &self.table[slot];
+        let space = self.directories.space_of(partition.log.log_directory());
+        space.reserved(unreserved, partition.log.unreserved_bytes());
+        let appended = Appended {
+            base_offset: prepared.header.base_offset,
+            log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
+            log_start_offset: partition.log_start(),
+            at: (now.instant, now.instant),
+            checkpoint_until: self.committer.checkpointer().ran_until(now.instant),
+        };
+        let early = partition.acknowledges_from_memory(batch.header)
+            || planted(Bug::AcknowledgeBeforeCommit);
+        let end = partition.end();
+        let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
+        let (place, bytes) = (prepared.place, prepared.header.total_bytes());
+        let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
+        let (lane, append) = (partition.lane, PendingBatch { place, bytes, end, answer });
+        self.committer.await_durable(slot, lane, append, bypasses, is_maintained);
+        self.out.figures_mut().appended_bytes += bytes as u64;
+        self.table.count_usage(slot, bytes as u64);
+        if early {
+            if !bypasses {
+                self.committer.acknowledged_early(lane, now.instant);
+            }
+            self.watermarks.show(slot, &mut self.table, &mut self.out);
+            return self.acknowledge(slot, reply, appended);
+        }
+        Outcome::Pending
+    }
+
+    /// Handles a retry of a batch that is already in the log. The retry is acknowledged only when
+    /// the original batch could be.
+    fn duplicate(
+        &mut self,
+        slot: u32,
+        batch: &Batch<'_>,
+        original: ProducerBatch,
+        reply: Option<Reply>,
+    ) -> Outcome {
+        let base_offset = original.base_offset();
+        let log_append_time = batch.log_append_time.map_or(Timestamp::NONE, |_| original.timestamp);
+        let partition = &self.table[slot];
+        let log_start_offset = partition.log_start();
+        let appended =
+            Appended { base_offset, log_append_time, log_start_offset, ..Appended::default() };
+        let (end, durable) = (partition.end(), partition.durable_end());
+        let memory = partition.acknowledges_from_memory(batch.header);
+        let is_here = memory || base_offset < durable.offset;
+        if planted(Bug::AnswerDuplicateEarly)
+            || (is_here && planted(Bug::AnswerDuplicateUnreplicated))
+        {
+            return Outcome::Answered(Ok(appended));
+        }
+        if is_here {
+            return self.acknowledge(slot, reply, appended);
+        }
+        let answer = reply.map(|reply| (reply, appended));
+        let append = PendingBatch { place: end.place, bytes: 0, end, answer };
+        let bypasses = self.committer.is_bypassing(slot);
+        self.committer.await_durable(slot, partition.lane, append, bypasses, false);
+        Outcome::Pending
+    }
+
+    /// Handles an append while the device is full. The append succeeds or is refused at once. It
+    /// never waits for space, because it would block all appends queued after it.
+    fn append_to_full_device(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let (header, partition) = (batch.header, &self.table[slot]);
+        let (bytes, is_marker) = (header.total_bytes(), header.attributes.is_control());
+        let may_borrow = is_marker || partition.settings.is_internal;
+        let ends_transaction = matches!(class, AppendClass::Decision)
+            || is_marker && partition.producers.has_open_transaction(header.producer_id);
+        let lane = partition.lane;
+        let is_admitted = !self.committer.lanes()[lane].wal().is_refused()
+            && match ends_transaction {
+                true => self.committer.lanes_mut()[lane].has_reserve(bytes),
+                false => may_borrow && self.borrow_reserve(slot, bytes),
+            };
+        if !is_admitted {
+            let partition = &mut self.table[slot];
+            if matches!(class, AppendClass::Ordinary) {
+                partition.producers.refused(header, now);
+                partition.replica.has_refused_leader_only |=
+                    reply.is_some_and(Reply::is_leader_only);
+            }
+            if !self.directories.space_of(partition.log.log_directory()).is_full() {
+                self.committer.lanes_mut()[lane].refused_batch(now.instant);
+            }
+            return Outcome::Answered(Err(AppendError::StorageFull));
+        }
+        // Proceed even if no memory can be freed. A transaction must be able to end, and on a full
+        // device checkpoints may never free memory.
+        self.tails.make_memory(slot, bytes, &mut self.table);
+        let bypasses = self.committer.is_bypassing(slot);
+        if !bypasses {
+            self.committer.lanes_mut()[lane].use_reserve(bytes);
+        }
+        let outcome = self.append_in_room(class, slot, batch, reply, bypasses, now);
+        let log = &mut self.table[slot].log;
+        log.limit_reservations();
+        if !ends_transaction && !log.has_reserved(0) {
+            log.reserve(&mut self.out.queue(Owner::Log(slot)));
+        }
+        outcome
+    }
+
+    /// Tries to borrow `bytes` from the device's reserve. Does not use the write-ahead log room
+    /// that is reserved for transaction markers.
+    fn borrow_reserve(&mut self, slot: u32, bytes: usize) -> bool {
+        let lack = self.lane_of_mut(slot).lacks(with_carried(bytes));
+        let lack = lack.or_else(|| {
+            (!self.tails.make_memory(slot, bytes, &mut self.table)).then_some(Lack::Memory)
+        });
+        if lack > Some(Lack::Commit) {
+            self.out.want_checkpoint();
+        }
+        lack.is_none()
+            && !self.lane_of(slot).lacks_space()
+            && self.directories.lend_reserve(slot, &self.table[slot].log, bytes as u64)
+    }
+
+    /// Acknowledges the appends that a log's latest commit made durable, and makes them visible.
+    pub(super) fn wal_committed(&mut self, lane: LaneIndex, now: Now) {
+        while let Some(commit) = self.committer.lanes_mut()[lane].next_durable() {
+            let Commit { slot, end, answer, releases, .. } = commit;
+            let partition = &mut self.table[slot];
+            let is_online = self.directories.is_online(partition.log.log_directory());
+            let releases = releases && !planted(Bug::ForgetRelease);
+            if (releases || partition.log.awaits_first_commit()) && is_online {
+                partition.log.release(&mut self.out.queue(Owner::Log(slot)));
+            }
+            partition.set_durable_end(end);
+            self.watermarks.show(slot, &mut self.table, &mut self.out);
+            if let Some((reply, mut appended)) = answer {
+                appended.at.1 = now.instant;
+                appended.checkpoint_until = self.committer.checkpointer().ran_until(now.instant);
+                if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
+                    self.out.events().push(StoreEvent::Appended(reply, answer));
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn acknowledge(&mut self, slot: u32, reply: Option<Reply>, appended: Appended) -> Outcome {
+        self.watermarks.acknowledge(slot, reply, appended, self.is_stopping, &self.table)
+    }
+
+    /// Queues an append until there is room; [`StoreEvent::Appended`] follows.
+    pub fn queue(
+        &mut self,
+        id: TopicPartition,
+        header: BatchHeader,
+        body: MemoryRange,
+        log_append_time: Option<Timestamp>,
+        reply: Reply,
+    ) {
+        let (class, reply) = (AppendClass::Ordinary, Some(reply));
+        self.enqueue(Queued { class, id, header, body, log_append_time, reply });
+    }
+
+    fn enqueue(&mut self, queued: Queued) {
+        let is_held_back = !self.committer.admission().has_queued()
+            && self.slot(queued.id).is_some_and(|it| self.holds_back(it));
+        self.committer.admission_mut().enqueue(queued, is_held_back);
+    }
+
+    /// Runs queued appends until room runs out.
+    pub(super) fn retry_appends(&mut self, now: Now) {
+        if !self.committer.admission().has_queued() && !self.has_room_again() {
+            return;
+        }
+        let mut queued = self.committer.admission_mut().begin_retry();
+        while let Some(next) = queued.pop_front() {
+            let Queued { header, body, log_append_time, reply, .. } = &next;
+            let batch = Batch { header, body, log_append_time: *log_append_time };
+            let slot = self.slot(next.id);
+            let outcome = match slot {
+                Some(slot) => self.append_as(&next.class, slot, &batch, *reply, now),
+                None => Outcome::Answered(Err(AppendError::NotHere)),
+            };
+            if let Some(slot) = slot.filter(|_| reply.is_none() && outcome != Outcome::NoRoom) {
+                // Only a follower's batches are queued without a reply.
+                self.table[slot].unsettled.queued -= 1;
+            }
+            match outcome {
+                Outcome::Answered(answer) => {
+                    let event = reply.map(|reply| StoreEvent::Appended(reply, answer));
+                    self.out.events().extend(event);
+                }
+                Outcome::Pending => {}
+                Outcome::NoRoom if slot.is_some_and(|it| self.holds_back(it)) => {
+                    self.committer.admission_mut().enqueue(next, true);
+                }
+                Outcome::NoRoom => {
+                    queued.push_front(next);
+                    break;
+                }
+            }
+        }
+        self.committer.admission_mut().end_retry(queued, &mut self.out);
+    }
+
+    /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
+    /// refused at once, or will join the queue. If not, the request is deferred until
+    /// [`StoreEvent::Room`].
+    ///
+    /// If appends are queued, the request joins them. It does not wait for an empty queue, because
+    /// other cores could keep the queue filled forever. If the queue is empty and earlier requests
+    /// were deferred, this request is deferred too, so that it cannot take their room.
+    pub fn has_room(&mut self, bytes: usize) -> bool {
+        if self.committer.admission().has_queued() {
+            return true;
+        }
+        // Ask for at most half the memory, or a huge request might never proceed. Its batches then
+        // wait for room one by one.
+        let bytes = (bytes + ROOM_SLACK_BYTES).min(self.tails.chunks().bytes_max() / 2);
+        let lack = self.lacks(bytes);
+        self.committer.admission_mut().admit_request(lack, bytes, &mut self.out)
+    }
+
+    /// Why appends totalling `bytes` must wait, if they must.
+    fn lacks(&mut self, bytes: usize) -> Option<Lack> {
+        if self.directories.are_full() || self.committer.refuses_bytes(LaneIndex::FIRST, bytes) {
+            return None;
+        }
+        let lack = self.committer.lanes_mut()[LaneIndex::FIRST].lacks(bytes);
+        lack.or_else(|| (!self.tails.make_free(bytes, &mut self.table)).then_some(Lack::Memory))
+    }
+
+    /// Whether waiting appends are worth retrying now.
+    fn has_room_again(&mut self) -> bool {
+        let bytes =
+            self.committer.retry_bytes(&self.config).min(self.tails.chunks().bytes_max() / 2);
+        let lack = self.lacks(bytes);
+        if let Some(lack) = lack
+            && Some(lack) > self.committer.admission().lack()
+        {
+            // The shortage that appends waited for is resolved, but a more serious one remains.
+            self.committer.admission_mut().wait_for(lack, 0, &mut self.out);
+        }
+        lack.is_none()
+    }
+
+    /// Whether the first write-ahead log has room for a metadata entry of `bytes`. If not, retry in
+    /// a later event loop turn.
+    pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
+        self.committer.has_urgent_room(LaneIndex::FIRST, bytes, &self.directories, &mut self.out)
+    }
+
+    /// Logs a metadata entry, which belongs to no partition. It is durable when
+    /// [`Wal::durable_lsn`](crate::wal::Wal::durable_lsn) reaches its LSN.
+    ///
+    /// # Panics
+    ///
+    /// If there is no room.
+    pub fn log_metadata(&mut self, entry: &[u8]) -> Logged {
+        self.committer.lanes_mut().log_metadata(entry)
+    }
+}

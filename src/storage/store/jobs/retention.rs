@@ -1,0 +1,226 @@
+//! Retention: visits the partitions at an interval, finds their expired segments, and loads the
+//! timestamps that it needs for that.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use crate::config::{CleanupSettings, TierMode};
+use crate::io::{DiskOp, DiskResult};
+use crate::log::{Expired, Lack, Load, RetentionLimits, SegmentScan};
+use crate::partition::Partition;
+use crate::planted::{Bug, planted};
+use crate::record::Batches;
+use crate::store::output::{JobOutput, Outputs};
+use crate::store::table::{Claim, PartitionTable, StoredPartition};
+use crate::store::{Owner, StoreConfig};
+use crate::trace::Event;
+use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
+
+/// Maximum partitions checked for retention in one event loop turn.
+pub(crate) const LOOKS_PER_TURN: usize = 1000;
+/// Maximum delay of the first check after startup, as in Kafka. Retention thus works even if the
+/// broker restarts more often than `log.retention.check.interval.ms`.
+const FIRST_LOOK: Duration = Duration::from_secs(30);
+
+/// The information being loaded about a segment.
+#[derive(Debug)]
+enum Question {
+    Times(Load),
+    Batches { base: Offset, scan: SegmentScan, largest: Option<(Timestamp, Offset)> },
+    First { base: Offset, scan: SegmentScan },
+}
+
+#[derive(Debug)]
+struct Asking {
+    id: TopicPartition,
+    /// The log's layout version when the request was made.
+    layout: u64,
+    question: Question,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Retention {
+    next_check: Instant,
+    /// Partitions that the current check has not visited yet.
+    waiting: VecDeque<TopicPartition>,
+    /// The disk request in flight. Only one partition has one at a time.
+    asking: Option<Asking>,
+}
+
+fn limits_of(partition: &Partition) -> Option<RetentionLimits> {
+    let CleanupSettings { delete, retention, retention_bytes, .. } = partition.settings.cleanup;
+    delete.then_some(RetentionLimits { age_max: retention, bytes_max: retention_bytes })
+}
+
+/// The records that are due for deletion, and the next information to load about a segment.
+pub(crate) fn find_expired(partition: &Partition, now: Now) -> (Option<Expired>, Option<Lack>) {
+    let lack = partition.compaction_lack(now.trusted);
+    let Some(limits) = limits_of(partition) else { return (None, lack) };
+    let mut visible = partition.high_watermark().offset;
+    if partition.settings.tiering.is_on() && !planted(Bug::DeleteBeforeUpload) {
+        visible = visible.min(partition.tier.extent.uploaded_end);
+    }
+    let expired = partition.log.expired(&limits, now.trusted, visible);
+    let is_due = expired.lack.is_none() && expired.start_offset > partition.log.start_offset();
+    let lack = expired.lack.or(lack);
+    (is_due.then_some(expired), lack)
+}
+
+/// The next information about a segment that tiered storage needs.
+pub(crate) fn tiering_lack(partition: &Partition, now: Now) -> Option<Lack> {
+    let Partition { log, settings, tier, .. } = partition;
+    // Without uploads, the leader of tiered storage expires the later segments too.
+    let limits = limits_of(partition).filter(|_| settings.tiering == TierMode::ReadOnly);
+    let visible = partition.high_watermark().offset;
+    limits.and_then(|limits| log.expired(&limits, now.trusted, visible).lack).or_else(|| {
+        // A delayed upload needs the age of its segment.
+        let from = tier.extent.uploaded_end.max(log.start_offset());
+        log.has_reached(settings.copy_lag?, from, now.timestamp).err()
+    })
+}
+
+/// Whether the active segment of a tiered log must be sealed because all its records are deleted.
+/// Only the leader's retention moves the start of such a log, so a follower's segment would
+/// otherwise stay for ever (KAFKA-17020).
+pub(crate) fn has_spent_segment(partition: &StoredPartition) -> bool {
+    let log = &partition.log;
+    let is_spent = log.start_offset() == log.end_offset() && log.end().position.get() > 0;
+    is_spent && partition.settings.tiering.is_on() && !partition.has_claim(Claim::Truncation)
+}
+
+impl Retention {
+    /// Schedules the first check.
+    pub(crate) fn begin(&mut self, now: Instant, interval: Duration) {
+        self.next_check = now.after(interval.min(FIRST_LOOK));
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        match (&self.asking, self.waiting.is_empty()) {
+            (Some(_), _) => None,
+            (None, true) => Some(self.next_check),
+            (None, false) => Some(Instant::new(0)),
+        }
+    }
+
+    /// Begins a check of all partitions if one is due.
+    pub(crate) fn tick(
+        &mut self,
+        now: Now,
+        config: &StoreConfig,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) {
+        if self.waiting.is_empty() && self.next_check <= now.instant {
+            self.next_check = now.instant.after(config.retention_interval);
+            out.figures_mut().last_retention = Some(now.timestamp);
+            self.waiting = table.iter().map(|(_, partition)| partition.id).collect();
+        }
+    }
+
+    /// The next partition to visit, unless the check waits for the disk.
+    pub(crate) fn next_partition(&mut self) -> Option<TopicPartition> {
+        self.waiting.pop_front_if(|_| self.asking.is_none())
+    }
+
+    /// Loads the information that is missing to evaluate a partition's segments.
+    pub(crate) fn find_out(
+        &mut self,
+        slot: u32,
+        lack: Lack,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let partition = &mut table[slot];
+        let (question, op) = match lack {
+            Lack::Times(base) => {
+                let load = Load::Times(base);
+                let Some(op) = partition.log.load(load) else { return };
+                (Question::Times(load), op)
+            }
+            Lack::Batches(base) => {
+                let Some(scan) = partition.log.scan(base) else { return };
+                let Some(op) = scan.ask() else { return partition.log.verified(base, None) };
+                (Question::Batches { base, scan, largest: None }, op)
+            }
+            Lack::First(base) => {
+                let Some(scan) = partition.log.scan(base) else { return };
+                let Some(op) = scan.ask() else {
+                    return partition.log.set_first_timestamp(base, None);
+                };
+                (Question::First { base, scan }, op)
+            }
+        };
+        let (id, layout) = (partition.id, partition.log.layout());
+        self.ask(slot, Asking { id, layout, question }, op, out);
+    }
+
+    fn ask(&mut self, slot: u32, asking: Asking, op: DiskOp, out: &mut Outputs) {
+        self.asking = Some(asking);
+        out.queue(Owner::Retention(slot)).push(0, op);
+    }
+
+    /// Handles a disk result. Returns whether to visit the partition again.
+    pub(crate) fn completed(
+        &mut self,
+        slot: u32,
+        result: DiskResult,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> bool {
+        let Asking { id, layout, question } = self.asking.take().expect("it asked");
+        if table.slot(id) != Some(slot) {
+            out.ask(JobOutput::LetGo);
+            return false;
+        }
+        let log = &mut table[slot].log;
+        if log.layout() != layout {
+            // Segment files changed during the read, so its result may be stale. Start over.
+            return true;
+        }
+        let failed = match question {
+            Question::Times(load) => {
+                let failed = log.loaded(load, result).err();
+                out.ask(JobOutput::Loaded(slot, load));
+                failed
+            }
+            Question::Batches { base, mut scan, mut largest } => match scan.completed(result) {
+                Ok(bytes) => {
+                    for batch in Batches::new(bytes.as_deref().unwrap_or(&[])) {
+                        let header = batch.header();
+                        let newest = largest.is_none_or(|(most, _)| header.max_timestamp > most);
+                        if newest && header.max_timestamp.get() >= 0 {
+                            largest = Some((header.max_timestamp, header.last_offset()));
+                        }
+                    }
+                    if let Some(op) = scan.ask() {
+                        let question = Question::Batches { base, scan, largest };
+                        self.ask(slot, Asking { id, layout, question }, op, out);
+                        return false;
+                    }
+                    log.verified(base, largest);
+                    None
+                }
+                Err(error) => Some(error),
+            },
+            Question::First { base, mut scan } => match scan.completed(result) {
+                Ok(Some(bytes)) => {
+                    let first = Batches::new(&bytes).next().map(|it| it.header().max_timestamp);
+                    log.set_first_timestamp(base, first.filter(|first| first.get() >= 0));
+                    None
+                }
+                Ok(None) => {
+                    let op = scan.ask().expect("no batch was seen");
+                    let question = Question::First { base, scan };
+                    self.ask(slot, Asking { id, layout, question }, op, out);
+                    return false;
+                }
+                Err(error) => Some(error),
+            },
+        };
+        let Some(error) = failed else { return true };
+        // An unreadable segment is reported, not deleted.
+        let (directory, problem) = (log.directory().to_string(), error.to_string());
+        out.log(Event::LogDamaged { directory, problem });
+        false
+    }
+}

@@ -1,0 +1,137 @@
+//! Hands the store's disk requests to the driver. Requests are counted per partition, and
+//! background work goes through the scheduler.
+
+use super::scheduler::{WorkClass, loads_device};
+use super::set::Lanes;
+use super::{CommitLane, Committer, LaneIndex};
+use crate::io::{DiskOp, DiskRequest};
+use crate::store::directories::Directories;
+use crate::store::output::Outputs;
+use crate::store::table::{PartitionTable, StoredPartition};
+use crate::store::{Owner, StoreConfig};
+use crate::types::Instant;
+use crate::wal::Wal;
+
+impl Committer {
+    /// Moves the held requests that may start now to `ready`. Clients wait for the partitions that
+    /// bypass the log, and for those that `is_urgent` accepts, so their requests are not paced.
+    pub(crate) fn release_requests(
+        &mut self,
+        is_urgent: Option<impl Fn(u32) -> bool>,
+        ready: &mut Vec<DiskRequest>,
+    ) {
+        let is_awaited = |owner| match Owner::decode(owner) {
+            Owner::Log(slot) | Owner::Move(slot) => {
+                self.bypass.has(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
+            }
+            _ => false,
+        };
+        for lane in self.lanes.iter_mut().filter(|lane| lane.scheduler.has_waiting()) {
+            if !self.bypass.is_empty() || is_urgent.is_some() {
+                lane.scheduler.promote(is_awaited, ready);
+            }
+            lane.scheduler.release(ready);
+        }
+    }
+
+    pub(crate) fn tick_schedulers(
+        &mut self,
+        now: Instant,
+        is_stopping: bool,
+        config: &StoreConfig,
+    ) {
+        let is_late = is_stopping || self.waits_for_checkpoint() || self.checkpoint_is_late(config);
+        let first = &mut self.lanes.first;
+        first.scheduler.tick(now, first.awaits_commit(), is_late);
+        for lane in &mut self.lanes.others {
+            lane.scheduler.tick(now, lane.awaits_commit(), is_late || lane.is_closed);
+        }
+    }
+}
+
+impl Lanes {
+    /// Moves the new requests to `ready`, or to a scheduler. `move_target` is the log directory to
+    /// which a partition is being copied.
+    pub(crate) fn sort_requests(
+        &mut self,
+        move_target: Option<usize>,
+        ready: &mut Vec<DiskRequest>,
+        directories: &Directories,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        for request in out.requests().drain(..) {
+            let owner = Owner::decode(request.owner);
+            table.request_sent(owner);
+            match self.background_class(owner, &request, move_target, directories, table) {
+                Some((lane, class)) => self[lane].scheduler.hold(class, request),
+                None => ready.push(request),
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn holds_requests(&self) -> bool {
+        self.first.scheduler.has_waiting()
+            || self.others.iter().any(|lane| lane.scheduler.has_waiting())
+    }
+
+    /// Whether a completed request was one part of a split write that is not finished.
+    #[inline]
+    pub(crate) fn continue_write(&mut self, owner: Owner, token: u32, is_done: bool) -> bool {
+        let owner = owner.encode();
+        let continues = |lane: &mut CommitLane| lane.scheduler.continues(owner, token, is_done);
+        continues(&mut self.first) || self.others.iter_mut().any(continues)
+    }
+
+    /// The log whose scheduler paces a request, and the request's class. `None` for requests that
+    /// go to the disk at once.
+    fn background_class(
+        &self,
+        owner: Owner,
+        request: &DiskRequest,
+        move_target: Option<usize>,
+        directories: &Directories,
+        table: &PartitionTable,
+    ) -> Option<(LaneIndex, WorkClass)> {
+        let beside =
+            |slot| self.lane_beside(table.get(slot)?.log.log_directory().index, directories);
+        let (lane, class) = match owner {
+            Owner::Wal | Owner::Lane(_) if Wal::writes_zeros(request.token) => {
+                (LaneIndex::of(owner), WorkClass::Zeros)
+            }
+            Owner::Log(slot) => (beside(slot)?, WorkClass::Segments),
+            Owner::Compaction(slot) | Owner::Scrub(slot) => (beside(slot)?, WorkClass::Maintenance),
+            // Pace only a move's writes. A read is charged by its requested length, which for a
+            // small file is far more than the bytes actually read.
+            Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
+                let target = move_target.and_then(|target| self.lane_beside(target, directories));
+                let mut both = beside(slot).into_iter().chain(target);
+                (both.find(|lane| self[*lane].scheduler.is_pacing())?, WorkClass::Maintenance)
+            }
+            _ => return None,
+        };
+        let is_paced = self[lane].scheduler.is_pacing() && loads_device(&request.op);
+        is_paced.then_some((lane, class))
+    }
+
+    pub(crate) fn yield_until(&mut self, until: Instant) {
+        for lane in self.iter_mut() {
+            lane.scheduler.yields_until = lane.scheduler.yields_until.max(until);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_yielding(&self, now: Instant) -> bool {
+        now < self.first.scheduler.yields_until
+    }
+
+    /// Whether a partition is on the device of its write-ahead log.
+    pub(super) fn is_beside_wal(
+        &self,
+        partition: &StoredPartition,
+        directories: &Directories,
+    ) -> bool {
+        self.lane_beside(partition.log.log_directory().index, directories) == Some(partition.lane)
+    }
+}

@@ -1,0 +1,388 @@
+//! Makes the changes of partitions durable: the write-ahead logs, the appends that wait for them or
+//! bypass them, and the checkpoints that free them.
+//!
+//! A [`CommitLane`] has the state of one disk. The [`Committer`] has the state that all lanes
+//! share, through which a slow disk can delay the others.
+
+mod admission;
+mod bypass;
+mod checkpoint;
+mod commit;
+mod dispatch;
+mod full;
+mod handover;
+mod pace;
+mod recycling;
+mod saturation;
+mod scheduler;
+mod set;
+
+use self::admission::Admission;
+use self::bypass::Bypass;
+use self::checkpoint::Checkpointer;
+use self::handover::Handovers;
+use self::set::Lanes;
+use super::directories::Directories;
+use super::output::Outputs;
+use super::table::{Claim, PartitionTable};
+use super::{AppendError, StoreConfig, record};
+use crate::io::{DiskError, DiskResult};
+use crate::partition::Prepared;
+use crate::planted::{Bug, planted};
+use crate::types::{Instant, Lsn, Now, Offset};
+use crate::wal::{EntryKind, Urgency};
+
+pub(super) use self::admission::{Lack, Queued};
+pub(super) use self::bypass::PendingBatch;
+pub(super) use self::commit::{Commit, CommitLane, with_carried};
+pub(super) use self::set::LaneIndex;
+
+#[derive(Debug)]
+pub(super) struct Committer {
+    lanes: Lanes,
+    admission: Admission,
+    bypass: Bypass,
+    checkpointer: Checkpointer,
+    handovers: Handovers,
+}
+
+impl Committer {
+    pub(super) fn new(config: &StoreConfig) -> Self {
+        Self {
+            lanes: Lanes::new(config),
+            admission: Admission::default(),
+            bypass: Bypass::default(),
+            checkpointer: Checkpointer::default(),
+            handovers: Handovers::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn lanes(&self) -> &Lanes {
+        &self.lanes
+    }
+
+    #[inline]
+    pub(super) fn lanes_mut(&mut self) -> &mut Lanes {
+        &mut self.lanes
+    }
+
+    pub(super) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    pub(super) fn admission_mut(&mut self) -> &mut Admission {
+        &mut self.admission
+    }
+
+    pub(super) fn checkpointer(&self) -> &Checkpointer {
+        &self.checkpointer
+    }
+
+    /// Whether the write-ahead log lacks some of the partition's appends.
+    pub(super) fn is_bypassing(&self, slot: u32) -> bool {
+        self.bypass.has(slot)
+    }
+
+    /// Whether all appends of the partition are durable.
+    pub(super) fn is_committed(&self, slot: u32, table: &PartitionTable) -> bool {
+        !self.bypass.has(slot) && !self.lanes[table[slot].lane].awaits_commit_of(slot)
+    }
+
+    /// Whether all changes of the partition are in a write-ahead log, and durable there.
+    pub(super) fn has_durable_entries(&self, slot: u32, table: &PartitionTable) -> bool {
+        self.is_committed(slot, table)
+            && !table[slot].has_claim(Claim::LogStart)
+            && !table[slot].has_claim(Claim::Truncation)
+    }
+
+    pub(super) fn awaits_disk(&self) -> bool {
+        (self.lanes.open().any(|lane| lane.wal.is_committing()) || !self.bypass.is_empty())
+            && !self.lanes.open().any(|lane| lane.lacks_space)
+    }
+
+    pub(super) fn waiting_appends(&self) -> (usize, usize) {
+        let committing: usize = self.lanes.iter().map(|lane| lane.commits.len()).sum();
+        (committing + self.bypass.waiting(), self.admission.len())
+    }
+
+    /// Adds a batch, whose room is reserved, to its partition's log unless it `bypasses` that log.
+    #[inline]
+    pub(super) fn log_append(
+        &mut self,
+        slot: u32,
+        prepared: &Prepared,
+        (head, body): (&[u8], &[u8]),
+        bypasses: bool,
+        table: &mut PartitionTable,
+    ) {
+        let partition = if bypasses { &mut table[slot] } else { table.change(slot) };
+        let (lane, header) = (&mut self.lanes[partition.lane], &prepared.header);
+        if !bypasses {
+            if partition.must_carry() && !planted(Bug::ForgetCarriedBlock) {
+                lane.wal.keep_together(with_carried(header.total_bytes()), Urgency::Ordinary);
+                lane.carry(slot, partition, true);
+            }
+            lane.log_batch(partition, prepared.place, head, body);
+        }
+        if header.attributes.is_transactional()
+            && !partition.producers.has_open_transaction(header.producer_id)
+        {
+            // This batch opens a transaction: reserve write-ahead log room for its end marker. The
+            // next checkpoint recomputes the reservation from the transactions still open.
+            lane.wal.add_carried();
+        }
+    }
+
+    /// Keeps an append until [`CommitLane::next_durable`] returns it. `is_maintained` means that
+    /// the partition is compacted or moving.
+    #[inline]
+    pub(super) fn await_durable(
+        &mut self,
+        slot: u32,
+        lane: LaneIndex,
+        append: PendingBatch,
+        bypasses: bool,
+        is_maintained: bool,
+    ) {
+        let lane = &mut self.lanes[lane];
+        lane.scheduler.appended(append.bytes, is_maintained);
+        match bypasses {
+            false => lane.await_last(slot, append.end, append.answer),
+            true => self.bypass.add(slot, append),
+        }
+    }
+
+    /// Notes that no client waits for the last entry of a log, so its commit may be delayed.
+    pub(super) fn acknowledged_early(&mut self, lane: LaneIndex, now: Instant) {
+        self.lanes[lane].pace.unawaited(now);
+    }
+
+    /// Prepares for sealing the active segment. Sealing rewrites the segment's partial last block,
+    /// so the block is first copied into the write-ahead log if it has no other durable copy.
+    /// Returns `false` if the write-ahead log has no room for the copy.
+    pub(super) fn may_end_active(&mut self, slot: u32, table: &mut PartitionTable) -> bool {
+        let partition = &mut table[slot];
+        !partition.must_carry() || self.lanes[partition.lane].carry(slot, partition, true).is_some()
+    }
+
+    /// Logs a new log start offset. Returns `None` if that is not possible now.
+    pub(super) fn log_start_offset(
+        &mut self,
+        slot: u32,
+        start: Offset,
+        directories: &Directories,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> Option<Lsn> {
+        let payload = start.get().to_le_bytes();
+        // Do not move the log start past records that bypass the write-ahead log and are not yet
+        // durable. After a crash, the log start could otherwise be beyond the log end.
+        let is_known = start <= table[slot].durable_end().offset;
+        let lane = table[slot].lane;
+        if (self.bypass.has(slot) && !is_known)
+            || table[slot].has_claim(Claim::Truncation)
+            || !self.has_urgent_room(lane, payload.len(), directories, out)
+        {
+            return None;
+        }
+        let partition = table.change(slot);
+        let meta = partition.next_entry(EntryKind::LogStart, partition.log.end());
+        let logged = self.lanes[lane].wal.append(&meta, &payload, &[], Urgency::MakesRoom);
+        partition.log_start_moved(start, logged.generation);
+        partition.unsettled.log_start = logged.lsn;
+        out.wake_followers(partition);
+        Some(logged.lsn)
+    }
+
+    /// Logs the state of a partition whose bytes are all synced.
+    pub(super) fn log_state(
+        &mut self,
+        slot: u32,
+        kind: EntryKind,
+        table: &mut PartitionTable,
+    ) -> Lsn {
+        if kind == EntryKind::Truncate {
+            self.bypass.recorded(slot);
+        }
+        let log = table[slot].log.checkpoint();
+        let state = table.next_record_of(slot, &log);
+        let partition = &mut table[slot];
+        let meta = partition.next_entry(kind, log.synced);
+        let logged = self.lanes[partition.lane].wal.append(&meta, &state, &[], Urgency::MakesRoom);
+        partition.state_logged(logged.generation, None);
+        table.mark_changed(slot);
+        logged.lsn
+    }
+
+    /// Makes a partition whose entries are durable independent of its directory's lane, by logging
+    /// its state to the first log. Returns `false` if that log has no room.
+    pub(super) fn leave_lane(
+        &mut self,
+        slot: u32,
+        directories: &Directories,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> bool {
+        let bytes = record::bytes_max(&table[slot], 0, 0);
+        let has_room = self.has_urgent_room(LaneIndex::FIRST, bytes, directories, out);
+        if has_room {
+            self.change_lane(slot, LaneIndex::FIRST, table);
+            self.log_state(slot, EntryKind::State, table);
+            self.lanes.first.await_last(slot, table[slot].end(), None);
+        }
+        has_room
+    }
+
+    /// Lets a partition log to the lane of its directory, if all its entries are durable.
+    pub(super) fn settle_lane(&mut self, slot: u32, is_stopping: bool, table: &mut PartitionTable) {
+        let partition = &table[slot];
+        let own = self.lanes.of_directory(partition.log.log_directory().index);
+        if own != partition.lane
+            && partition.lane == LaneIndex::FIRST
+            && table.is_listed(slot)
+            && !is_stopping
+            && !table[slot].has_claim(Claim::MoveEnd)
+            && self.has_durable_entries(slot, table)
+        {
+            self.change_lane(slot, own, table);
+        }
+    }
+
+    pub(super) fn change_lane(&mut self, slot: u32, lane: LaneIndex, table: &mut PartitionTable) {
+        let partition = &mut table[slot];
+        if partition.lane == lane {
+            return;
+        }
+        partition.change_lane(lane);
+        self.lanes[lane].reserve_for(partition);
+        self.bypass.recorded(slot);
+        table.mark_changed(slot);
+    }
+
+    /// Begins the commits that are due.
+    #[inline]
+    pub(super) fn begin_commits(
+        &mut self,
+        now: Now,
+        is_stopping: bool,
+        config: &StoreConfig,
+        directories: &Directories,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        if self.begin_commit(LaneIndex::FIRST, now, is_stopping, out) {
+            self.continue_bypass(Some(LaneIndex::FIRST), config, directories, table, out);
+        }
+        if self.lanes.others.is_empty() {
+            return;
+        }
+        for index in self.lanes.other_indexes() {
+            if self.lanes.may_commit(index) && self.begin_commit(index, now, is_stopping, out) {
+                self.continue_bypass(Some(index), config, directories, table, out);
+            }
+        }
+    }
+
+    #[inline]
+    fn begin_commit(
+        &mut self,
+        index: LaneIndex,
+        now: Now,
+        is_stopping: bool,
+        out: &mut Outputs,
+    ) -> bool {
+        let lane = &mut self.lanes[index];
+        if !(lane.commit_is_due(now) || is_stopping || self.admission.lack().is_some()) {
+            return false;
+        }
+        let (commits, _) = lane.wal.written();
+        lane.wal.flush(&mut index.queue(out));
+        let has_begun = lane.wal.written().0 > commits;
+        if has_begun {
+            lane.commit_begun = now.instant;
+            lane.pace.begun();
+        }
+        has_begun
+    }
+
+    /// Handles a disk result of an open log. Returns whether a commit has become durable.
+    pub(super) fn wal_completed(
+        &mut self,
+        index: LaneIndex,
+        token: u32,
+        result: DiskResult,
+        now: Instant,
+        config: &StoreConfig,
+        out: &mut Outputs,
+    ) -> Result<bool, DiskError> {
+        let lane = &mut self.lanes[index];
+        let bytes = lane.wal.committing_bytes();
+        let is_durable = lane.wal.completed(token, result, &mut index.queue(out))?;
+        if is_durable {
+            out.figures_mut().committed(lane.commit_begun, now);
+            lane.scheduler.committed(bytes, now);
+            if index == LaneIndex::FIRST {
+                self.watch_saturation(bytes, out.figures().last_commit_time, now, config);
+            }
+        }
+        Ok(is_durable)
+    }
+
+    /// Retries the work of a directory's log that failed because the device was full.
+    pub(super) fn lane_has_space(&mut self, directory: usize, spare_bytes: u64, out: &mut Outputs) {
+        let index = self.lanes.of_directory(directory);
+        let lane = &mut self.lanes[index];
+        if lane.directory != directory {
+            return;
+        }
+        let mut queue = index.queue(out);
+        lane.wal.retry_commit(&mut queue);
+        lane.wal.retry_files(spare_bytes, &mut queue);
+        lane.checkpoints.in_vain = false;
+        let mut waits = self.lacks_checkpoint(index);
+        if index == LaneIndex::FIRST {
+            // This device also holds the checkpoints, which free room in every log.
+            self.checkpointer.retry();
+            waits = self.waits_for_checkpoint();
+        }
+        if waits {
+            out.want_checkpoint();
+        }
+    }
+
+    /// Closes the lane of a failed directory, and fails the appends that waited for its commits.
+    pub(super) fn close_lane(
+        &mut self,
+        directory: usize,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let index = self.lanes.of_directory(directory);
+        if index == LaneIndex::FIRST {
+            return;
+        }
+        let lane = &mut self.lanes[index];
+        (lane.is_closed, lane.shortage) = (true, None);
+        out.refuse(lane.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
+        self.checkpointer.withdraw_records(index, table);
+        self.admission.release_appends();
+    }
+
+    /// Ends the work on a deleted or offline partition. Checkpoints keep its last record.
+    pub(super) fn retire(
+        &mut self,
+        slot: u32,
+        error: AppendError,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        self.end_bypass(slot, error, table, out);
+        self.checkpointer.set_aside(slot);
+    }
+
+    /// Leaves a partition out of all further checkpoints.
+    pub(super) fn forget_record(&mut self, slot: u32) {
+        self.checkpointer.removed(slot);
+    }
+}

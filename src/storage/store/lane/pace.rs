@@ -1,0 +1,77 @@
+//! Delays commits that no client waits for. The fixed cost of a write far exceeds that of its
+//! bytes, so appends acknowledged from memory are batched and written a little later.
+
+use core::time::Duration;
+
+use super::CommitLane;
+use super::set::Lanes;
+use crate::types::{Instant, Now};
+
+/// Maximum delay before appends acknowledged from memory are committed.
+const DELAY: Duration = Duration::from_millis(5);
+/// A delayed commit begins at once when this many bytes are waiting for it.
+const STAGED_BYTES_MAX: usize = 256 << 10;
+
+/// Tracks the write-ahead log entries added since the last commit began, to decide whether the next
+/// commit can be delayed.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// Number of entries that no client waits for.
+    unawaited: u32,
+    /// When the first of those entries was staged.
+    since: Instant,
+}
+
+impl Pace {
+    /// Notes a staged entry that no client waits for.
+    pub(super) fn unawaited(&mut self, now: Instant) {
+        if self.unawaited == 0 {
+            self.since = now;
+        }
+        self.unawaited += 1;
+    }
+
+    /// Notes that a commit has begun.
+    pub(super) fn begun(&mut self) {
+        self.unawaited = 0;
+    }
+}
+
+impl CommitLane {
+    /// Whether to commit the staged write-ahead log entries now. A commit is delayed only if all
+    /// its entries are appends that were already acknowledged from memory.
+    #[inline]
+    pub(super) fn commit_is_due(&self, now: Now) -> bool {
+        if self.pace.unawaited == 0 {
+            return true;
+        }
+        let (entries, bytes) = self.wal.staged();
+        entries > self.pace.unawaited
+            || bytes >= STAGED_BYTES_MAX
+            || now.instant >= self.pace.since.after(DELAY)
+            || self.shortage.is_some()
+    }
+
+    /// When the delayed commit is due, or the scheduler has credit for a waiting request.
+    #[inline]
+    pub(crate) fn deadline(&self, may_commit: bool) -> Option<Instant> {
+        let scheduler = self.scheduler.deadline(self.awaits_commit());
+        // No timer is needed during a commit: its completion starts the next one.
+        if self.pace.unawaited == 0 || self.wal.is_committing() || !may_commit {
+            return scheduler;
+        }
+        scheduler.into_iter().chain([self.pace.since.after(DELAY)]).min()
+    }
+}
+
+impl Lanes {
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let first = self.first.deadline(true);
+        if self.others.is_empty() {
+            return first;
+        }
+        let others = self.other_indexes().filter_map(|it| self[it].deadline(self.may_commit(it)));
+        others.chain(first).min()
+    }
+}

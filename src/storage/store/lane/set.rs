@@ -1,0 +1,244 @@
+//! The write-ahead logs of one shard. The first is in the first log directory, and has the
+//! checkpoints and the journal's entries. Each log directory on another file system gets a log of
+//! its own, a *lane*, so that the disks commit in parallel.
+//!
+//! Invariants:
+//!
+//! - A partition logs to the first log or to the lane of its own directory. A lost disk therefore
+//!   takes no other disk's records with it.
+//! - A partition changes logs only while all its entries are durable, so replay finds no gap.
+//! - A lane commits only after the first log has made the lane's claim durable, and the fences of
+//!   this run with it.
+//! - A lane's files are recycled only after a checkpoint's claim no longer includes them.
+
+use core::ops::{Index, IndexMut};
+
+use super::CommitLane;
+use crate::io::DiskQueue;
+use crate::store::directories::{Directories, FIRST};
+use crate::store::output::Outputs;
+use crate::store::start::encode_fence;
+use crate::store::table::PartitionTable;
+use crate::store::{Owner, StoreConfig};
+use crate::types::Lsn;
+use crate::wal::{EntryKind, EntryMeta, LANES_DIRECTORY, LaneClaim, Logged, Urgency, Wal};
+
+/// The index of one of a shard's write-ahead logs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LaneIndex(u32);
+
+impl LaneIndex {
+    /// The log in the first log directory.
+    pub(crate) const FIRST: Self = Self(0);
+
+    pub(crate) fn of(owner: Owner) -> Self {
+        if let Owner::Lane(index) = owner { Self(index) } else { Self::FIRST }
+    }
+
+    pub(crate) fn queue(self, out: &mut Outputs) -> DiskQueue<'_> {
+        out.queue(if self == Self::FIRST { Owner::Wal } else { Owner::Lane(self.0) })
+    }
+}
+
+/// All write-ahead logs of a shard.
+#[derive(Debug)]
+pub(crate) struct Lanes {
+    /// Apart from the others, because most shards have only this log, and every event loop turn
+    /// visits it several times.
+    pub(super) first: CommitLane,
+    pub(super) others: Vec<CommitLane>,
+    /// Set once it is decided which directories get lanes.
+    is_planned: bool,
+    /// LSN of the last startup entry in the first log. No other lane commits until it is durable.
+    opening: Lsn,
+    /// Claims of previous runs on lanes in offline directories. Checkpoints pass them on.
+    pub(super) inherited: Vec<LaneClaim>,
+}
+
+impl Index<LaneIndex> for Lanes {
+    type Output = CommitLane;
+
+    #[inline]
+    fn index(&self, index: LaneIndex) -> &CommitLane {
+        if index.0 == 0 { &self.first } else { &self.others[index.0 as usize - 1] }
+    }
+}
+
+impl IndexMut<LaneIndex> for Lanes {
+    #[inline]
+    fn index_mut(&mut self, index: LaneIndex) -> &mut CommitLane {
+        if index.0 == 0 { &mut self.first } else { &mut self.others[index.0 as usize - 1] }
+    }
+}
+
+impl Lanes {
+    pub(super) fn new(config: &StoreConfig) -> Self {
+        let wal = Wal::new(config.wal_id, &config.wal_parent, config.wal);
+        Self {
+            first: CommitLane::new(wal, FIRST, config),
+            others: Vec::new(),
+            is_planned: false,
+            opening: Lsn::new(0),
+            inherited: Vec::new(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        1 + self.others.len()
+    }
+
+    pub(super) fn indexes(&self) -> impl Iterator<Item = LaneIndex> + use<> {
+        (0..self.len() as u32).map(LaneIndex)
+    }
+
+    /// The indexes of all logs but the first.
+    pub(super) fn other_indexes(&self) -> impl Iterator<Item = LaneIndex> + use<> {
+        (1..self.len() as u32).map(LaneIndex)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &CommitLane> {
+        std::iter::once(&self.first).chain(&self.others)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut CommitLane> {
+        std::iter::once(&mut self.first).chain(&mut self.others)
+    }
+
+    /// The logs that take entries.
+    #[inline]
+    pub(super) fn open(&self) -> impl Iterator<Item = &CommitLane> {
+        self.iter().filter(|lane| !lane.is_closed)
+    }
+
+    /// Whether a log other than the first works, and its claim is durable.
+    pub(super) fn may_commit(&self, index: LaneIndex) -> bool {
+        !self[index].is_closed && self.first.wal.durable_lsn() >= self.opening
+    }
+
+    pub(crate) fn are_ready(&self) -> bool {
+        self.is_planned && self.open().all(|lane| lane.wal.is_ready())
+    }
+
+    /// The bytes that were logged since the last checkpoint began. Each log has only its share of
+    /// the size limit, so one that takes most of the bytes counts more.
+    #[inline]
+    pub(super) fn uncheckpointed_bytes(&self) -> u64 {
+        let bytes = |lane: &CommitLane| lane.wal.written().1 - lane.checkpoints.written_bytes;
+        if self.others.is_empty() {
+            return bytes(&self.first);
+        }
+        let most = self.iter().map(bytes).max().unwrap_or(0);
+        self.iter().map(bytes).sum::<u64>().max(most * self.len() as u64 / 2)
+    }
+
+    /// The log for the partitions of a log directory.
+    pub(crate) fn of_directory(&self, directory: usize) -> LaneIndex {
+        let is_own =
+            |lane: &LaneIndex| self[*lane].directory == directory && !self[*lane].is_closed;
+        self.other_indexes().find(is_own).unwrap_or(LaneIndex::FIRST)
+    }
+
+    pub(crate) fn create_first(&mut self, out: &mut Outputs) {
+        self.first.wal.create(&mut LaneIndex::FIRST.queue(out));
+    }
+
+    /// Sets the bytes of previous runs' logs that count against the size limit.
+    pub(crate) fn set_earlier_bytes(&mut self, bytes: u64) {
+        self.first.wal.set_earlier_bytes(bytes);
+    }
+
+    /// The log on the device of a log directory, if there is one.
+    pub(super) fn lane_beside(
+        &self,
+        directory: usize,
+        directories: &Directories,
+    ) -> Option<LaneIndex> {
+        let lane = self.of_directory(directory);
+        (lane != LaneIndex::FIRST || directories.share_device(directory, FIRST)).then_some(lane)
+    }
+
+    /// Creates the lanes, once the devices and their free space are known.
+    pub(crate) fn plan(
+        &mut self,
+        config: &StoreConfig,
+        directories: &Directories,
+        out: &mut Outputs,
+    ) {
+        if self.is_planned || !directories.are_known() {
+            return;
+        }
+        self.is_planned = true;
+        for place in directories.spaces().map(|it| it.directory) {
+            let spare_bytes = directories.spare_bytes(place.index);
+            if directories.share_device(place.index, FIRST)
+                || config.lane_spare_bytes.is_none_or(|needed| spare_bytes < needed)
+            {
+                continue;
+            }
+            // The first log's id is random, and its archives take the ids that follow it.
+            let wal_id = config.wal_id.wrapping_add((place.index as u64) << 32);
+            let mut wal = Wal::new(wal_id, &place.path.join(LANES_DIRECTORY), config.wal);
+            let index = LaneIndex(self.len() as u32);
+            wal.create_with_parent(&mut index.queue(out));
+            self.others.push(CommitLane::new(wal, place.index, config));
+        }
+        let count = self.len() as u64;
+        if count > 1 {
+            self.iter_mut().for_each(|lane| lane.wal.share_limit(count));
+        }
+    }
+
+    pub(crate) fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
+        self.inherited = claims;
+    }
+
+    /// The claim on a lane of this run, from `generation` on.
+    pub(super) fn claim_on(
+        &self,
+        index: LaneIndex,
+        generation: u64,
+        directories: &Directories,
+    ) -> LaneClaim {
+        let CommitLane { wal, directory, .. } = &self[index];
+        LaneClaim::open(wal.id(), directories.place(*directory).id, generation)
+    }
+
+    pub(crate) fn commit_progress(&self) -> (u64, Lsn) {
+        let committing = self.open().filter(|lane| lane.wal.is_committing());
+        let oldest = committing.min_by_key(|lane| lane.commit_begun).unwrap_or(&self.first);
+        (oldest.wal.id(), oldest.wal.durable_lsn())
+    }
+
+    /// Ends the recovery: logs the fences, claims the lanes, and assigns them to the recovered
+    /// partitions.
+    pub(crate) fn recovered(
+        &mut self,
+        fences: &[(u64, Lsn)],
+        directories: &Directories,
+        table: &mut PartitionTable,
+    ) {
+        let meta = EntryMeta::without_partition(EntryKind::Fence);
+        for (wal_id, last) in fences {
+            self.first.wal.append(&meta, &encode_fence(*wal_id, *last), &[], Urgency::MakesRoom);
+        }
+        let own = self.other_indexes().filter(|index| !self[*index].is_closed);
+        let mut claims: Vec<_> = own.map(|index| self.claim_on(index, 1, directories)).collect();
+        claims.extend(&self.inherited);
+        let (count, meta) = (self.len() as u64, EntryMeta::without_partition(EntryKind::Lane));
+        let first = &mut self.first.wal;
+        for claim in claims {
+            first.append(&meta, &claim.encode(), &[], Urgency::MakesRoom);
+        }
+        let earlier_bytes = first.earlier_bytes().div_ceil(count);
+        self.opening = first.last_lsn();
+        self.iter_mut().for_each(|lane| lane.wal.set_earlier_bytes(earlier_bytes));
+        for (_, partition) in table.iter_mut() {
+            partition.lane = self.of_directory(partition.log.log_directory().index);
+        }
+    }
+
+    pub(crate) fn log_metadata(&mut self, entry: &[u8]) -> Logged {
+        let meta = EntryMeta::without_partition(EntryKind::Metadata);
+        self.first.wal.append(&meta, entry, &[], Urgency::MakesRoom)
+    }
+}

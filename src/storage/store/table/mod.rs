@@ -1,0 +1,219 @@
+//! The partitions of a store, by slot. Every machine may borrow the table.
+//!
+//! A deleted or offline partition is no longer *listed*: its id does not find it. It keeps its slot
+//! until its last request and commit have completed.
+
+mod claims;
+mod stored;
+
+use core::fmt;
+use core::ops::{Index, IndexMut};
+
+use flatbuffers::FlatBufferBuilder;
+use slab::Slab;
+
+use super::lane::LaneIndex;
+use super::output::Outputs;
+use super::{Owner, record};
+use crate::config::TierMode;
+use crate::log::{LogCheckpoint, LogDirectory};
+use crate::partition::Partition;
+use crate::types::{Map, TopicPartition};
+
+pub(super) use self::claims::Claim;
+pub(super) use self::stored::{StoredPartition, Unsettled};
+
+/// The fixed CPU cost of an append or read, expressed in bytes.
+const OPERATION_BYTES: u64 = 32 << 10;
+/// A partition counts as busy from this usage on: about one operation between two calls of
+/// [`PartitionTable::age_usage`].
+const BUSY_BYTES: u64 = 3 * OPERATION_BYTES;
+
+/// Whether a partition may move to another shard. An internal partition must stay on the shard of
+/// its coordinator. A compacted partition stays too: a shard compacts one partition at a time, so
+/// gathering several on one shard would slow their compaction. A tiered partition stays with the
+/// machine that uploads it.
+pub(super) fn is_transferable(partition: &Partition) -> bool {
+    let settings = &partition.settings;
+    !settings.is_internal && !settings.cleanup.compact && settings.tiering == TierMode::Off
+}
+
+#[derive(Default)]
+pub(super) struct PartitionTable {
+    partitions: Slab<StoredPartition>,
+    slots: Map<TopicPartition, u32>,
+    /// Partitions with changes that no checkpoint has recorded.
+    changed: Vec<u32>,
+    /// Number of disk requests in flight, by slot.
+    outstanding: Vec<u32>,
+    /// Each partition's recent load in bytes. Stored apart from the partitions, so that decaying
+    /// all values does not touch each partition's memory.
+    usage: Vec<u64>,
+    served_bytes: u64,
+    builder: FlatBufferBuilder<'static>,
+}
+
+impl fmt::Debug for PartitionTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.partitions.fmt(f)
+    }
+}
+
+impl Index<u32> for PartitionTable {
+    type Output = StoredPartition;
+
+    #[inline]
+    fn index(&self, slot: u32) -> &StoredPartition {
+        &self.partitions[slot as usize]
+    }
+}
+
+impl IndexMut<u32> for PartitionTable {
+    #[inline]
+    fn index_mut(&mut self, slot: u32) -> &mut StoredPartition {
+        &mut self.partitions[slot as usize]
+    }
+}
+
+impl PartitionTable {
+    /// Adds a partition and marks it as changed. Its state may so far be only in a previous run's
+    /// write-ahead log, so the next checkpoint must record it.
+    pub(super) fn insert(&mut self, partition: Partition, lane: LaneIndex) -> u32 {
+        let id = partition.id;
+        let index = self.partitions.insert(StoredPartition::new(partition, lane));
+        let slot = u32::try_from(index).expect("few partitions");
+        assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
+        self.changed.push(slot);
+        self.outstanding.resize(self.outstanding.len().max(index + 1), 0);
+        self.usage.resize(self.outstanding.len(), 0);
+        self.usage[index] = 0;
+        slot
+    }
+
+    pub(super) fn unlist(&mut self, slot: u32) {
+        self.slots.remove(&self.partitions[slot as usize].id);
+        self.changed.retain(|changed| *changed != slot);
+    }
+
+    /// Frees the slot of an unlisted partition.
+    pub(super) fn remove(&mut self, slot: u32) -> Partition {
+        self.partitions.remove(slot as usize).partition
+    }
+
+    pub(super) fn slot(&self, id: TopicPartition) -> Option<u32> {
+        self.slots.get(&id).copied()
+    }
+
+    pub(super) fn is_listed(&self, slot: u32) -> bool {
+        self.slot(self[slot].id) == Some(slot)
+    }
+
+    #[inline]
+    pub(super) fn get(&self, slot: u32) -> Option<&StoredPartition> {
+        self.partitions.get(slot as usize)
+    }
+
+    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut StoredPartition> {
+        self.partitions.get_mut(slot as usize)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &StoredPartition)> {
+        self.partitions.iter().map(|(slot, partition)| (slot as u32, partition))
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut StoredPartition)> {
+        self.partitions.iter_mut().map(|(slot, partition)| (slot as u32, partition))
+    }
+
+    /// The slots of the listed partitions in the chosen log directories, in ascending order.
+    pub(super) fn listed_in(&self, is_chosen: impl Fn(&LogDirectory) -> bool) -> Vec<u32> {
+        let inside = self.iter().filter(|(_, it)| is_chosen(it.log.log_directory()));
+        inside.map(|(slot, _)| slot).filter(|slot| self.is_listed(*slot)).collect()
+    }
+
+    /// Whether the slot has a partition with this claim.
+    #[inline]
+    pub(super) fn has_claim(&self, slot: u32, claim: Claim) -> bool {
+        self.get(slot).is_some_and(|partition| partition.has_claim(claim))
+    }
+
+    /// Has the next checkpoint record the partition.
+    pub(super) fn mark_changed(&mut self, slot: u32) {
+        self.changed.push(slot);
+    }
+
+    /// Borrows a partition to log a change. Only its first change after a checkpoint marks it.
+    #[inline]
+    pub(super) fn change(&mut self, slot: u32) -> &mut StoredPartition {
+        let partition = &mut self.partitions[slot as usize];
+        if partition.is_recorded() {
+            self.changed.push(slot);
+        }
+        partition
+    }
+
+    pub(super) fn changed(&self) -> &[u32] {
+        &self.changed
+    }
+
+    pub(super) fn replace_changed(&mut self, slots: Vec<u32>) -> Vec<u32> {
+        std::mem::replace(&mut self.changed, slots)
+    }
+
+    /// The state of a partition as a checkpoint would take it now.
+    pub(super) fn record_of(&mut self, slot: u32) -> Vec<u8> {
+        let partition = &self.partitions[slot as usize];
+        let log = partition.log.checkpoint();
+        record::encode(&mut self.builder, partition, &log, partition.sequence)
+    }
+
+    /// The state of a partition with the progress `log`, to be logged as its next change.
+    pub(super) fn next_record_of(&mut self, slot: u32, log: &LogCheckpoint) -> Vec<u8> {
+        let partition = &self.partitions[slot as usize];
+        record::encode(&mut self.builder, partition, log, partition.sequence.next())
+    }
+
+    pub(super) fn request_sent(&mut self, owner: Owner) {
+        owner.slot().into_iter().for_each(|slot| self.outstanding[slot as usize] += 1);
+    }
+
+    pub(super) fn request_completed(&mut self, owner: Owner) {
+        owner.slot().into_iter().for_each(|slot| self.outstanding[slot as usize] -= 1);
+    }
+
+    /// Whether a partition has uncompleted requests, including those not yet submitted.
+    pub(super) fn awaits_disk(&self, slot: u32, out: &Outputs) -> bool {
+        self.outstanding[slot as usize] > 0 || out.has_request_of(slot)
+    }
+
+    pub(super) fn replace_usage(&mut self, slot: u32, bytes: u64) -> u64 {
+        std::mem::replace(&mut self.usage[slot as usize], bytes)
+    }
+
+    #[inline]
+    pub(super) fn count_usage(&mut self, slot: u32, bytes: u64) {
+        let usage = &mut self.usage[slot as usize];
+        *usage = usage.saturating_add(OPERATION_BYTES + bytes);
+        self.served_bytes += bytes;
+    }
+
+    pub(super) fn served_bytes(&self) -> u64 {
+        self.served_bytes
+    }
+
+    pub(super) fn age_usage(&mut self) {
+        self.usage.iter_mut().for_each(|bytes| *bytes -= bytes.div_ceil(4));
+    }
+
+    pub(super) fn busy_partitions(&self) -> impl Iterator<Item = (TopicPartition, u64)> {
+        let busy = self.usage.iter().enumerate().filter(|(_, bytes)| **bytes >= BUSY_BYTES);
+        busy.filter_map(|(slot, bytes)| {
+            let partition = self.partitions.get(slot).filter(|it| is_transferable(it))?;
+            Some((partition.id, *bytes))
+        })
+    }
+}

@@ -1,0 +1,191 @@
+//! Memory for the in-memory tails (each partition's newest records). An append makes room by
+//! evicting chunks that are durable in their segments.
+
+use std::collections::VecDeque;
+
+use super::Owner;
+use super::output::Outputs;
+use super::table::PartitionTable;
+use crate::io::BLOCK_BYTES;
+use crate::log::{ChunkSize, Chunks};
+use crate::partition::Prepared;
+use crate::planted::{Bug, planted};
+use crate::types::{Instant, Now};
+
+/// Maximum evictions that one append attempts.
+const EVICTIONS_MAX: usize = 64;
+/// Maximum evictions that one call of `limit_growth` attempts.
+const GROWTH_EVICTIONS_MAX: usize = 8;
+
+/// Maximum eviction rounds to make room for a transfer. An idle store's memory is full of evictable
+/// chunks, and one round frees only some.
+const EVICTION_ROUNDS: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Tails {
+    chunks: Chunks,
+    /// The eviction queue. Holds the partition's index for each full chunk, in the order in which
+    /// the chunks filled.
+    grown: VecDeque<u32>,
+}
+
+impl Tails {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { chunks: Chunks::new(bytes_max), grown: VecDeque::new() }
+    }
+
+    pub(super) fn chunks(&self) -> &Chunks {
+        &self.chunks
+    }
+
+    /// The pool, for the operations of a log that take or return chunks.
+    pub(super) fn chunks_mut(&mut self) -> &mut Chunks {
+        &mut self.chunks
+    }
+
+    /// Copies a batch into its partition's tail.
+    #[inline]
+    pub(super) fn append(
+        &mut self,
+        slot: u32,
+        prepared: &Prepared,
+        bytes: (&[u8], &[u8]),
+        now: Now,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let partition = &mut table[slot].partition;
+        let full_chunks = partition.log.full_chunks();
+        let (producers, header) = (&partition.producers, &prepared.header);
+        // A new segment gets a producer snapshot even if there are no producers. Without one, a
+        // truncation would have to scan earlier segments to rebuild the producer state.
+        let snapshot = || Some(producers.segment_snapshot(partition.settings.tiering));
+        let filled = partition.log.append(
+            prepared.place,
+            header,
+            bytes,
+            &partition.settings.log,
+            snapshot,
+            &mut self.chunks,
+            now.instant,
+        );
+        partition.appended(prepared, bytes.1, now);
+        self.note_full_chunks(slot, full_chunks, table);
+        if filled {
+            self.chunk_filled(slot, now.instant, table, out);
+        }
+    }
+
+    /// Evicts chunks unless `bytes` are free. Returns whether an append may proceed.
+    #[inline]
+    pub(super) fn make_free(&mut self, bytes: usize, table: &mut PartitionTable) -> bool {
+        self.chunks.has_room(bytes) || self.evict(bytes, table)
+    }
+
+    /// Sets `bytes` aside for tails that arrive from another shard, if they fit within the limit.
+    pub(super) fn reserve(&mut self, bytes: usize, table: &mut PartitionTable) -> bool {
+        let has_room = (0..EVICTION_ROUNDS)
+            .any(|_| self.make_free(bytes, table) && self.chunks.has_room(bytes));
+        if has_room {
+            self.chunks.count(bytes);
+        }
+        has_room
+    }
+
+    /// Tries to free enough memory to append `bytes`, falling back to smaller chunks. Returns
+    /// whether the append may proceed.
+    pub(super) fn make_memory(
+        &mut self,
+        slot: u32,
+        bytes: usize,
+        table: &mut PartitionTable,
+    ) -> bool {
+        let memory = table[slot].log.memory_needed(bytes);
+        let forced = planted(Bug::IgnoreMemory);
+        if forced || self.make_free(memory, table) {
+            return true;
+        }
+        let log = &mut table[slot].log;
+        log.limit_chunks(ChunkSize::SMALLEST);
+        // Require at most half the memory to be free, or a huge batch might never fit. One such
+        // batch at a time may therefore exceed the limit.
+        let memory = log.memory_needed(bytes).min(self.chunks.bytes_max() / 2);
+        self.chunks.has_room(memory) || self.memory_is_least(table)
+    }
+
+    /// Under memory pressure: evicts all durable chunks of all partitions, and shrinks their last
+    /// chunks.
+    pub(super) fn relieve(&mut self, table: &mut PartitionTable) {
+        self.grown.clear();
+        for (slot, partition) in table.iter_mut() {
+            partition.log.rest(&mut self.chunks);
+            self.grown.extend(core::iter::repeat_n(slot, partition.log.full_chunks()));
+        }
+    }
+
+    /// Evicts durable chunks, oldest first, until `bytes` are free. Returns whether the append may
+    /// proceed.
+    fn evict(&mut self, bytes: usize, table: &mut PartitionTable) -> bool {
+        for _ in 0..self.grown.len().min(EVICTIONS_MAX) {
+            self.evict_oldest(table);
+            if self.chunks.has_room(bytes) {
+                return true;
+            }
+        }
+        self.chunks.has_room(bytes) || self.memory_is_least(table)
+    }
+
+    /// Whether the in-memory tails are at their minimum of one block per partition. Nothing more
+    /// can be evicted then. Appends must proceed despite the memory limit, or they would wait
+    /// forever.
+    fn memory_is_least(&self, table: &PartitionTable) -> bool {
+        self.chunks.bytes_used() <= table.len() * BLOCK_BYTES
+    }
+
+    /// Adds the partition's newly filled chunks to the eviction queue. `known` is the number of
+    /// full chunks that are queued already.
+    pub(super) fn note_full_chunks(&mut self, slot: u32, known: usize, table: &PartitionTable) {
+        let full = table[slot].log.full_chunks();
+        self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));
+    }
+
+    /// Slows the growth of the in-memory tails: while they exceed their allowed growth
+    /// ([`Chunks::excess_bytes`]), evicts the oldest chunks so that their memory is reused.
+    /// Unsynced chunks are skipped, so appends never wait for this.
+    ///
+    /// [`Chunks::excess_bytes`]: crate::log::Chunks::excess_bytes
+    fn limit_growth(&mut self, now: Instant, table: &mut PartitionTable) {
+        for _ in 0..GROWTH_EVICTIONS_MAX {
+            if self.chunks.excess_bytes(now) == 0 || !self.evict_oldest(table) {
+                break;
+            }
+        }
+    }
+
+    /// Tries to evict the oldest full chunk. Returns `false` if no partition has a full chunk.
+    fn evict_oldest(&mut self, table: &mut PartitionTable) -> bool {
+        let Some(slot) = self.grown.pop_front() else { return false };
+        if let Some(partition) = table.get_mut(slot)
+            && !partition.log.evict(&mut self.chunks)
+            && partition.log.full_chunks() > 0
+        {
+            self.grown.push_back(slot);
+        }
+        true
+    }
+
+    fn chunk_filled(
+        &mut self,
+        slot: u32,
+        now: Instant,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        self.limit_growth(now, table);
+        let busy = table.changed().len().max(1);
+        let partition = &mut table[slot];
+        let size = self.chunks.affordable(ChunkSize::LARGEST, busy);
+        partition.log.limit_chunks(size);
+        partition.log.pump(&mut out.queue(Owner::Log(slot)));
+    }
+}
