@@ -125,8 +125,7 @@ pub struct Log {
     /// older version are stale.
     layout: u64,
     removals: Removals,
-    /// Set while a compaction, a move to another log directory or a truncation has exclusive use of
-    /// the sealed segments.
+    /// Set while a compaction, a move or a truncation has exclusive use of the sealed segments.
     is_claimed: bool,
     /// Base offset of the segment that the durable checkpoint names. Recovery does not depend on
     /// earlier segments.
