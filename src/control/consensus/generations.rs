@@ -50,9 +50,8 @@ pub(super) fn objection_to_recovery(own: &LocalReplica, log: &MetadataLog) -> Op
     })
 }
 
-/// Returns an error message if a response's epoch shows that the quorum was
-/// recovered without it. Only responses count, because any client can send a request with an
-/// arbitrary epoch.
+/// Returns an error message if a response's epoch shows that the quorum was recovered without this
+/// controller. Only responses count, because any client can send a request with an arbitrary epoch.
 pub(super) fn superseded(
     own: &LocalReplica,
     own_epoch: i32,
