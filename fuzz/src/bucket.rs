@@ -50,7 +50,15 @@ fn read(meta: &[u8], query: LogQuery) {
     let keys = ClusterKeys(Uuid::ZERO).partition(TopicPartition::default());
     let (segment, log_start, bytes_per_second) = (SEGMENT, Offset::ZERO, 1);
     let mut reader = RemoteReader::default();
-    let read = RemoteRead { keys, segment, next: None, log_start, query, bytes_per_second };
+    let read = RemoteRead {
+        views_bytes_max: 4 << 20,
+        keys,
+        segment,
+        next: None,
+        log_start,
+        query,
+        bytes_per_second,
+    };
     reader.start(0, Box::new(read));
     while let ReaderOutput::Ask(number, op) = reader.outputs.pop_front().expect("each read ends") {
         let result = match op {

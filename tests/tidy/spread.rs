@@ -42,7 +42,7 @@ impl<'ast> Visit<'ast> for Mentions {
 
 pub fn findings(sources: &[Source]) -> Vec<String> {
     let (mut files, mut findings) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-    for source in sources.iter().filter(|it| it.is_production()) {
+    for source in sources.iter().filter(|it| it.is_production() && !it.path.contains("/tests/")) {
         let (mut mentions, path) = (Mentions::default(), &source.path);
         mentions.visit_file(&source.syntax);
         for (name, at) in mentions.references {

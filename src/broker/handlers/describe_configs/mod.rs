@@ -275,7 +275,7 @@ mod tests {
     use super::*;
     use crate::config::{Machine, Properties, Sources};
     use crate::metadata::{JournalEntry, LogIndex, MetadataRecord};
-    use crate::protocol::{Writer, write_response};
+    use crate::protocol::{Message as _, Writer, write_response};
     use crate::types::Uuid;
 
     const FILE: &str = "node.id=1\nnum.partitions=4\nlog.segment.bytes=2000000\n\
