@@ -252,12 +252,7 @@ impl Store {
     /// The log that has the partition's entries.
     #[inline]
     pub(super) fn lane_of(&self, slot: u32) -> &CommitLane {
-        &self.committer.lanes()[self.table[slot].lane]
-    }
-
-    #[inline]
-    pub(super) fn lane_of_mut(&mut self, slot: u32) -> &mut CommitLane {
-        &mut self.committer.lanes_mut()[self.table[slot].lane]
+        &self.committer.lanes()[self.table[slot].lane()]
     }
 
     /// The write-ahead log in the first log directory.
@@ -278,12 +273,12 @@ impl Store {
 
     /// Keeps the claims of previous runs on the lanes of offline directories.
     pub fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
-        self.committer.lanes_mut().inherit_claims(claims);
+        self.committer.inherit_claims(claims);
     }
 
     /// Slows compaction, scrubbing and moves down to a floor until `until`.
     pub fn yield_until(&mut self, until: Instant) {
-        self.committer.lanes_mut().yield_until(until);
+        self.committer.yield_until(until);
     }
 
     #[inline]
@@ -335,7 +330,7 @@ impl Store {
     /// log to it.
     pub fn refusing_directories(&self, now: Instant) -> impl Iterator<Item = Uuid> {
         let refuses = move |it: &DirectorySpace<'_>| {
-            it.is_full || self.committer.lanes().are_full_for(it.directory.index, now)
+            it.is_full || self.committer.is_full_for(it.directory.index, now)
         };
         self.directories().filter(refuses).map(|it| it.directory.id)
     }

@@ -2,7 +2,7 @@
 //! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
 use super::append::AppendClass;
-use super::lane::{Commit, Lack, LaneIndex, PendingBatch, Queued, with_carried};
+use super::lane::{Commit, Lack, LaneIndex, PendingBatch, Queued, ReserveKind};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
 use crate::io::MemoryRange;
@@ -184,7 +184,7 @@ impl Store {
         if self.committer.admission().has_queued() {
             // Wait behind the queued appends. They may include this producer's earlier batches, so
             // checking the sequence number now could report a false gap.
-            self.committer.admission_mut().wait_for(Lack::Commit, 0, &mut self.out);
+            self.committer.wait_for(LaneIndex::FIRST, Lack::Commit, 0, &mut self.out);
             return Outcome::NoRoom;
         }
         if self.holds_back(slot) {
@@ -209,18 +209,10 @@ impl Store {
             return self.append_to_full_device(class, slot, batch, reply, now);
         }
         let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
-        let Self { config, directories, table, .. } = self;
+        let Self { config, directories, tails, table, out, .. } = self;
         let bypasses = self.committer.bypasses(slot, bytes, is_bulk, config, directories, table);
-        let lane = self.table[slot].lane;
-        if lane != LaneIndex::FIRST
-            && !bypasses
-            && let Some(lack) = self.committer.lanes_mut()[lane].lacks(with_carried(bytes))
-        {
-            self.committer.wait_for_lane(lane, lack, bytes, &mut self.out);
-            return Outcome::NoRoom;
-        }
-        if let Some(lack) = self.make_room(slot, bytes, bypasses) {
-            self.committer.admission_mut().wait_for(lack, with_carried(bytes), &mut self.out);
+        let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table);
+        if !self.committer.admit((slot, bytes), bypasses, make_memory, directories, table, out) {
             return Outcome::NoRoom;
         }
         self.append_in_room(class, slot, batch, reply, bypasses, now)
@@ -230,7 +222,7 @@ impl Store {
     /// store cannot free itself.
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
         let partition = &self.table[slot];
-        let (directory, lane) = (partition.log.log_directory().index, partition.lane);
+        let (directory, lane) = (partition.log.log_directory().index, partition.lane());
         self.directories.is_full(directory) || self.committer.refuses_bytes(lane, bytes)
     }
 
@@ -253,18 +245,6 @@ impl Store {
             && !self.is_stopping
     }
 
-    /// Tries to make room for an append of `bytes`, evicting memory if needed. Returns the reason
-    /// to wait, if any.
-    fn make_room(&mut self, slot: u32, bytes: usize, bypasses: bool) -> Option<Lack> {
-        if !self.directories.make_space(slot, bytes, &mut self.table, &mut self.out) {
-            return Some(Lack::Checkpoint);
-        }
-        let lack = if bypasses { None } else { self.lane_of_mut(slot).lacks(with_carried(bytes)) };
-        lack.or_else(|| {
-            (!self.tails.make_memory(slot, bytes, &mut self.table)).then_some(Lack::Memory)
-        })
-    }
-
     fn append_in_room(
         &mut self,
         class: &AppendClass,
@@ -280,8 +260,10 @@ impl Store {
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
-        self.committer.log_append(slot, &prepared, (&head, batch.body), bypasses, &mut self.table);
-        let Self { table, out, .. } = self;
+        let checkpoint_until = self.committer.checkpointer().ran_until(now.instant);
+        let mut writer = self.committer.writer(partition.lane(), bypasses);
+        writer.log_append(slot, &prepared, (&head, batch.body), &mut self.table);
+        let (table, out) = (&mut self.table, &mut self.out);
         self.tails.append(slot, &prepared, (&head, batch.body), now, table, out);
         let partition = &self.table[slot];
         let space = self.directories.space_of(partition.log.log_directory());
@@ -291,7 +273,7 @@ impl Store {
             log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
             log_start_offset: partition.log_start(),
             at: (now.instant, now.instant),
-            checkpoint_until: self.committer.checkpointer().ran_until(now.instant),
+            checkpoint_until,
         };
         let early = partition.acknowledges_from_memory(batch.header)
             || planted(Bug::AcknowledgeBeforeCommit);
@@ -299,14 +281,11 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        let (lane, append) = (partition.lane, PendingBatch { place, bytes, end, answer });
-        self.committer.await_durable(slot, lane, append, bypasses, is_maintained);
+        writer.await_durable(slot, PendingBatch { place, bytes, end, answer }, is_maintained);
         self.out.figures_mut().appended_bytes += bytes as u64;
         self.table.count_usage(slot, bytes as u64);
         if early {
-            if !bypasses {
-                self.committer.acknowledged_early(lane, now.instant);
-            }
+            writer.acknowledged_early(now.instant);
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             return self.acknowledge(slot, reply, appended);
         }
@@ -342,7 +321,7 @@ impl Store {
         let answer = reply.map(|reply| (reply, appended));
         let append = PendingBatch { place: end.place, bytes: 0, end, answer };
         let bypasses = self.committer.is_bypassing(slot);
-        self.committer.await_durable(slot, partition.lane, append, bypasses, false);
+        self.committer.writer(partition.lane(), bypasses).await_durable(slot, append, false);
         Outcome::Pending
     }
 
@@ -356,18 +335,14 @@ impl Store {
         reply: Option<Reply>,
         now: Now,
     ) -> Outcome {
-        let (header, partition) = (batch.header, &self.table[slot]);
-        let (bytes, is_marker) = (header.total_bytes(), header.attributes.is_control());
-        let may_borrow = is_marker || partition.settings.is_internal;
-        let ends_transaction = matches!(class, AppendClass::Decision)
-            || is_marker && partition.producers.has_open_transaction(header.producer_id);
-        let lane = partition.lane;
-        let is_admitted = !self.committer.lanes()[lane].wal().is_refused()
-            && match ends_transaction {
-                true => self.committer.lanes_mut()[lane].has_reserve(bytes),
-                false => may_borrow && self.borrow_reserve(slot, bytes),
-            };
-        if !is_admitted {
+        let Self { directories, tails, table, out, .. } = self;
+        let (header, bytes, lane) = (batch.header, batch.header.total_bytes(), table[slot].lane());
+        let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table);
+        let reserve = self.committer.choose_reserve(class, slot, header, make_memory, table, out);
+        let borrows = reserve == Some(ReserveKind::Device);
+        if reserve.is_none()
+            || borrows && !directories.lend_reserve(slot, &table[slot].log, bytes as u64)
+        {
             let partition = &mut self.table[slot];
             if matches!(class, AppendClass::Ordinary) {
                 partition.producers.refused(header, now);
@@ -375,7 +350,7 @@ impl Store {
                     reply.is_some_and(Reply::is_leader_only);
             }
             if !self.directories.space_of(partition.log.log_directory()).is_full() {
-                self.committer.lanes_mut()[lane].refused_batch(now.instant);
+                self.committer.refused_batch(lane, now.instant);
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }
@@ -384,35 +359,20 @@ impl Store {
         self.tails.make_memory(slot, bytes, &mut self.table);
         let bypasses = self.committer.is_bypassing(slot);
         if !bypasses {
-            self.committer.lanes_mut()[lane].use_reserve(bytes);
+            self.committer.use_reserve(lane, bytes);
         }
         let outcome = self.append_in_room(class, slot, batch, reply, bypasses, now);
         let log = &mut self.table[slot].log;
         log.limit_reservations();
-        if !ends_transaction && !log.has_reserved(0) {
+        if borrows && !log.has_reserved(0) {
             log.reserve(&mut self.out.queue(Owner::Log(slot)));
         }
         outcome
     }
 
-    /// Tries to borrow `bytes` from the device's reserve. Does not use the write-ahead log room
-    /// that is reserved for transaction markers.
-    fn borrow_reserve(&mut self, slot: u32, bytes: usize) -> bool {
-        let lack = self.lane_of_mut(slot).lacks(with_carried(bytes));
-        let lack = lack.or_else(|| {
-            (!self.tails.make_memory(slot, bytes, &mut self.table)).then_some(Lack::Memory)
-        });
-        if lack > Some(Lack::Commit) {
-            self.out.want_checkpoint();
-        }
-        lack.is_none()
-            && !self.lane_of(slot).lacks_space()
-            && self.directories.lend_reserve(slot, &self.table[slot].log, bytes as u64)
-    }
-
     /// Acknowledges the appends that a log's latest commit made durable, and makes them visible.
     pub(super) fn wal_committed(&mut self, lane: LaneIndex, now: Now) {
-        while let Some(commit) = self.committer.lanes_mut()[lane].next_durable() {
+        while let Some(commit) = self.committer.next_durable(lane) {
             let Commit { slot, end, answer, releases, .. } = commit;
             let partition = &mut self.table[slot];
             let is_online = self.directories.is_online(partition.log.log_directory());
@@ -453,7 +413,7 @@ impl Store {
     fn enqueue(&mut self, queued: Queued) {
         let is_held_back = !self.committer.admission().has_queued()
             && self.slot(queued.id).is_some_and(|it| self.holds_back(it));
-        self.committer.admission_mut().enqueue(queued, is_held_back);
+        self.committer.enqueue(queued, is_held_back);
     }
 
     /// Runs queued appends until room runs out.
@@ -461,7 +421,7 @@ impl Store {
         if !self.committer.admission().has_queued() && !self.has_room_again() {
             return;
         }
-        let mut queued = self.committer.admission_mut().begin_retry();
+        let mut queued = self.committer.begin_retry();
         while let Some(next) = queued.pop_front() {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
@@ -481,7 +441,7 @@ impl Store {
                 }
                 Outcome::Pending => {}
                 Outcome::NoRoom if slot.is_some_and(|it| self.holds_back(it)) => {
-                    self.committer.admission_mut().enqueue(next, true);
+                    self.committer.enqueue(next, true);
                 }
                 Outcome::NoRoom => {
                     queued.push_front(next);
@@ -489,7 +449,7 @@ impl Store {
                 }
             }
         }
-        self.committer.admission_mut().end_retry(queued, &mut self.out);
+        self.committer.end_retry(queued, &mut self.out);
     }
 
     /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
@@ -506,29 +466,22 @@ impl Store {
         // Ask for at most half the memory, or a huge request might never proceed. Its batches then
         // wait for room one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.tails.chunks().bytes_max() / 2);
-        let lack = self.lacks(bytes);
-        self.committer.admission_mut().admit_request(lack, bytes, &mut self.out)
-    }
-
-    /// Why appends totalling `bytes` must wait, if they must.
-    fn lacks(&mut self, bytes: usize) -> Option<Lack> {
-        if self.directories.are_full() || self.committer.refuses_bytes(LaneIndex::FIRST, bytes) {
-            return None;
-        }
-        let lack = self.committer.lanes_mut()[LaneIndex::FIRST].lacks(bytes);
-        lack.or_else(|| (!self.tails.make_free(bytes, &mut self.table)).then_some(Lack::Memory))
+        let make_memory = || self.tails.make_free(bytes, &mut self.table);
+        let lack = self.committer.lacks(bytes, make_memory, &self.directories);
+        self.committer.admit_request(lack, bytes, &mut self.out)
     }
 
     /// Whether waiting appends are worth retrying now.
     fn has_room_again(&mut self) -> bool {
         let bytes =
             self.committer.retry_bytes(&self.config).min(self.tails.chunks().bytes_max() / 2);
-        let lack = self.lacks(bytes);
+        let make_memory = || self.tails.make_free(bytes, &mut self.table);
+        let lack = self.committer.lacks(bytes, make_memory, &self.directories);
         if let Some(lack) = lack
             && Some(lack) > self.committer.admission().lack()
         {
             // The shortage that appends waited for is resolved, but a more serious one remains.
-            self.committer.admission_mut().wait_for(lack, 0, &mut self.out);
+            self.committer.wait_for(LaneIndex::FIRST, lack, 0, &mut self.out);
         }
         lack.is_none()
     }
@@ -546,6 +499,6 @@ impl Store {
     ///
     /// If there is no room.
     pub fn log_metadata(&mut self, entry: &[u8]) -> Logged {
-        self.committer.lanes_mut().log_metadata(entry)
+        self.committer.log_metadata(entry)
     }
 }

@@ -32,10 +32,10 @@ impl Store {
                         moves.state_logged(table);
                     }
                 }
-                JobOutput::ReleaseAppends => self.committer.admission_mut().release_appends(),
+                JobOutput::ReleaseAppends => self.committer.release_appends(),
                 JobOutput::MoveEnded(slot) => {
                     self.committer.settle_lane(slot, self.is_stopping, &mut self.table);
-                    self.committer.admission_mut().release_appends();
+                    self.committer.release_appends();
                 }
                 JobOutput::RemoveDirectory { index, parent, name }
                     if self.directories.is_online(self.directories.place(index)) =>
@@ -63,6 +63,7 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
+        owner.slot().into_iter().for_each(|slot| self.table.request_completed(slot));
         let mut checks_again = false;
         let result = match owner {
             Owner::Retention(slot) => {
@@ -304,7 +305,7 @@ impl Store {
     pub fn truncate(&mut self, slot: u32, offset: Offset, now: Now) {
         self.truncations.truncate(slot, offset, &mut self.table);
         self.watermarks.refuse_unreplicated(slot..=slot, AppendError::NotHere, &mut self.out);
-        self.committer.admission_mut().refuse_queued(slot, now, &mut self.table, &mut self.out);
+        self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
     }
 
     /// Removes all records and restarts the log at `start`, which may be any offset. Completes like

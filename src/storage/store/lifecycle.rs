@@ -21,7 +21,7 @@ impl Store {
     ///
     /// A partition cannot be served.
     pub fn recover(&mut self, recovery: &mut Recovery) -> Result<(), RecoveryFault> {
-        self.committer.lanes_mut().set_earlier_bytes(recovery.earlier_bytes());
+        self.committer.set_earlier_bytes(recovery.earlier_bytes());
         while let Some(partition) = recovery.advance(&self.directories, &mut self.out) {
             self.add(partition);
         }
@@ -71,7 +71,7 @@ impl Store {
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
         assert!(self.is_open() && !self.is_recovered);
         self.is_recovered = true;
-        self.committer.lanes_mut().recovered(fences, &self.directories, &mut self.table);
+        self.committer.recovered(fences, &self.directories, &mut self.table);
     }
 
     /// Creates an empty log for a partition.
@@ -101,7 +101,7 @@ impl Store {
             false => LaneIndex::FIRST,
         };
         let slot = self.table.insert(partition, lane);
-        self.committer.forget_record(slot);
+        self.committer.added(slot);
         self.tails.note_full_chunks(slot, 0, &self.table);
         slot
     }
@@ -140,7 +140,7 @@ impl Store {
     /// Fails the waiting appends of a partition and wakes its waiting fetches.
     pub fn dismiss_clients(&mut self, slot: u32, now: Now) {
         self.watermarks.refuse_unreplicated(slot..=slot, AppendError::NotHere, &mut self.out);
-        self.committer.admission_mut().refuse_queued(slot, now, &mut self.table, &mut self.out);
+        self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
         self.watermarks.wake_all(slot, &mut self.table, &mut self.out);
     }
 
@@ -169,7 +169,7 @@ impl Store {
         if self.roles.is_member() {
             // Refuse the queued appends now. If the partition were assigned to this node again,
             // they would otherwise be appended to the new replica.
-            self.committer.admission_mut().refuse_queued(slot, now, &mut self.table, &mut self.out);
+            self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
         }
         self.retire(slot);
         self.committer.forget_record(slot);
@@ -204,18 +204,13 @@ impl Store {
 
     /// Drops the deleted partitions whose last request has completed.
     pub(super) fn continue_removals(&mut self) {
-        let Some(closing) = self.removals.take_closing() else { return };
-        for (slot, lsn, is_stray) in closing {
-            if self.lane_of(slot).is_stuck() {
-                // Only this removal may free the space for which the commit waits.
-                self.committer.lanes_mut()[self.table[slot].lane]
-                    .drop_commits_of(slot, &mut self.out);
-            }
-            let committed = self.lane_of(slot).has_settled(lsn) || self.lane_of(slot).is_stuck();
-            if self.table.awaits_disk(slot, &self.out) || !committed {
-                self.removals.close(slot, lsn, is_stray);
-                continue;
-            }
+        let mut unchecked = self.removals.closing_count();
+        while unchecked > 0 {
+            let Self { committer, removals, table, out, .. } = self;
+            let let_go =
+                |slot: u32, lsn, out: &mut _| committer.let_go(slot, table[slot].lane(), lsn, out);
+            let closed = removals.next_closed(&mut unchecked, let_go, table, out);
+            let Some((slot, is_stray)) = closed else { return };
             let partition = self.drop_partition(slot);
             let Some((parent, name)) = partition.log.directory_on_disk() else {
                 self.out.events().push(StoreEvent::Removed);
@@ -271,7 +266,7 @@ impl Store {
 
     fn take_offline(&mut self, index: usize) {
         self.committer.close_lane(index, &mut self.table, &mut self.out);
-        self.committer.lanes_mut().plan(&self.config, &self.directories, &mut self.out);
+        self.committer.plan_lanes(&self.config, &self.directories, &mut self.out);
         self.moves.give_move_up_to(index, &mut self.table, &mut self.out);
         self.route_jobs();
         let mut inside = self.table.listed_in(|place| place.index == index);
@@ -333,8 +328,8 @@ impl Store {
     pub fn may_transfer(&self, slot: u32) -> bool {
         let partition = &self.table[slot];
         let (id, log) = (partition.id, &partition.log);
-        // A wanted move and known damage name a partition by its id, even one that is not in the
-        // table, so they hold no claim.
+        // A claim ends with its slot. Wanted moves and damage are kept by id, and also apply to a
+        // partition that is added later, so a claim cannot stand for them.
         !self.is_stopping
             && is_free_to_leave(partition)
             && self.committer.may_depart(partition)
@@ -358,6 +353,7 @@ impl Store {
     /// Whether all changes of a partition are durable, and no pending work refers to it.
     pub fn is_at_rest(&self, slot: u32) -> bool {
         let id = self.table[slot].id;
+        // A scrub holds no claim: its task outlives a removal, and then applies to the same id.
         !self.table.awaits_disk(slot, &self.out)
             && self.committer.is_committed(slot, &self.table)
             && !self.committer.admission().has_queued_for(id)

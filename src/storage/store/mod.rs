@@ -189,7 +189,7 @@ impl Store {
     pub fn open(&mut self, now: Now, directories: Vec<LogDirectory>) {
         self.retention.begin(now.instant, self.config.retention_interval);
         self.compactor.begin(now.instant);
-        self.committer.lanes_mut().create_first(&mut self.out);
+        self.committer.create_first_lane(&mut self.out);
         self.directories.open(directories, now.instant, &self.config, &mut self.out);
     }
 
@@ -198,7 +198,7 @@ impl Store {
     pub fn stop(&mut self, now: Now) {
         self.is_stopping = true;
         self.watermarks.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping, &mut self.out);
-        self.committer.admission_mut().release_appends();
+        self.committer.release_appends();
         self.continue_checkpoint(now);
     }
 
@@ -252,13 +252,7 @@ impl Store {
     pub fn take_requests(&mut self, ready: &mut Vec<DiskRequest>) {
         if !self.out.requests().is_empty() {
             let Self { directories, table, out, .. } = self;
-            self.committer.lanes_mut().sort_requests(
-                self.moves.target(),
-                ready,
-                directories,
-                table,
-                out,
-            );
+            self.committer.sort_requests(self.moves.target(), ready, directories, table, out);
         }
         if self.committer.lanes().holds_requests() {
             self.release_requests(ready);
@@ -288,7 +282,7 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        if self.committer.lanes_mut().continue_write(owner, token, result.is_ok()) {
+        if self.committer.continue_write(owner, token, result.is_ok()) {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
@@ -308,7 +302,6 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        self.table.request_completed(owner);
         match owner {
             Owner::Wal | Owner::Lane(_) => {
                 self.lane_completed(LaneIndex::of(owner), token, result, now)?;
@@ -332,7 +325,10 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let Some(directory) = self.committer.lanes()[index].open_in() else { return Ok(()) };
+        let directory = self.committer.lanes()[index].directory();
+        if self.committer.lanes()[index].is_closed() {
+            return Ok(());
+        }
         let Self { config, out, .. } = self;
         match self.committer.wal_completed(index, token, result, now.instant, config, out) {
             Ok(false) => {}
@@ -345,10 +341,9 @@ impl Store {
             Err(error) if index == LaneIndex::FIRST => return Err(StoreFault::Wal(error)),
             Err(error) => return self.directory_failed(directory, error),
         }
-        let lane = &mut self.committer.lanes_mut()[index];
-        if lane.check_space() {
+        if self.committer.check_space(index) {
             let (space, mut queue) = self.directories.space(directory, &mut self.out);
-            if !space.give_back(&mut queue) && lane.wal().is_homeless() {
+            if !space.give_back(&mut queue) && self.committer.lanes()[index].wal().is_homeless() {
                 return Err(StoreFault::Wal(DiskError::Full));
             }
             self.continue_removals();
@@ -362,6 +357,7 @@ impl Store {
         token: u32,
         result: DiskResult,
     ) -> Result<(), StoreFault> {
+        self.table.request_completed(slot);
         if self.is_online(slot)
             && let Err(DirectoryFault(index, error)) =
                 self.directories.log_completed(slot, token, result, &mut self.table, &mut self.out)
@@ -389,9 +385,9 @@ impl Store {
             Err(error) => return self.directory_failed(index, error),
         };
         if !self.directories.is_full(index) {
-            self.committer.lanes_mut().space_seen(index);
+            self.committer.space_seen(index);
         }
-        self.committer.lanes_mut().plan(&self.config, &self.directories, &mut self.out);
+        self.committer.plan_lanes(&self.config, &self.directories, &mut self.out);
         if may_have_space {
             self.space_is_back(index);
         }

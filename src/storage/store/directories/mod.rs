@@ -238,7 +238,7 @@ impl Directories {
     /// Whether an append of `bytes` is sure to find disk space.
     #[inline]
     pub(super) fn make_space(
-        &mut self,
+        &self,
         slot: u32,
         bytes: usize,
         table: &mut PartitionTable,
@@ -246,7 +246,7 @@ impl Directories {
     ) -> bool {
         let partition = &table[slot];
         let reserved = partition.log.reserved_ahead() >= bytes as u64;
-        let space = self.space_of(partition.log.log_directory());
+        let space = &self.0[partition.log.log_directory().index].space;
         if !reserved && !space.has_room(bytes as u64) {
             // Too many appended bytes have no disk space reserved yet. Reserve space in this
             // partition's segment file, and make the append wait.

@@ -4,7 +4,7 @@
 use crate::partition::Partition;
 use crate::store::lane::LaneIndex;
 use crate::store::output::Outputs;
-use crate::store::table::{Claim, PartitionTable, StoredPartition};
+use crate::store::table::{Claim, PartitionTable};
 use crate::store::{Owner, Reply, StoreEvent};
 use crate::types::{Lsn, Offset, TopicPartition};
 
@@ -37,6 +37,8 @@ struct PendingStart {
     id: TopicPartition,
     start: Offset,
     reply: Option<Reply>,
+    /// Set for the partition's latest change, whose commit ends the claim.
+    is_latest: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,9 +56,12 @@ impl Deletions {
         reply: Option<Reply>,
         table: &mut PartitionTable,
     ) {
-        let StoredPartition { lane, partition: Partition { id, .. }, .. } = table[slot];
+        let (lane, id) = (table[slot].lane(), table[slot].id);
+        if table[slot].has_claim(Claim::LogStart) {
+            self.pending.iter_mut().for_each(|it| it.is_latest &= it.slot != slot);
+        }
         table[slot].claim(Claim::LogStart);
-        self.pending.push(PendingStart { lane, lsn, slot, id, start, reply });
+        self.pending.push(PendingStart { lane, lsn, slot, id, start, reply, is_latest: true });
     }
 
     /// Answers a request for records that are already deleted. If that deletion is not durable yet,
@@ -81,15 +86,15 @@ impl Deletions {
         }
         for moved in self.pending.extract_if(.., |it| it.lane == lane && it.lsn <= durable) {
             let PendingStart { slot, id, start, reply, .. } = moved;
-            table[slot].release(Claim::LogStart);
+            if moved.is_latest {
+                table[slot].release(Claim::LogStart);
+            }
             out.events().extend(reply.map(|reply| StoreEvent::Deleted(reply, start)));
             if table.slot(id) == Some(slot) {
                 let mut queue = out.queue(Owner::Log(slot));
                 table[slot].log.start_committed(start, &mut queue);
             }
         }
-        // A partition may have a later deletion in the next commit.
-        self.pending.iter().for_each(|it| table[it.slot].claim(Claim::LogStart));
     }
 
     /// Acknowledges the deletions that waited for a failed lane. The partition is now deleted, or

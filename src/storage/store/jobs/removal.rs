@@ -5,6 +5,8 @@
 //! under another name, so all of its records must be in the segments before the write-ahead log may
 //! drop them.
 
+use std::collections::VecDeque;
+
 use slab::Slab;
 
 use crate::io::{DiskError, DiskOp, DiskResult, FileName};
@@ -67,7 +69,7 @@ pub(crate) struct Removals {
     /// Deleted partitions that stay in the store until their disk requests have completed and the
     /// write-ahead log is durable up to the LSN. The flag is set if the directory is to be kept
     /// under another name.
-    closing: Vec<(u32, Lsn, bool)>,
+    closing: VecDeque<(u32, Lsn, bool)>,
     /// Replicas whose logs are being sealed before they are set aside; see `Store::seal_stray`.
     sealing: Vec<TopicPartition>,
     under_way: Slab<Removal>,
@@ -121,13 +123,30 @@ impl Removals {
     }
 
     pub(crate) fn close(&mut self, slot: u32, lsn: Lsn, is_stray: bool) {
-        self.closing.push((slot, lsn, is_stray));
+        self.closing.push_back((slot, lsn, is_stray));
     }
 
-    /// Takes the deleted partitions, if there are any. Pass those that must stay in the store to
-    /// [`Removals::close`] again.
-    pub(crate) fn take_closing(&mut self) -> Option<Vec<(u32, Lsn, bool)>> {
-        (!self.closing.is_empty()).then(|| std::mem::take(&mut self.closing))
+    pub(crate) fn closing_count(&self) -> usize {
+        self.closing.len()
+    }
+
+    /// Takes the next deleted partition that neither its lane nor a disk request keeps. Start with
+    /// [`Removals::closing_count`] as `unchecked`. At zero, the others are in their old order.
+    pub(crate) fn next_closed(
+        &mut self,
+        unchecked: &mut usize,
+        mut lane_lets_go: impl FnMut(u32, Lsn, &mut Outputs) -> bool,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) -> Option<(u32, bool)> {
+        loop {
+            *unchecked = unchecked.checked_sub(1)?;
+            let (slot, lsn, is_stray) = self.closing.pop_front()?;
+            if lane_lets_go(slot, lsn, out) && !table.awaits_disk(slot, out) {
+                return Some((slot, is_stray));
+            }
+            self.close(slot, lsn, is_stray);
+        }
     }
 
     pub(crate) fn seal(&mut self, stray: &mut StoredPartition) {

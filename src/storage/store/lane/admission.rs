@@ -12,7 +12,6 @@ use crate::store::output::Outputs;
 use crate::store::table::{Claim, PartitionTable};
 use crate::store::{AppendError, Reply, StoreConfig, StoreEvent};
 use crate::types::{Now, Timestamp, TopicPartition};
-use crate::wal::Urgency;
 
 /// The reason why appends wait, ordered by the effort needed to resolve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -73,12 +72,61 @@ impl Admission {
     pub(crate) fn lack(&self) -> Option<Lack> {
         self.lack
     }
+}
+
+impl Committer {
+    /// Whether an append has room in its lane, on its device and in memory. If not, notes what the
+    /// append waits for. `make_memory` evicts chunks, so it runs only if nothing else is lacking.
+    #[inline]
+    pub(crate) fn admit(
+        &mut self,
+        (slot, bytes): (u32, usize),
+        bypasses: bool,
+        make_memory: impl FnOnce(&mut PartitionTable) -> bool,
+        directories: &Directories,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> bool {
+        let index = table[slot].lane();
+        let lane = &mut self.lanes[index];
+        let mut log_lack = || if bypasses { None } else { lane.lacks(with_carried(bytes)) };
+        if index != LaneIndex::FIRST
+            && let Some(lack) = log_lack()
+        {
+            self.wait_for(index, lack, bytes, out);
+            return false;
+        }
+        let lack = match directories.make_space(slot, bytes, table, out) {
+            true => log_lack().or_else(|| (!make_memory(table)).then_some(Lack::Memory)),
+            false => Some(Lack::Checkpoint),
+        };
+        let Some(lack) = lack else { return true };
+        self.wait_for(LaneIndex::FIRST, lack, with_carried(bytes), out);
+        false
+    }
+
+    /// Why appends totalling `bytes` must wait, if they must. Appends that will be refused do not.
+    pub(crate) fn lacks(
+        &mut self,
+        bytes: usize,
+        make_memory: impl FnOnce() -> bool,
+        directories: &Directories,
+    ) -> Option<Lack> {
+        if directories.are_full() || self.refuses_bytes(LaneIndex::FIRST, bytes) {
+            return None;
+        }
+        self.lanes.first.lacks(bytes).or_else(|| (!make_memory()).then_some(Lack::Memory))
+    }
 
     /// Notes that appends of `bytes` are waiting for the reason `lack`. [`StoreEvent::Room`] is
-    /// emitted when they can be retried.
-    pub(crate) fn wait_for(&mut self, lack: Lack, bytes: usize, out: &mut Outputs) {
-        self.lack = self.lack.max(Some(lack));
-        self.wanted_bytes = self.wanted_bytes.max(bytes);
+    /// emitted when they can be retried. A lane other than the first holds back only its own.
+    pub(crate) fn wait_for(&mut self, on: LaneIndex, lack: Lack, bytes: usize, out: &mut Outputs) {
+        if on == LaneIndex::FIRST {
+            self.admission.lack = self.admission.lack.max(Some(lack));
+            self.admission.wanted_bytes = self.admission.wanted_bytes.max(bytes);
+        } else {
+            self.lanes[on].set_shortage(Some((lack, bytes)));
+        }
         if lack > Lack::Commit {
             out.figures_mut().shortages += 1;
             out.want_checkpoint();
@@ -95,7 +143,7 @@ impl Admission {
     ) {
         table[slot].unsettled.queued = 0;
         let partition = &mut table[slot].partition;
-        for queue in [&mut self.held_back, &mut self.queued] {
+        for queue in [&mut self.admission.held_back, &mut self.admission.queued] {
             for queued in queue.iter().filter(|queued| queued.id == partition.id) {
                 let Some(reply) = queued.reply else { continue };
                 partition.producers.refused(&queued.header, now);
@@ -108,9 +156,9 @@ impl Admission {
     /// Moves the held-back appends to the front of the queue for room. They arrived before every
     /// append in that queue, so this keeps the arrival order.
     pub(crate) fn release_appends(&mut self) {
-        while let Some(last) = self.held_back.pop_back() {
-            self.queued.push_front(last);
-            self.lack = self.lack.max(Some(Lack::Commit));
+        while let Some(last) = self.admission.held_back.pop_back() {
+            self.admission.queued.push_front(last);
+            self.admission.lack = self.admission.lack.max(Some(Lack::Commit));
         }
     }
 
@@ -122,41 +170,40 @@ impl Admission {
         bytes: usize,
         out: &mut Outputs,
     ) -> bool {
-        let Some(lack) = lack.or(self.requests_wait.then_some(Lack::Commit)) else { return true };
-        self.requests_wait = true;
-        self.wait_for(lack, bytes, out);
+        let lack = lack.or(self.admission.requests_wait.then_some(Lack::Commit));
+        let Some(lack) = lack else { return true };
+        self.admission.requests_wait = true;
+        self.wait_for(LaneIndex::FIRST, lack, bytes, out);
         false
     }
 
     /// Queues an append. `is_held_back` means that its partition has a reason of its own to wait.
     pub(crate) fn enqueue(&mut self, queued: Queued, is_held_back: bool) {
-        if self.queued.is_empty() && is_held_back {
-            return self.held_back.push_back(queued);
+        if self.admission.queued.is_empty() && is_held_back {
+            return self.admission.held_back.push_back(queued);
         }
-        self.lack = self.lack.max(Some(Lack::Commit));
-        self.queued.push_back(queued);
+        self.admission.lack = self.admission.lack.max(Some(Lack::Commit));
+        self.admission.queued.push_back(queued);
     }
 
-    /// Takes the queue for another attempt. [`Admission::end_retry`] must follow.
+    /// Takes the queue for another attempt. [`Committer::end_retry`] must follow.
     pub(crate) fn begin_retry(&mut self) -> VecDeque<Queued> {
-        (self.lack, self.wanted_bytes) = (None, 0);
-        std::mem::take(&mut self.queued)
+        (self.admission.lack, self.admission.wanted_bytes) = (None, 0);
+        std::mem::take(&mut self.admission.queued)
     }
 
     /// Takes back the appends that still have no room, and wakes the deferred requests.
     pub(crate) fn end_retry(&mut self, rest: VecDeque<Queued>, out: &mut Outputs) {
-        self.queued = rest;
-        if std::mem::take(&mut self.requests_wait) || self.lack.is_none() {
+        self.admission.queued = rest;
+        if std::mem::take(&mut self.admission.requests_wait) || self.admission.lack.is_none() {
             out.events().push(StoreEvent::Room);
         }
     }
-}
 
-impl Committer {
     /// The room from which waiting appends are worth retrying.
     pub(crate) fn retry_bytes(&self, config: &StoreConfig) -> usize {
         let mut bytes = ROOM_BYTES.min(config.wal.commit_bytes_max);
-        if self.lanes.first.wal.is_starved() {
+        if self.lanes.first.wal().is_starved() {
             // The write-ahead log cannot grow, so a retry helps only once the largest waiting
             // append fits in the existing files.
             bytes = bytes.max(self.admission.wanted_bytes);
@@ -167,8 +214,8 @@ impl Committer {
     /// Whether `bytes` would wait for room in a write-ahead log that itself waits for disk space.
     /// Without the first log's commits, no checkpoint frees room in any log.
     pub(crate) fn refuses_bytes(&mut self, lane: LaneIndex, bytes: usize) -> bool {
-        self.lanes.first.lacks_space
-            || self.lanes[lane].lacks_space
+        self.lanes.first.lacks_space()
+            || self.lanes[lane].lacks_space()
             || (self.checkpoints_are_in_vain(lane)
                 && self.lanes[lane].lacks(with_carried(bytes)) == Some(Lack::Checkpoint))
     }
@@ -183,7 +230,7 @@ impl Committer {
         table: &PartitionTable,
     ) -> bool {
         let partition = &table[slot];
-        self.lanes[partition.lane].shortage.is_some()
+        self.lanes[partition.lane()].shortage().is_some()
             || partition.has_claim(Claim::MoveEnd)
             || self.bypass_is_full(slot, config, directories, table)
     }
@@ -200,19 +247,14 @@ impl Committer {
         // may record a deletion that frees disk space.
         let is_device_full = match lane {
             LaneIndex::FIRST => directories.are_full(),
-            _ => directories.is_full(self.lanes[lane].directory),
+            _ => directories.is_full(self.lanes[lane].directory()),
         };
         let is_full = is_device_full || self.checkpoints_are_in_vain(lane);
-        let wal = &mut self.lanes[lane].wal;
-        let has_room = wal.has_room(bytes, Urgency::MakesRoom)
-            && (is_full || wal.is_starved() || wal.can_carry_after(bytes));
+        let has_room = self.lanes[lane].has_urgent_room(bytes, is_full);
         // Only a checkpoint frees write-ahead log room, and on an idle shard no append would
         // request one.
         if !has_room && !self.lacks_checkpoint(lane) {
-            match lane {
-                LaneIndex::FIRST => self.admission.wait_for(Lack::Checkpoint, bytes, out),
-                _ => self.wait_for_lane(lane, Lack::Checkpoint, bytes, out),
-            }
+            self.wait_for(lane, Lack::Checkpoint, bytes, out);
         }
         has_room
     }
@@ -220,38 +262,23 @@ impl Committer {
     /// Retries the appends that a lane has held back, once they can succeed or must be refused.
     pub(crate) fn tick_lanes(&mut self, directories: &Directories, out: &mut Outputs) {
         for index in self.lanes.other_indexes() {
-            let Some((before, bytes)) = self.lanes[index].shortage else { continue };
-            let is_full = directories.is_full(self.lanes[index].directory);
+            let Some((before, bytes)) = self.lanes[index].shortage() else { continue };
+            let is_full = directories.is_full(self.lanes[index].directory());
             let is_refused = is_full || self.refuses_bytes(index, bytes);
             match self.lanes[index].lacks(with_carried(bytes)).filter(|_| !is_refused) {
-                Some(lack) if lack > before => self.wait_for_lane(index, lack, bytes, out),
+                Some(lack) if lack > before => self.wait_for(index, lack, bytes, out),
                 Some(_) => {}
                 None => {
-                    self.lanes[index].shortage = None;
-                    self.admission.release_appends();
+                    self.lanes[index].set_shortage(None);
+                    self.release_appends();
                 }
             }
         }
     }
 
-    /// Holds back the appends to a lane, and to no other log, until it has room for `bytes`.
-    pub(crate) fn wait_for_lane(
-        &mut self,
-        index: LaneIndex,
-        lack: Lack,
-        bytes: usize,
-        out: &mut Outputs,
-    ) {
-        self.lanes[index].shortage = Some((lack, bytes));
-        if lack > Lack::Commit {
-            out.figures_mut().shortages += 1;
-            out.want_checkpoint();
-        }
-    }
-
     /// Whether appends wait for a checkpoint to free room.
     pub(super) fn waits_for_checkpoint(&self) -> bool {
-        let lacks = |lane: &CommitLane| matches!(lane.shortage, Some((Lack::Checkpoint, _)));
+        let lacks = |lane: &CommitLane| matches!(lane.shortage(), Some((Lack::Checkpoint, _)));
         self.admission.lack() > Some(Lack::Commit) || self.lanes.others.iter().any(lacks)
     }
 
@@ -260,7 +287,7 @@ impl Committer {
     pub(super) fn lacks_checkpoint(&self, lane: LaneIndex) -> bool {
         let lack = match lane {
             LaneIndex::FIRST => self.admission.lack(),
-            _ => self.lanes[lane].shortage.map(|(lack, _)| lack),
+            _ => self.lanes[lane].shortage().map(|(lack, _)| lack),
         };
         lack > Some(Lack::Commit)
     }

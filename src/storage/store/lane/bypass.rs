@@ -26,7 +26,7 @@ use crate::store::output::Outputs;
 use crate::store::table::{PartitionTable, StoredPartition};
 use crate::store::{AppendError, Owner, StoreConfig};
 use crate::types::{Instant, Offset, PartitionSequence};
-use crate::wal::{EntryKind, Urgency};
+use crate::wal::EntryKind;
 
 /// Limit on a partition's bytes that wait for the next segment sync, as a multiple of
 /// `commit_bytes_max`. Further appends are held back.
@@ -231,7 +231,7 @@ impl Committer {
         {
             return true;
         }
-        let wal = &self.lanes[partition.lane].wal;
+        let wal = self.lanes[partition.lane()].wal();
         if !wal.is_committing() {
             return false;
         }
@@ -254,7 +254,7 @@ impl Committer {
         config: &StoreConfig,
         directories: &Directories,
     ) -> bool {
-        let wal = &self.lanes[partition.lane].wal;
+        let wal = self.lanes[partition.lane()].wal();
         let logged_bytes = wal.staged().1 + wal.committing_bytes();
         let load_bytes = match self.lanes.is_beside_wal(partition, directories) {
             true => bytes + logged_bytes + self.bypass.pending_bytes(),
@@ -288,7 +288,7 @@ impl Committer {
         now: Instant,
         config: &StoreConfig,
     ) {
-        let load_bytes = bytes + self.lanes.first.wal.staged().1 + self.bypass.pending_bytes();
+        let load_bytes = bytes + self.lanes.first.wal().staged().1 + self.bypass.pending_bytes();
         // Once partitions bypass a saturated write-ahead log, few bytes may be pending although the
         // load is still high. So a large number of waiting appends also counts as load.
         let is_loaded = load_bytes >= config.group_bytes_min * GROUPS_LOGGED
@@ -342,7 +342,7 @@ impl Committer {
         let mut has_room = false;
         for (slot, it) in &mut busy {
             let was_full = it.is_full(&table[*slot].log, config, directories);
-            let has_begun = begun == Some(table[*slot].lane);
+            let has_begun = begun == Some(table[*slot].lane());
             self.end_group(*slot, it, config, table, out);
             // An earlier sync may already cover the new group. No disk result would then arrive to
             // end the group, so try to end it at once.
@@ -358,7 +358,7 @@ impl Committer {
         busy.retain(|_, it| it.group.is_some() || !it.waiting.is_empty());
         self.bypass.busy = busy;
         if has_room {
-            self.admission.release_appends();
+            self.release_appends();
         }
     }
 
@@ -391,17 +391,17 @@ impl Committer {
             return;
         }
         let partition = table.change(slot);
-        let lane = partition.lane;
-        let wal = &mut self.lanes[lane].wal;
+        let index = partition.lane();
+        let lane = &mut self.lanes[index];
         // Log the state and the partial last block in one commit. Otherwise a crash could keep the
         // state but lose the records in that block.
-        wal.keep_together(bytes, Urgency::MakesRoom);
+        lane.keep_together(bytes);
         let state = partition.next_entry(EntryKind::State, group.synced);
-        let mut logged = wal.append(&state, &group.state, &[], Urgency::MakesRoom);
+        let mut logged = lane.log_urgent(&state, &group.state);
         let block = group.block.filter(|_| !planted(Bug::ForgetRestOfGroup));
         if let Some((place, bytes)) = &block {
             let carry = partition.next_entry(EntryKind::Carry, *place);
-            logged = wal.append(&carry, bytes, &[], Urgency::MakesRoom);
+            logged = lane.log_urgent(&carry, bytes);
         }
         partition.state_logged(logged.generation, block.map(|(place, _)| place));
         let (generation, segment) = (logged.generation, group.synced.segment_base_offset);
@@ -414,7 +414,7 @@ impl Committer {
             self.bypass.saturation.small_group_synced(group.slow_commits);
         }
         for PendingBatch { end, answer, .. } in group.appends {
-            self.lanes[lane].await_last(slot, end, answer);
+            self.lanes[index].await_last(slot, end, answer);
         }
     }
 
@@ -430,11 +430,11 @@ impl Committer {
         table: &PartitionTable,
         out: &mut Outputs,
     ) -> bool {
-        let Some(lack) = self.lanes[table[slot].lane].lacks(bytes) else { return true };
+        let Some(lack) = self.lanes[table[slot].lane()].lacks(bytes) else { return true };
         if lack > Lack::Commit {
             out.want_checkpoint();
         }
-        is_wanted && self.lanes[table[slot].lane].wal.has_room(bytes, Urgency::MakesRoom)
+        is_wanted && self.lanes[table[slot].lane()].has_reserve(bytes)
     }
 
     /// Starts syncing the waiting appends in their segment, as one group. Returns `false` if they
@@ -457,7 +457,7 @@ impl Committer {
         let is_worth_it = it.waiting_bytes >= bytes_min.max(state_costs);
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
-            if self.lanes[table[slot].lane].wal.is_committing() && !has_begun {
+            if self.lanes[table[slot].lane()].wal().is_committing() && !has_begun {
                 // Wait for the commit in flight to end. By then, enough appends may have arrived to
                 // be worth a segment sync.
                 return false;
@@ -494,7 +494,7 @@ impl Committer {
         while let Some(first) = it.waiting.front() {
             let (place, bytes) = (first.place, first.bytes);
             if bytes > 0 {
-                if let Some(lack) = self.lanes[table[slot].lane].lacks(bytes) {
+                if let Some(lack) = self.lanes[table[slot].lane()].lacks(bytes) {
                     if lack > Lack::Commit {
                         out.want_checkpoint();
                     }
@@ -504,11 +504,11 @@ impl Committer {
                 // can no longer go into the write-ahead log.
                 let batch = table[slot].log.in_memory(place, bytes);
                 let Some(batch) = batch else { return Some(Lack::Checkpoint) };
-                self.lanes[table[slot].lane].log_batch(table.change(slot), place, &batch, &[]);
+                self.lanes[table[slot].lane()].log_batch(table.change(slot), place, &batch, &[]);
             }
             let PendingBatch { end, answer, .. } = it.waiting.pop_front().expect("just seen");
             it.waiting_bytes -= bytes;
-            self.lanes[table[slot].lane].await_last(slot, end, answer);
+            self.lanes[table[slot].lane()].await_last(slot, end, answer);
         }
         None
     }
@@ -529,6 +529,6 @@ impl Committer {
         // Advance the sequence number, so that two different states never share one.
         let partition = &mut table[slot];
         partition.sequence = partition.sequence.next();
-        self.admission.release_appends();
+        self.release_appends();
     }
 }

@@ -127,7 +127,7 @@ impl Checkpointer {
     fn replace_record(&mut self, slot: u32, record: Vec<u8>, table: &PartitionTable) {
         self.records.resize(self.records.len().max(slot as usize + 1), None);
         let previous = self.records[slot as usize].replace(record);
-        if table[slot].lane != LaneIndex::FIRST {
+        if table[slot].lane() != LaneIndex::FIRST {
             self.replaced.push((slot, previous));
         }
     }
@@ -137,16 +137,21 @@ impl Checkpointer {
     /// whose original is in an earlier log.
     pub(super) fn withdraw_records(&mut self, lane: LaneIndex, table: &mut PartitionTable) {
         let Self { replaced, records, .. } = self;
-        let is_in_lane = |slot: u32| table[slot].lane == lane;
+        let is_in_lane = |slot: u32| table[slot].lane() == lane;
         for (slot, previous) in replaced.extract_if(.., |(slot, _)| is_in_lane(*slot)) {
             records[slot as usize] = previous;
         }
         let partitions = table.iter_mut().map(|(_, partition)| partition);
-        partitions.filter(|partition| partition.lane == lane).for_each(StoredPartition::arrived);
+        partitions.filter(|partition| partition.lane() == lane).for_each(StoredPartition::arrived);
     }
 }
 
 impl Committer {
+    /// Starts a new partition without a checkpoint record, also if its slot was used before.
+    pub(crate) fn added(&mut self, slot: u32) {
+        self.checkpointer.records.get_mut(slot as usize).and_then(Option::take);
+    }
+
     /// Whether a checkpoint would record anything new.
     pub(crate) fn has_checkpoint_work(&self, table: &PartitionTable) -> bool {
         !table.changed().is_empty()
@@ -179,7 +184,7 @@ impl Committer {
     #[inline]
     pub(super) fn checkpoints_are_in_vain(&self, lane: LaneIndex) -> bool {
         self.checkpointer.in_vain
-            || self.lanes[lane].checkpoints.in_vain
+            || self.lanes[lane].checkpoints().in_vain
             || self.lanes.others.iter().any(CommitLane::is_stuck)
     }
 
@@ -192,7 +197,7 @@ impl Committer {
         if logged < first {
             return false;
         }
-        let written: u64 = self.lanes.iter().map(|lane| lane.wal.written().1).sum();
+        let written: u64 = self.lanes.iter().map(|lane| lane.wal().written().1).sum();
         let syncs = table.changed().len() as u64 * (first / FIRST_CHECKPOINT_SYNCS);
         logged >= (written / WRITTEN_SHARE).max(syncs).min(config.checkpoint_bytes)
     }
@@ -227,8 +232,8 @@ impl Committer {
     ) {
         self.sync_partitions(is_stopping, directories, table, out);
         let is_committed = |lane: &CommitLane| {
-            lane.has_settled(lane.checkpoints.awaited)
-                || (lane.directory != FIRST && planted(Bug::CheckpointBeforeLane))
+            lane.has_settled(lane.checkpoints().awaited)
+                || (lane.directory() != FIRST && planted(Bug::CheckpointBeforeLane))
         };
         if matches!(self.checkpointer.phase, Phase::AwaitingCommit)
             && self.lanes.iter().all(is_committed)
@@ -245,11 +250,7 @@ impl Committer {
     ) {
         let checkpointer = &mut self.checkpointer;
         checkpointer.last_begin = now.instant;
-        for CommitLane { wal, checkpoints, .. } in self.lanes.iter_mut() {
-            checkpoints.written_bytes = wal.written().1;
-            checkpoints.newest_generation = wal.newest_generation();
-            checkpoints.free_bytes = wal.free_bytes();
-        }
+        self.lanes.iter_mut().for_each(CommitLane::checkpoint_begun);
         out.checkpoint_begun();
         let mut changed = table.replace_changed(Vec::new());
         // Also wait for the segment syncs of partitions that bypass the write-ahead log. If such a
@@ -270,7 +271,7 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let is_quiet = self.lanes.open().all(|lane| lane.wal.is_idle()) && self.bypass.is_empty();
+        let is_quiet = self.lanes.open().all(|lane| lane.wal().is_idle()) && self.bypass.is_empty();
         if self.checkpointer.stop != StopPhase::Running || !is_quiet {
             return;
         }
@@ -324,7 +325,7 @@ impl Committer {
         if done {
             let slots = table.listed_in(|place| directories.is_online(place));
             slots.into_iter().for_each(|slot| self.carry_old_block(slot, table));
-            self.lanes.iter_mut().for_each(|lane| lane.checkpoints.awaited = lane.wal.last_lsn());
+            self.lanes.iter_mut().for_each(CommitLane::states_captured);
             self.checkpointer.phase = Phase::AwaitingCommit;
         }
     }
@@ -372,7 +373,7 @@ impl Committer {
         self.handovers.cover_arrivals(table);
         let (drains, claims) =
             self.plan_replay(self.checkpointer.stop == StopPhase::Closing, directories, table, out);
-        let CommitLane { wal, checkpoints, .. } = &self.lanes.first;
+        let (wal, checkpoints) = (self.lanes.first.wal(), self.lanes.first.checkpoints());
         let checkpointer = &mut self.checkpointer;
         checkpointer.number += 1;
         checkpointer.replaced.clear();
@@ -411,7 +412,7 @@ impl Committer {
         result.map_err(StoreFault::Checkpoint)?;
         self.checkpointer.refused = false;
         if token == TOKEN_SLOT && self.checkpointer.number <= SLOT_NAMES.len() as u64 {
-            let path = self.lanes.first.wal.directory().clone();
+            let path = self.lanes.first.wal().directory().clone();
             let mut queue = out.queue(Owner::Checkpoint);
             queue.push(TOKEN_NAME, DiskOp::SyncDirectory { path });
             return Ok(false);
@@ -426,7 +427,7 @@ impl Committer {
         self.lanes.indexes().for_each(|lane| self.recycle(lane, table, out));
         if drains && !self.checkpointer.drained {
             self.checkpointer.drained = true;
-            self.lanes.iter_mut().for_each(|lane| lane.wal.set_earlier_bytes(0));
+            self.lanes.iter_mut().for_each(|lane| lane.set_earlier_bytes(0));
             out.events().push(StoreEvent::Drained);
         }
         self.release_sources(is_stopping, out);

@@ -3,19 +3,21 @@
 
 use std::collections::VecDeque;
 
-use super::Lack;
+use super::bypass::Bypass;
 use super::pace::Pace;
 use super::scheduler::DiskScheduler;
-use crate::io::BLOCK_BYTES;
+use super::{Lack, PendingBatch};
+use crate::io::{BLOCK_BYTES, DiskError, DiskQueue, DiskResult};
 use crate::log::Place;
-use crate::partition::{LogEnd, Partition};
+use crate::partition::{LogEnd, Partition, Prepared};
+use crate::planted::{Bug, planted};
 use crate::store::append::PendingAnswer;
-use crate::store::directories::FIRST;
+use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
-use crate::store::table::StoredPartition;
+use crate::store::table::{PartitionTable, StoredPartition};
 use crate::store::{AppendError, StoreConfig};
 use crate::types::{Instant, Lsn};
-use crate::wal::{EntryKind, EntryMeta, Logged, Urgency, Wal};
+use crate::wal::{EntryKind, EntryMeta, LaneClaim, Logged, Urgency, Wal};
 
 /// The room that an append of `bytes` needs in the write-ahead log, including a possible copy of
 /// the segment's partial last block.
@@ -38,25 +40,25 @@ pub(crate) struct Commit {
 /// One write-ahead log, and the work that waits for it.
 #[derive(Debug)]
 pub(crate) struct CommitLane {
-    pub(super) wal: Wal,
+    wal: Wal,
     /// The index of its log directory.
-    pub(super) directory: usize,
+    directory: usize,
     /// Work that waits for commits, in LSN order.
-    pub(super) commits: VecDeque<Commit>,
-    pub(super) pace: Pace,
+    commits: VecDeque<Commit>,
+    pace: Pace,
     /// Paces the background requests for the same device.
-    pub(super) scheduler: DiskScheduler,
-    pub(super) commit_begun: Instant,
+    scheduler: DiskScheduler,
+    commit_begun: Instant,
     /// Set after the device refused a commit. Appends are refused until it has free space.
-    pub(super) lacks_space: bool,
+    lacks_space: bool,
     /// The log counts as full until this instant, after it had no room for a batch.
-    pub(super) is_full_until: Instant,
+    is_full_until: Instant,
     /// Why appends are held back, and the bytes that the oldest needs. Never set for the first log,
     /// whose appends wait in the store's common queue.
-    pub(super) shortage: Option<(Lack, usize)>,
-    pub(super) checkpoints: LaneCheckpoints,
+    shortage: Option<(Lack, usize)>,
+    checkpoints: LaneCheckpoints,
     /// Set once the directory has failed, or had no space for the lane.
-    pub(super) is_closed: bool,
+    is_closed: bool,
 }
 
 /// What checkpoints remember of one log.
@@ -65,7 +67,7 @@ pub(super) struct LaneCheckpoints {
     /// The log's written bytes, newest generation and free bytes when the last checkpoint began.
     pub(super) written_bytes: u64,
     pub(super) newest_generation: u64,
-    pub(super) free_bytes: u64,
+    free_bytes: u64,
     /// The current checkpoint relies on the entries up to this one.
     pub(super) awaited: Lsn,
     /// The generation with which replay starts by the durable checkpoint, and by the one that is
@@ -136,19 +138,14 @@ impl CommitLane {
         &mut self.wal
     }
 
-    /// The index of its log directory, unless the lane is closed.
-    pub(crate) fn open_in(&self) -> Option<usize> {
-        (!self.is_closed).then_some(self.directory)
-    }
-
     /// Takes the next work whose entry is durable.
     #[inline]
-    pub(crate) fn next_durable(&mut self) -> Option<Commit> {
+    pub(super) fn next_durable(&mut self) -> Option<Commit> {
         self.commits.pop_front_if(|it| it.lsn <= self.wal.durable_lsn())
     }
 
     /// Call it after each disk result. Returns whether the log needs the directory's reserve.
-    pub(crate) fn check_space(&mut self) -> bool {
+    pub(super) fn check_space(&mut self) -> bool {
         self.lacks_space |= self.wal.is_refused();
         if self.wal.is_homeless() && self.directory != FIRST {
             // Nothing is logged yet, so the directory's partitions can use the first log instead.
@@ -170,7 +167,7 @@ impl CommitLane {
     }
 
     /// Fails a deleted partition's appends without waiting for their commit.
-    pub(crate) fn drop_commits_of(&mut self, slot: u32, out: &mut Outputs) {
+    pub(super) fn drop_commits_of(&mut self, slot: u32, out: &mut Outputs) {
         self.commits.retain(|commit| {
             let answer = commit.answer.filter(|_| commit.slot == slot);
             out.refuse(answer.into_iter(), AppendError::NotHere);
@@ -224,5 +221,247 @@ impl CommitLane {
         }
         commits.push_back(Commit { lsn: logged.lsn, slot, end, answer: None, releases: holds });
         Some(logged)
+    }
+
+    pub(crate) fn directory(&self) -> usize {
+        self.directory
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    pub(super) fn lacks_space(&self) -> bool {
+        self.lacks_space
+    }
+
+    pub(super) fn shortage(&self) -> Option<(Lack, usize)> {
+        self.shortage
+    }
+
+    pub(super) fn commit_begun(&self) -> Instant {
+        self.commit_begun
+    }
+
+    pub(super) fn waiting_count(&self) -> usize {
+        self.commits.len()
+    }
+
+    pub(super) fn scheduler(&self) -> &DiskScheduler {
+        &self.scheduler
+    }
+
+    pub(super) fn scheduler_mut(&mut self) -> &mut DiskScheduler {
+        &mut self.scheduler
+    }
+
+    #[inline]
+    pub(super) fn tick_scheduler(&mut self, now: Instant, is_late: bool) {
+        self.scheduler.tick(now, self.awaits_commit(), is_late || self.is_closed);
+    }
+
+    pub(super) fn create(&mut self, queue: &mut DiskQueue<'_>) {
+        self.wal.create(queue);
+    }
+
+    pub(super) fn share_limit(&mut self, lanes: u64) {
+        self.wal.share_limit(lanes);
+    }
+
+    pub(super) fn set_earlier_bytes(&mut self, bytes: u64) {
+        self.wal.set_earlier_bytes(bytes);
+    }
+
+    pub(super) fn set_shortage(&mut self, shortage: Option<(Lack, usize)>) {
+        self.shortage = shortage;
+    }
+
+    /// When the delayed commit is due, or the scheduler has credit for a waiting request.
+    #[inline]
+    pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
+        let scheduler = self.scheduler.deadline(self.awaits_commit());
+        // No timer is needed during a commit: its completion starts the next one.
+        match self.pace.deadline().filter(|_| !self.wal.is_committing() && may_commit) {
+            Some(due) => scheduler.into_iter().chain([due]).min(),
+            None => scheduler,
+        }
+    }
+
+    /// Commits the staged entries if that is due or urgent. Returns whether a commit has begun.
+    #[inline]
+    pub(super) fn begin_commit(
+        &mut self,
+        now: Instant,
+        is_urgent: bool,
+        queue: &mut DiskQueue<'_>,
+    ) -> bool {
+        if !(self.pace.is_due(&self.wal, now) || self.shortage.is_some() || is_urgent) {
+            return false;
+        }
+        let (commits, _) = self.wal.written();
+        self.wal.flush(queue);
+        let has_begun = self.wal.written().0 > commits;
+        if has_begun {
+            self.commit_begun = now;
+            self.pace.begun();
+        }
+        has_begun
+    }
+
+    /// Handles a disk result. Returns the bytes of the commit that has become durable, if any.
+    pub(super) fn completed(
+        &mut self,
+        token: u32,
+        result: DiskResult,
+        now: Instant,
+        queue: &mut DiskQueue<'_>,
+    ) -> Result<Option<usize>, DiskError> {
+        let bytes = self.wal.committing_bytes();
+        let is_durable = self.wal.completed(token, result, queue)?;
+        if is_durable {
+            self.scheduler.committed(bytes, now);
+        }
+        Ok(is_durable.then_some(bytes))
+    }
+
+    /// Takes no more entries, and fails the appends that waited for a commit.
+    pub(super) fn close(&mut self, out: &mut Outputs) {
+        (self.is_closed, self.shortage) = (true, None);
+        out.refuse(self.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
+    }
+
+    pub(super) fn is_full(&self, now: Instant) -> bool {
+        self.lacks_space || now < self.is_full_until
+    }
+
+    pub(super) fn count_as_full(&mut self, until: Instant) {
+        self.is_full_until = until;
+    }
+
+    pub(super) fn space_seen(&mut self) {
+        self.lacks_space = self.wal.is_refused();
+    }
+
+    /// Retries the work that failed because the device was full.
+    pub(super) fn retry(&mut self, spare_bytes: u64, queue: &mut DiskQueue<'_>) {
+        self.wal.retry_commit(queue);
+        self.wal.retry_files(spare_bytes, queue);
+        self.checkpoints.in_vain = false;
+    }
+
+    /// Whether `bytes` fit if they may use the reserve.
+    pub(super) fn has_reserve(&mut self, bytes: usize) -> bool {
+        self.wal.has_room(bytes, Urgency::MakesRoom)
+    }
+
+    /// Whether `bytes` fit and, unless the device is full, leave room for the next checkpoint.
+    pub(super) fn has_urgent_room(&mut self, bytes: usize, is_full: bool) -> bool {
+        self.has_reserve(bytes)
+            && (is_full || self.wal.is_starved() || self.wal.can_carry_after(bytes))
+    }
+
+    /// Places the next `bytes` in one commit, and in the reserve if they fit nowhere else.
+    pub(super) fn keep_together(&mut self, bytes: usize) {
+        self.wal.keep_together(bytes, Urgency::MakesRoom);
+    }
+
+    /// Logs an entry that may use the reserve.
+    pub(super) fn log_urgent(&mut self, meta: &EntryMeta, payload: &[u8]) -> Logged {
+        self.wal.append(meta, payload, &[], Urgency::MakesRoom)
+    }
+
+    pub(super) fn set_carried(&mut self, blocks: usize) {
+        self.wal.set_carried(blocks);
+    }
+
+    pub(super) fn checkpoints(&self) -> &LaneCheckpoints {
+        &self.checkpoints
+    }
+
+    /// The claim on this lane from `generation` on.
+    pub(super) fn claim(&self, generation: u64, directories: &Directories) -> LaneClaim {
+        LaneClaim::open(self.wal.id(), directories.place(self.directory).id, generation)
+    }
+
+    pub(super) fn checkpoint_begun(&mut self) {
+        self.checkpoints.written_bytes = self.wal.written().1;
+        self.checkpoints.newest_generation = self.wal.newest_generation();
+        self.checkpoints.free_bytes = self.wal.free_bytes();
+    }
+
+    pub(super) fn states_captured(&mut self) {
+        self.checkpoints.awaited = self.wal.last_lsn();
+    }
+
+    pub(super) fn plan_replay(&mut self, generation: u64) {
+        self.checkpoints.next_generation = generation;
+    }
+
+    /// Frees the files that the durable checkpoint does not need. Returns whether another
+    /// checkpoint may free more.
+    pub(super) fn recycle(&mut self, has_changes: bool, may_give_up: bool) -> bool {
+        let Self { wal, checkpoints, .. } = self;
+        checkpoints.replay_generation = checkpoints.next_generation;
+        let freed = wal.recycle(checkpoints.replay_generation);
+        // Another checkpoint is worth trying if this one increased the free room in the write-ahead
+        // log, or if some partitions still have unrecorded changes.
+        let another_helps = (freed && wal.free_bytes() > checkpoints.free_bytes) || has_changes;
+        checkpoints.in_vain = may_give_up && wal.is_starved() && !another_helps;
+        another_helps && wal.wants_files()
+    }
+}
+
+/// The steps of one append in its lane.
+pub(crate) struct LaneWriter<'a> {
+    pub(super) lane: &'a mut CommitLane,
+    /// Set if the append bypasses the write-ahead log.
+    pub(super) bypass: Option<&'a mut Bypass>,
+}
+
+impl LaneWriter<'_> {
+    /// Adds a batch to the write-ahead log, unless the batch bypasses that log.
+    #[inline]
+    pub(crate) fn log_append(
+        &mut self,
+        slot: u32,
+        prepared: &Prepared,
+        (head, body): (&[u8], &[u8]),
+        table: &mut PartitionTable,
+    ) {
+        let bypasses = self.bypass.is_some();
+        let partition = if bypasses { &mut table[slot] } else { table.change(slot) };
+        let (lane, header) = (&mut *self.lane, &prepared.header);
+        if !bypasses {
+            if partition.must_carry() && !planted(Bug::ForgetCarriedBlock) {
+                lane.wal.keep_together(with_carried(header.total_bytes()), Urgency::Ordinary);
+                lane.carry(slot, partition, true);
+            }
+            lane.log_batch(partition, prepared.place, head, body);
+        }
+        if header.attributes.is_transactional()
+            && !partition.producers.has_open_transaction(header.producer_id)
+        {
+            // This batch opens a transaction: reserve write-ahead log room for its end marker. The
+            // next checkpoint recomputes the reservation from the transactions still open.
+            lane.wal.add_carried();
+        }
+    }
+
+    /// Keeps the append until [`CommitLane::next_durable`] returns it. `is_maintained` means that
+    /// the partition is compacted or moving.
+    #[inline]
+    pub(crate) fn await_durable(&mut self, slot: u32, append: PendingBatch, is_maintained: bool) {
+        self.lane.scheduler.appended(append.bytes, is_maintained);
+        match &mut self.bypass {
+            None => self.lane.await_last(slot, append.end, append.answer),
+            Some(bypass) => bypass.add(slot, append),
+        }
+    }
+
+    /// Notes that no client waits for the append, so its commit may be delayed.
+    pub(crate) fn acknowledged_early(self, now: Instant) {
+        if self.bypass.is_none() {
+            self.lane.pace.unawaited(now);
+        }
     }
 }

@@ -26,11 +26,11 @@ impl Committer {
             }
             _ => false,
         };
-        for lane in self.lanes.iter_mut().filter(|lane| lane.scheduler.has_waiting()) {
+        for lane in self.lanes.iter_mut().filter(|lane| lane.scheduler().has_waiting()) {
             if !self.bypass.is_empty() || is_urgent.is_some() {
-                lane.scheduler.promote(is_awaited, ready);
+                lane.scheduler_mut().promote(is_awaited, ready);
             }
-            lane.scheduler.release(ready);
+            lane.scheduler_mut().release(ready);
         }
     }
 
@@ -41,15 +41,12 @@ impl Committer {
         config: &StoreConfig,
     ) {
         let is_late = is_stopping || self.waits_for_checkpoint() || self.checkpoint_is_late(config);
-        let first = &mut self.lanes.first;
-        first.scheduler.tick(now, first.awaits_commit(), is_late);
+        self.lanes.first.tick_scheduler(now, is_late);
         for lane in &mut self.lanes.others {
-            lane.scheduler.tick(now, lane.awaits_commit(), is_late || lane.is_closed);
+            lane.tick_scheduler(now, is_late);
         }
     }
-}
 
-impl Lanes {
     /// Moves the new requests to `ready`, or to a scheduler. `move_target` is the log directory to
     /// which a partition is being copied.
     pub(crate) fn sort_requests(
@@ -63,25 +60,34 @@ impl Lanes {
         for request in out.requests().drain(..) {
             let owner = Owner::decode(request.owner);
             table.request_sent(owner);
-            match self.background_class(owner, &request, move_target, directories, table) {
-                Some((lane, class)) => self[lane].scheduler.hold(class, request),
+            match self.lanes.background_class(owner, &request, move_target, directories, table) {
+                Some((lane, class)) => self.lanes[lane].scheduler_mut().hold(class, request),
                 None => ready.push(request),
             }
         }
-    }
-
-    #[inline]
-    pub(crate) fn holds_requests(&self) -> bool {
-        self.first.scheduler.has_waiting()
-            || self.others.iter().any(|lane| lane.scheduler.has_waiting())
     }
 
     /// Whether a completed request was one part of a split write that is not finished.
     #[inline]
     pub(crate) fn continue_write(&mut self, owner: Owner, token: u32, is_done: bool) -> bool {
         let owner = owner.encode();
-        let continues = |lane: &mut CommitLane| lane.scheduler.continues(owner, token, is_done);
-        continues(&mut self.first) || self.others.iter_mut().any(continues)
+        let continues =
+            |lane: &mut CommitLane| lane.scheduler_mut().continues(owner, token, is_done);
+        continues(&mut self.lanes.first) || self.lanes.others.iter_mut().any(continues)
+    }
+
+    pub(crate) fn yield_until(&mut self, until: Instant) {
+        for lane in self.lanes.iter_mut() {
+            lane.scheduler_mut().yields_until = lane.scheduler().yields_until.max(until);
+        }
+    }
+}
+
+impl Lanes {
+    #[inline]
+    pub(crate) fn holds_requests(&self) -> bool {
+        self.first.scheduler().has_waiting()
+            || self.others.iter().any(|lane| lane.scheduler().has_waiting())
     }
 
     /// The log whose scheduler paces a request, and the request's class. `None` for requests that
@@ -107,23 +113,17 @@ impl Lanes {
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
                 let target = move_target.and_then(|target| self.lane_beside(target, directories));
                 let mut both = beside(slot).into_iter().chain(target);
-                (both.find(|lane| self[*lane].scheduler.is_pacing())?, WorkClass::Maintenance)
+                (both.find(|lane| self[*lane].scheduler().is_pacing())?, WorkClass::Maintenance)
             }
             _ => return None,
         };
-        let is_paced = self[lane].scheduler.is_pacing() && loads_device(&request.op);
+        let is_paced = self[lane].scheduler().is_pacing() && loads_device(&request.op);
         is_paced.then_some((lane, class))
-    }
-
-    pub(crate) fn yield_until(&mut self, until: Instant) {
-        for lane in self.iter_mut() {
-            lane.scheduler.yields_until = lane.scheduler.yields_until.max(until);
-        }
     }
 
     #[inline]
     pub(crate) fn is_yielding(&self, now: Instant) -> bool {
-        now < self.first.scheduler.yields_until
+        now < self.first.scheduler().yields_until
     }
 
     /// Whether a partition is on the device of its write-ahead log.
@@ -132,6 +132,6 @@ impl Lanes {
         partition: &StoredPartition,
         directories: &Directories,
     ) -> bool {
-        self.lane_beside(partition.log.log_directory().index, directories) == Some(partition.lane)
+        self.lane_beside(partition.log.log_directory().index, directories) == Some(partition.lane())
     }
 }

@@ -3,10 +3,12 @@
 
 use core::time::Duration;
 
-use super::set::Lanes;
-use super::{CommitLane, with_carried};
+use super::{Committer, Lack, LaneIndex, with_carried};
+use crate::record::BatchHeader;
+use crate::store::append::AppendClass;
+use crate::store::output::Outputs;
+use crate::store::table::PartitionTable;
 use crate::types::Instant;
-use crate::wal::Urgency;
 
 /// How long the write-ahead log counts as full after it refused an append. Only another append can
 /// show whether it has room again, and clients retry within this time.
@@ -23,38 +25,67 @@ pub(super) fn marker_reserve(open: usize) -> usize {
     open.min(LONE_MARKERS_MAX) + open / MARKERS_PER_BLOCK
 }
 
-impl CommitLane {
-    pub(crate) fn lacks_space(&self) -> bool {
-        self.lacks_space
-    }
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReserveKind {
+    /// The write-ahead log room that is reserved for ending transactions.
+    Log,
+    /// The device's reserve, if the log directory lends it.
+    Device,
+}
 
-    /// Whether an append of `bytes` fits if it may use the reserve.
-    pub(crate) fn has_reserve(&mut self, bytes: usize) -> bool {
-        self.wal.has_room(with_carried(bytes), Urgency::MakesRoom)
+impl Committer {
+    /// The reserve that an append may use while its device is full. `None` refuses the append.
+    pub(crate) fn choose_reserve(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        header: &BatchHeader,
+        make_memory: impl FnOnce(&mut PartitionTable) -> bool,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> Option<ReserveKind> {
+        let (partition, is_marker) = (&table[slot], header.attributes.is_control());
+        let (lane, bytes) = (&mut self.lanes[partition.lane()], with_carried(header.total_bytes()));
+        let may_borrow = is_marker || partition.settings.is_internal;
+        let ends_transaction = matches!(class, AppendClass::Decision)
+            || is_marker && partition.producers.has_open_transaction(header.producer_id);
+        if lane.wal().is_refused() || !(ends_transaction || may_borrow) {
+            return None;
+        }
+        if ends_transaction {
+            return lane.has_reserve(bytes).then_some(ReserveKind::Log);
+        }
+        let lack = lane.lacks(bytes).or_else(|| (!make_memory(table)).then_some(Lack::Memory));
+        if lack > Some(Lack::Commit) {
+            out.want_checkpoint();
+        }
+        (lack.is_none() && !lane.lacks_space()).then_some(ReserveKind::Device)
     }
 
     /// Places the next append, of `bytes`, in the reserve if it fits nowhere else.
-    pub(crate) fn use_reserve(&mut self, bytes: usize) {
-        self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
+    pub(crate) fn use_reserve(&mut self, lane: LaneIndex, bytes: usize) {
+        self.lanes[lane].keep_together(with_carried(bytes));
     }
 
     /// Notes that a batch was refused because of this log, although its directory is not full.
-    pub(crate) fn refused_batch(&mut self, now: Instant) {
-        self.is_full_until = now.after(LOG_FULL_FOR);
+    pub(crate) fn refused_batch(&mut self, lane: LaneIndex, now: Instant) {
+        self.lanes[lane].count_as_full(now.after(LOG_FULL_FOR));
     }
-}
 
-impl Lanes {
-    /// Whether a full log refuses clients' records for a log directory.
-    pub(crate) fn are_full_for(&self, directory: usize, now: Instant) -> bool {
-        let lane = &self[self.of_directory(directory)];
-        lane.lacks_space || self.first.lacks_space || now < lane.is_full_until
+    pub(crate) fn check_space(&mut self, lane: LaneIndex) -> bool {
+        self.lanes[lane].check_space()
     }
 
     /// Notes that a log directory is not full.
     pub(crate) fn space_seen(&mut self, directory: usize) {
-        if let Some(lane) = self.iter_mut().find(|lane| lane.directory == directory) {
-            lane.lacks_space = lane.wal.is_refused();
+        if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.directory() == directory) {
+            lane.space_seen();
         }
+    }
+
+    /// Whether a full log refuses clients' records for a log directory.
+    pub(crate) fn is_full_for(&self, directory: usize, now: Instant) -> bool {
+        let lanes = &self.lanes;
+        lanes[lanes.of_directory(directory)].is_full(now) || lanes.first.lacks_space()
     }
 }

@@ -99,7 +99,7 @@ impl Committer {
 
     /// Keeps the record and the entries of a partition that leaves for the shard `target`.
     pub(crate) fn depart(&mut self, slot: u32, stored: &StoredPartition, target: ShardId) {
-        let (id, lane, generation) = (stored.id, stored.lane, stored.needed_generation());
+        let (id, lane, generation) = (stored.id, stored.lane(), stored.needed_generation());
         assert_ne!(generation, Some(0), "no third log has entries that a restart needs");
         self.checkpointer.set_aside(slot);
         let record = self.checkpointer.removed(slot);
@@ -113,8 +113,8 @@ impl Committer {
     pub(crate) fn takes_arrivals(&mut self, now: Instant, config: &StoreConfig) -> bool {
         self.checkpointer.is_drained()
             && !self.checkpointer.is_refused()
-            && self.lanes.iter_mut().filter(|lane| !lane.is_closed).all(|lane| {
-                !lane.lacks_space && !lane.wal.is_starved() && lane.lacks(BLOCK_BYTES).is_none()
+            && self.lanes.iter_mut().filter(|lane| !lane.is_closed()).all(|lane| {
+                !lane.lacks_space() && !lane.wal().is_starved() && lane.lacks(BLOCK_BYTES).is_none()
             })
             && !self.checkpointer.is_overdue(now, config.checkpoint_interval)
     }
@@ -128,7 +128,7 @@ impl Committer {
         out: &mut Outputs,
     ) {
         let (id, partition) = (table[slot].id, &mut table[slot]);
-        self.lanes[partition.lane].reserve_for(partition);
+        self.lanes[partition.lane()].reserve_for(partition);
         partition.arrived();
         if planted(Bug::ReleaseTransferEarly) {
             out.events().push(StoreEvent::TransferDurable(id, source));

@@ -20,6 +20,7 @@ mod set;
 use self::admission::Admission;
 use self::bypass::Bypass;
 use self::checkpoint::Checkpointer;
+use self::commit::{LaneWriter, with_carried};
 use self::handover::Handovers;
 use self::set::Lanes;
 use super::directories::Directories;
@@ -27,14 +28,13 @@ use super::output::Outputs;
 use super::table::{Claim, PartitionTable};
 use super::{AppendError, StoreConfig, record};
 use crate::io::{DiskError, DiskResult};
-use crate::partition::Prepared;
-use crate::planted::{Bug, planted};
 use crate::types::{Instant, Lsn, Now, Offset};
-use crate::wal::{EntryKind, Urgency};
+use crate::wal::EntryKind;
 
 pub(super) use self::admission::{Lack, Queued};
 pub(super) use self::bypass::PendingBatch;
-pub(super) use self::commit::{Commit, CommitLane, with_carried};
+pub(super) use self::commit::{Commit, CommitLane};
+pub(super) use self::full::ReserveKind;
 pub(super) use self::set::LaneIndex;
 
 #[derive(Debug)]
@@ -62,17 +62,13 @@ impl Committer {
         &self.lanes
     }
 
-    #[inline]
-    pub(super) fn lanes_mut(&mut self) -> &mut Lanes {
-        &mut self.lanes
+    #[cfg(test)]
+    pub(super) fn first_lane(&mut self) -> &mut CommitLane {
+        &mut self.lanes.first
     }
 
     pub(super) fn admission(&self) -> &Admission {
         &self.admission
-    }
-
-    pub(super) fn admission_mut(&mut self) -> &mut Admission {
-        &mut self.admission
     }
 
     pub(super) fn checkpointer(&self) -> &Checkpointer {
@@ -86,7 +82,7 @@ impl Committer {
 
     /// Whether all appends of the partition are durable.
     pub(super) fn is_committed(&self, slot: u32, table: &PartitionTable) -> bool {
-        !self.bypass.has(slot) && !self.lanes[table[slot].lane].awaits_commit_of(slot)
+        !self.bypass.has(slot) && !self.lanes[table[slot].lane()].awaits_commit_of(slot)
     }
 
     /// Whether all changes of the partition are in a write-ahead log, and durable there.
@@ -97,65 +93,24 @@ impl Committer {
     }
 
     pub(super) fn awaits_disk(&self) -> bool {
-        (self.lanes.open().any(|lane| lane.wal.is_committing()) || !self.bypass.is_empty())
-            && !self.lanes.open().any(|lane| lane.lacks_space)
+        (self.lanes.open().any(|lane| lane.wal().is_committing()) || !self.bypass.is_empty())
+            && !self.lanes.open().any(CommitLane::lacks_space)
     }
 
     pub(super) fn waiting_appends(&self) -> (usize, usize) {
-        let committing: usize = self.lanes.iter().map(|lane| lane.commits.len()).sum();
+        let committing: usize = self.lanes.iter().map(CommitLane::waiting_count).sum();
         (committing + self.bypass.waiting(), self.admission.len())
     }
 
-    /// Adds a batch, whose room is reserved, to its partition's log unless it `bypasses` that log.
+    /// Borrows a lane for one append, whose room is reserved.
     #[inline]
-    pub(super) fn log_append(
-        &mut self,
-        slot: u32,
-        prepared: &Prepared,
-        (head, body): (&[u8], &[u8]),
-        bypasses: bool,
-        table: &mut PartitionTable,
-    ) {
-        let partition = if bypasses { &mut table[slot] } else { table.change(slot) };
-        let (lane, header) = (&mut self.lanes[partition.lane], &prepared.header);
-        if !bypasses {
-            if partition.must_carry() && !planted(Bug::ForgetCarriedBlock) {
-                lane.wal.keep_together(with_carried(header.total_bytes()), Urgency::Ordinary);
-                lane.carry(slot, partition, true);
-            }
-            lane.log_batch(partition, prepared.place, head, body);
-        }
-        if header.attributes.is_transactional()
-            && !partition.producers.has_open_transaction(header.producer_id)
-        {
-            // This batch opens a transaction: reserve write-ahead log room for its end marker. The
-            // next checkpoint recomputes the reservation from the transactions still open.
-            lane.wal.add_carried();
-        }
+    pub(super) fn writer(&mut self, lane: LaneIndex, bypasses: bool) -> LaneWriter<'_> {
+        LaneWriter { lane: &mut self.lanes[lane], bypass: bypasses.then_some(&mut self.bypass) }
     }
 
-    /// Keeps an append until [`CommitLane::next_durable`] returns it. `is_maintained` means that
-    /// the partition is compacted or moving.
     #[inline]
-    pub(super) fn await_durable(
-        &mut self,
-        slot: u32,
-        lane: LaneIndex,
-        append: PendingBatch,
-        bypasses: bool,
-        is_maintained: bool,
-    ) {
-        let lane = &mut self.lanes[lane];
-        lane.scheduler.appended(append.bytes, is_maintained);
-        match bypasses {
-            false => lane.await_last(slot, append.end, append.answer),
-            true => self.bypass.add(slot, append),
-        }
-    }
-
-    /// Notes that no client waits for the last entry of a log, so its commit may be delayed.
-    pub(super) fn acknowledged_early(&mut self, lane: LaneIndex, now: Instant) {
-        self.lanes[lane].pace.unawaited(now);
+    pub(super) fn next_durable(&mut self, lane: LaneIndex) -> Option<Commit> {
+        self.lanes[lane].next_durable()
     }
 
     /// Prepares for sealing the active segment. Sealing rewrites the segment's partial last block,
@@ -163,7 +118,8 @@ impl Committer {
     /// Returns `false` if the write-ahead log has no room for the copy.
     pub(super) fn may_end_active(&mut self, slot: u32, table: &mut PartitionTable) -> bool {
         let partition = &mut table[slot];
-        !partition.must_carry() || self.lanes[partition.lane].carry(slot, partition, true).is_some()
+        !partition.must_carry()
+            || self.lanes[partition.lane()].carry(slot, partition, true).is_some()
     }
 
     /// Logs a new log start offset. Returns `None` if that is not possible now.
@@ -179,7 +135,7 @@ impl Committer {
         // Do not move the log start past records that bypass the write-ahead log and are not yet
         // durable. After a crash, the log start could otherwise be beyond the log end.
         let is_known = start <= table[slot].durable_end().offset;
-        let lane = table[slot].lane;
+        let lane = table[slot].lane();
         if (self.bypass.has(slot) && !is_known)
             || table[slot].has_claim(Claim::Truncation)
             || !self.has_urgent_room(lane, payload.len(), directories, out)
@@ -188,7 +144,7 @@ impl Committer {
         }
         let partition = table.change(slot);
         let meta = partition.next_entry(EntryKind::LogStart, partition.log.end());
-        let logged = self.lanes[lane].wal.append(&meta, &payload, &[], Urgency::MakesRoom);
+        let logged = self.lanes[lane].log_urgent(&meta, &payload);
         partition.log_start_moved(start, logged.generation);
         partition.unsettled.log_start = logged.lsn;
         out.wake_followers(partition);
@@ -209,7 +165,7 @@ impl Committer {
         let state = table.next_record_of(slot, &log);
         let partition = &mut table[slot];
         let meta = partition.next_entry(kind, log.synced);
-        let logged = self.lanes[partition.lane].wal.append(&meta, &state, &[], Urgency::MakesRoom);
+        let logged = self.lanes[partition.lane()].log_urgent(&meta, &state);
         partition.state_logged(logged.generation, None);
         table.mark_changed(slot);
         logged.lsn
@@ -238,8 +194,8 @@ impl Committer {
     pub(super) fn settle_lane(&mut self, slot: u32, is_stopping: bool, table: &mut PartitionTable) {
         let partition = &table[slot];
         let own = self.lanes.of_directory(partition.log.log_directory().index);
-        if own != partition.lane
-            && partition.lane == LaneIndex::FIRST
+        if own != partition.lane()
+            && partition.lane() == LaneIndex::FIRST
             && table.is_listed(slot)
             && !is_stopping
             && !table[slot].has_claim(Claim::MoveEnd)
@@ -251,7 +207,7 @@ impl Committer {
 
     pub(super) fn change_lane(&mut self, slot: u32, lane: LaneIndex, table: &mut PartitionTable) {
         let partition = &mut table[slot];
-        if partition.lane == lane {
+        if partition.lane() == lane {
             return;
         }
         partition.change_lane(lane);
@@ -271,39 +227,22 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        if self.begin_commit(LaneIndex::FIRST, now, is_stopping, out) {
+        let is_urgent = is_stopping || self.admission.lack().is_some();
+        if self.lanes.first.begin_commit(now.instant, is_urgent, &mut LaneIndex::FIRST.queue(out)) {
             self.continue_bypass(Some(LaneIndex::FIRST), config, directories, table, out);
         }
         if self.lanes.others.is_empty() {
             return;
         }
         for index in self.lanes.other_indexes() {
-            if self.lanes.may_commit(index) && self.begin_commit(index, now, is_stopping, out) {
+            // The previous lane's bypass may have released appends.
+            let is_urgent = is_stopping || self.admission.lack().is_some();
+            if self.lanes.may_commit(index)
+                && self.lanes[index].begin_commit(now.instant, is_urgent, &mut index.queue(out))
+            {
                 self.continue_bypass(Some(index), config, directories, table, out);
             }
         }
-    }
-
-    #[inline]
-    fn begin_commit(
-        &mut self,
-        index: LaneIndex,
-        now: Now,
-        is_stopping: bool,
-        out: &mut Outputs,
-    ) -> bool {
-        let lane = &mut self.lanes[index];
-        if !(lane.commit_is_due(now) || is_stopping || self.admission.lack().is_some()) {
-            return false;
-        }
-        let (commits, _) = lane.wal.written();
-        lane.wal.flush(&mut index.queue(out));
-        let has_begun = lane.wal.written().0 > commits;
-        if has_begun {
-            lane.commit_begun = now.instant;
-            lane.pace.begun();
-        }
-        has_begun
     }
 
     /// Handles a disk result of an open log. Returns whether a commit has become durable.
@@ -317,29 +256,24 @@ impl Committer {
         out: &mut Outputs,
     ) -> Result<bool, DiskError> {
         let lane = &mut self.lanes[index];
-        let bytes = lane.wal.committing_bytes();
-        let is_durable = lane.wal.completed(token, result, &mut index.queue(out))?;
-        if is_durable {
-            out.figures_mut().committed(lane.commit_begun, now);
-            lane.scheduler.committed(bytes, now);
+        let durable = lane.completed(token, result, now, &mut index.queue(out))?;
+        if let Some(bytes) = durable {
+            out.figures_mut().committed(lane.commit_begun(), now);
             if index == LaneIndex::FIRST {
                 self.watch_saturation(bytes, out.figures().last_commit_time, now, config);
             }
         }
-        Ok(is_durable)
+        Ok(durable.is_some())
     }
 
     /// Retries the work of a directory's log that failed because the device was full.
     pub(super) fn lane_has_space(&mut self, directory: usize, spare_bytes: u64, out: &mut Outputs) {
         let index = self.lanes.of_directory(directory);
         let lane = &mut self.lanes[index];
-        if lane.directory != directory {
+        if lane.directory() != directory {
             return;
         }
-        let mut queue = index.queue(out);
-        lane.wal.retry_commit(&mut queue);
-        lane.wal.retry_files(spare_bytes, &mut queue);
-        lane.checkpoints.in_vain = false;
+        lane.retry(spare_bytes, &mut index.queue(out));
         let mut waits = self.lacks_checkpoint(index);
         if index == LaneIndex::FIRST {
             // This device also holds the checkpoints, which free room in every log.
@@ -362,11 +296,9 @@ impl Committer {
         if index == LaneIndex::FIRST {
             return;
         }
-        let lane = &mut self.lanes[index];
-        (lane.is_closed, lane.shortage) = (true, None);
-        out.refuse(lane.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
+        self.lanes[index].close(out);
         self.checkpointer.withdraw_records(index, table);
-        self.admission.release_appends();
+        self.release_appends();
     }
 
     /// Ends the work on a deleted or offline partition. Checkpoints keep its last record.
@@ -384,5 +316,21 @@ impl Committer {
     /// Leaves a partition out of all further checkpoints.
     pub(super) fn forget_record(&mut self, slot: u32) {
         self.checkpointer.removed(slot);
+    }
+
+    /// Whether a deleted partition, whose entries end at `lsn`, no longer waits for its lane.
+    pub(super) fn let_go(
+        &mut self,
+        slot: u32,
+        lane: LaneIndex,
+        lsn: Lsn,
+        out: &mut Outputs,
+    ) -> bool {
+        let lane = &mut self.lanes[lane];
+        if lane.is_stuck() {
+            // Only this removal may free the space for which the commit waits.
+            lane.drop_commits_of(slot, out);
+        }
+        lane.has_settled(lsn) || lane.is_stuck()
     }
 }

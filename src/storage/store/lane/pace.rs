@@ -3,9 +3,9 @@
 
 use core::time::Duration;
 
-use super::CommitLane;
 use super::set::Lanes;
-use crate::types::{Instant, Now};
+use crate::types::Instant;
+use crate::wal::Wal;
 
 /// Maximum delay before appends acknowledged from memory are committed.
 const DELAY: Duration = Duration::from_millis(5);
@@ -35,32 +35,19 @@ impl Pace {
     pub(super) fn begun(&mut self) {
         self.unawaited = 0;
     }
-}
 
-impl CommitLane {
     /// Whether to commit the staged write-ahead log entries now. A commit is delayed only if all
     /// its entries are appends that were already acknowledged from memory.
     #[inline]
-    pub(super) fn commit_is_due(&self, now: Now) -> bool {
-        if self.pace.unawaited == 0 {
-            return true;
-        }
-        let (entries, bytes) = self.wal.staged();
-        entries > self.pace.unawaited
-            || bytes >= STAGED_BYTES_MAX
-            || now.instant >= self.pace.since.after(DELAY)
-            || self.shortage.is_some()
+    pub(super) fn is_due(&self, wal: &Wal, now: Instant) -> bool {
+        let Some(due) = self.deadline() else { return true };
+        let (entries, bytes) = wal.staged();
+        entries > self.unawaited || bytes >= STAGED_BYTES_MAX || now >= due
     }
 
-    /// When the delayed commit is due, or the scheduler has credit for a waiting request.
     #[inline]
-    pub(crate) fn deadline(&self, may_commit: bool) -> Option<Instant> {
-        let scheduler = self.scheduler.deadline(self.awaits_commit());
-        // No timer is needed during a commit: its completion starts the next one.
-        if self.pace.unawaited == 0 || self.wal.is_committing() || !may_commit {
-            return scheduler;
-        }
-        scheduler.into_iter().chain([self.pace.since.after(DELAY)]).min()
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (self.unawaited > 0).then(|| self.since.after(DELAY))
     }
 }
 

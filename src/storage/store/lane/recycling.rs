@@ -4,7 +4,7 @@
 //! of another shard, or of another directory. While anything needs it, no log frees a file.
 
 use super::full::marker_reserve;
-use super::{CommitLane, Committer, LaneIndex};
+use super::{Committer, LaneIndex};
 use crate::planted::{Bug, planted};
 use crate::store::StoreEvent;
 use crate::store::directories::Directories;
@@ -18,21 +18,22 @@ impl Committer {
     /// recycled.
     pub(super) fn carry_old_block(&mut self, slot: u32, table: &mut PartitionTable) {
         let partition = &table[slot];
-        let CommitLane { wal, checkpoints, .. } = &self.lanes[partition.lane];
+        let lane = &self.lanes[partition.lane()];
+        let (wal, checkpoints) = (lane.wal(), lane.checkpoints());
         // A file counts as old if it precedes the one that was newest when this checkpoint began.
         // So a block that this checkpoint has already copied is not copied again.
         let is_old = |needed: &u64| *needed < checkpoints.newest_generation.max(1);
         let Some(needed) = partition.needed_generation().filter(is_old) else { return };
         // Copying helps only if the oldest write-ahead log file can then be recycled. It cannot
         // while recovery needs previous runs' logs, or metadata or a transfer needs that file.
-        let metadata = self.metadata_generation(partition.lane);
-        let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(partition.lane));
+        let metadata = self.metadata_generation(partition.lane());
+        let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(partition.lane()));
         let frees = self.checkpointer.is_drained() && kept.all(|it| it > wal.oldest_generation());
         let old = needed == 0 || (frees && wal.wants_files());
         if old && self.bypass.has(slot) {
             self.bypass.want_state(slot);
         } else if old && partition.is_recorded() && partition.log.is_clean() {
-            self.lanes[partition.lane].carry(slot, &mut table[slot], false);
+            self.lanes[partition.lane()].carry(slot, &mut table[slot], false);
         }
     }
 
@@ -43,12 +44,12 @@ impl Committer {
     /// The oldest generation of a log that recovery needs. Also reserves the room for the next
     /// checkpoint's copies of partial blocks, and for markers.
     fn needed_generation(&mut self, lane: LaneIndex, table: &PartitionTable) -> Option<u64> {
-        let own = || table.iter().map(|(_, it)| it).filter(|it| it.lane == lane);
+        let own = || table.iter().map(|(_, it)| it).filter(|it| it.lane() == lane);
         let needed = || own().filter_map(|partition| partition.needed_generation());
         let open = own().map(|partition| partition.producers.open_transaction_count()).sum();
         let (carried, departed) = (needed().count(), self.handovers.departed_generation(lane));
         let oldest = needed().chain(self.metadata_generation(lane)).chain(departed).min();
-        self.lanes[lane].wal.set_carried(carried + marker_reserve(open));
+        self.lanes[lane].set_carried(carried + marker_reserve(open));
         oldest
     }
 
@@ -67,7 +68,7 @@ impl Committer {
         let (drains, mut claims) = (!needs.contains(&Some(0)), self.lanes.inherited.clone());
         for (index, needed) in self.lanes.indexes().zip(needs) {
             let metadata = self.metadata_generation(index);
-            let CommitLane { wal, checkpoints, is_closed, .. } = &mut self.lanes[index];
+            let (lane, wal) = (&self.lanes[index], self.lanes[index].wal());
             // The final checkpoint points past the newest write-ahead log file, so that startup
             // replays nothing after a clean stop.
             let newest = wal.newest_generation() + u64::from(is_final);
@@ -75,17 +76,17 @@ impl Committer {
                 out.events().push(StoreEvent::MetadataIsOld);
             }
             let generation = match needed {
-                _ if *is_closed => checkpoints.replay_generation,
+                _ if lane.is_closed() => lane.checkpoints().replay_generation,
                 _ if planted(Bug::RecycleBeforeSync) => newest,
                 _ if !drains => wal.oldest_generation(),
                 needed => needed.unwrap_or(newest).max(wal.oldest_generation()),
             };
-            checkpoints.next_generation = generation;
             // A partition that has left a lane needs it as generation 0.
-            let is_needed = needed.is_some() || !drains || !(is_final || *is_closed);
+            let is_needed = needed.is_some() || !drains || !(is_final || lane.is_closed());
             if index != LaneIndex::FIRST && is_needed && wal.is_ready() {
-                claims.push(self.lanes.claim_on(index, generation, directories));
+                claims.push(lane.claim(generation, directories));
             }
+            self.lanes[index].plan_replay(generation);
         }
         (drains, claims)
     }
@@ -95,21 +96,14 @@ impl Committer {
     pub(super) fn recycle(&mut self, index: LaneIndex, table: &PartitionTable, out: &mut Outputs) {
         let may_free = |slot: &u32| {
             let partition = &table[*slot];
-            partition.lane == index || partition.needed_generation() == Some(0)
+            partition.lane() == index || partition.needed_generation() == Some(0)
         };
         let has_changes = table.changed().iter().any(may_free);
         let waits = self.lacks_checkpoint(index);
-        let CommitLane { wal, checkpoints, .. } = &mut self.lanes[index];
-        checkpoints.replay_generation = checkpoints.next_generation;
-        let freed = wal.recycle(checkpoints.replay_generation);
-        // Another checkpoint is worth trying if this one increased the free room in the write-ahead
-        // log, or if some partitions still have unrecorded changes.
-        let another_helps = (freed && wal.free_bytes() > checkpoints.free_bytes) || has_changes;
-        if waits && another_helps && wal.wants_files() {
-            out.want_checkpoint();
-        }
         // Do not give up on freeing room while partitions bypass the write-ahead log: once they log
         // their state, a later checkpoint can recycle the files that they still need.
-        checkpoints.in_vain = waits && self.bypass.is_empty() && wal.is_starved() && !another_helps;
+        if self.lanes[index].recycle(has_changes, waits && self.bypass.is_empty()) && waits {
+            out.want_checkpoint();
+        }
     }
 }

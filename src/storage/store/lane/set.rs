@@ -13,7 +13,7 @@
 
 use core::ops::{Index, IndexMut};
 
-use super::CommitLane;
+use super::{CommitLane, Committer};
 use crate::io::DiskQueue;
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
@@ -21,7 +21,7 @@ use crate::store::start::encode_fence;
 use crate::store::table::PartitionTable;
 use crate::store::{Owner, StoreConfig};
 use crate::types::Lsn;
-use crate::wal::{EntryKind, EntryMeta, LANES_DIRECTORY, LaneClaim, Logged, Urgency, Wal};
+use crate::wal::{EntryKind, EntryMeta, LANES_DIRECTORY, LaneClaim, Logged, Wal};
 
 /// The index of one of a shard's write-ahead logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -107,23 +107,23 @@ impl Lanes {
     /// The logs that take entries.
     #[inline]
     pub(super) fn open(&self) -> impl Iterator<Item = &CommitLane> {
-        self.iter().filter(|lane| !lane.is_closed)
+        self.iter().filter(|lane| !lane.is_closed())
     }
 
     /// Whether a log other than the first works, and its claim is durable.
     pub(super) fn may_commit(&self, index: LaneIndex) -> bool {
-        !self[index].is_closed && self.first.wal.durable_lsn() >= self.opening
+        !self[index].is_closed() && self.first.wal().durable_lsn() >= self.opening
     }
 
     pub(crate) fn are_ready(&self) -> bool {
-        self.is_planned && self.open().all(|lane| lane.wal.is_ready())
+        self.is_planned && self.open().all(|lane| lane.wal().is_ready())
     }
 
     /// The bytes that were logged since the last checkpoint began. Each log has only its share of
     /// the size limit, so one that takes most of the bytes counts more.
     #[inline]
     pub(super) fn uncheckpointed_bytes(&self) -> u64 {
-        let bytes = |lane: &CommitLane| lane.wal.written().1 - lane.checkpoints.written_bytes;
+        let bytes = |lane: &CommitLane| lane.wal().written().1 - lane.checkpoints().written_bytes;
         if self.others.is_empty() {
             return bytes(&self.first);
         }
@@ -133,18 +133,8 @@ impl Lanes {
 
     /// The log for the partitions of a log directory.
     pub(crate) fn of_directory(&self, directory: usize) -> LaneIndex {
-        let is_own =
-            |lane: &LaneIndex| self[*lane].directory == directory && !self[*lane].is_closed;
+        let is_own = |it: &LaneIndex| self[*it].directory() == directory && !self[*it].is_closed();
         self.other_indexes().find(is_own).unwrap_or(LaneIndex::FIRST)
-    }
-
-    pub(crate) fn create_first(&mut self, out: &mut Outputs) {
-        self.first.wal.create(&mut LaneIndex::FIRST.queue(out));
-    }
-
-    /// Sets the bytes of previous runs' logs that count against the size limit.
-    pub(crate) fn set_earlier_bytes(&mut self, bytes: u64) {
-        self.first.wal.set_earlier_bytes(bytes);
     }
 
     /// The log on the device of a log directory, if there is one.
@@ -157,17 +147,34 @@ impl Lanes {
         (lane != LaneIndex::FIRST || directories.share_device(directory, FIRST)).then_some(lane)
     }
 
+    pub(crate) fn commit_progress(&self) -> (u64, Lsn) {
+        let committing = self.open().filter(|lane| lane.wal().is_committing());
+        let oldest = committing.min_by_key(|lane| lane.commit_begun()).unwrap_or(&self.first);
+        (oldest.wal().id(), oldest.wal().durable_lsn())
+    }
+}
+
+impl Committer {
+    pub(crate) fn create_first_lane(&mut self, out: &mut Outputs) {
+        self.lanes.first.create(&mut LaneIndex::FIRST.queue(out));
+    }
+
+    /// Sets the bytes of previous runs' logs that count against the size limit.
+    pub(crate) fn set_earlier_bytes(&mut self, bytes: u64) {
+        self.lanes.first.set_earlier_bytes(bytes);
+    }
+
     /// Creates the lanes, once the devices and their free space are known.
-    pub(crate) fn plan(
+    pub(crate) fn plan_lanes(
         &mut self,
         config: &StoreConfig,
         directories: &Directories,
         out: &mut Outputs,
     ) {
-        if self.is_planned || !directories.are_known() {
+        if self.lanes.is_planned || !directories.are_known() {
             return;
         }
-        self.is_planned = true;
+        self.lanes.is_planned = true;
         for place in directories.spaces().map(|it| it.directory) {
             let spare_bytes = directories.spare_bytes(place.index);
             if directories.share_device(place.index, FIRST)
@@ -178,35 +185,18 @@ impl Lanes {
             // The first log's id is random, and its archives take the ids that follow it.
             let wal_id = config.wal_id.wrapping_add((place.index as u64) << 32);
             let mut wal = Wal::new(wal_id, &place.path.join(LANES_DIRECTORY), config.wal);
-            let index = LaneIndex(self.len() as u32);
+            let index = LaneIndex(self.lanes.len() as u32);
             wal.create_with_parent(&mut index.queue(out));
-            self.others.push(CommitLane::new(wal, place.index, config));
+            self.lanes.others.push(CommitLane::new(wal, place.index, config));
         }
-        let count = self.len() as u64;
+        let count = self.lanes.len() as u64;
         if count > 1 {
-            self.iter_mut().for_each(|lane| lane.wal.share_limit(count));
+            self.lanes.iter_mut().for_each(|lane| lane.share_limit(count));
         }
     }
 
     pub(crate) fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
-        self.inherited = claims;
-    }
-
-    /// The claim on a lane of this run, from `generation` on.
-    pub(super) fn claim_on(
-        &self,
-        index: LaneIndex,
-        generation: u64,
-        directories: &Directories,
-    ) -> LaneClaim {
-        let CommitLane { wal, directory, .. } = &self[index];
-        LaneClaim::open(wal.id(), directories.place(*directory).id, generation)
-    }
-
-    pub(crate) fn commit_progress(&self) -> (u64, Lsn) {
-        let committing = self.open().filter(|lane| lane.wal.is_committing());
-        let oldest = committing.min_by_key(|lane| lane.commit_begun).unwrap_or(&self.first);
-        (oldest.wal.id(), oldest.wal.durable_lsn())
+        self.lanes.inherited = claims;
     }
 
     /// Ends the recovery: logs the fences, claims the lanes, and assigns them to the recovered
@@ -219,26 +209,28 @@ impl Lanes {
     ) {
         let meta = EntryMeta::without_partition(EntryKind::Fence);
         for (wal_id, last) in fences {
-            self.first.wal.append(&meta, &encode_fence(*wal_id, *last), &[], Urgency::MakesRoom);
+            self.lanes.first.log_urgent(&meta, &encode_fence(*wal_id, *last));
         }
-        let own = self.other_indexes().filter(|index| !self[*index].is_closed);
-        let mut claims: Vec<_> = own.map(|index| self.claim_on(index, 1, directories)).collect();
-        claims.extend(&self.inherited);
-        let (count, meta) = (self.len() as u64, EntryMeta::without_partition(EntryKind::Lane));
-        let first = &mut self.first.wal;
+        let own = self.lanes.others.iter().filter(|lane| !lane.is_closed());
+        let mut claims: Vec<_> = own.map(|lane| lane.claim(1, directories)).collect();
+        claims.extend(&self.lanes.inherited);
+        let count = self.lanes.len() as u64;
+        let meta = EntryMeta::without_partition(EntryKind::Lane);
+        let first = &mut self.lanes.first;
         for claim in claims {
-            first.append(&meta, &claim.encode(), &[], Urgency::MakesRoom);
+            first.log_urgent(&meta, &claim.encode());
         }
-        let earlier_bytes = first.earlier_bytes().div_ceil(count);
-        self.opening = first.last_lsn();
-        self.iter_mut().for_each(|lane| lane.wal.set_earlier_bytes(earlier_bytes));
+        let earlier_bytes = first.wal().earlier_bytes().div_ceil(count);
+        self.lanes.opening = first.wal().last_lsn();
+        self.lanes.iter_mut().for_each(|lane| lane.set_earlier_bytes(earlier_bytes));
         for (_, partition) in table.iter_mut() {
-            partition.lane = self.of_directory(partition.log.log_directory().index);
+            let lane = self.lanes.of_directory(partition.log.log_directory().index);
+            partition.begin_in_lane(lane);
         }
     }
 
     pub(crate) fn log_metadata(&mut self, entry: &[u8]) -> Logged {
         let meta = EntryMeta::without_partition(EntryKind::Metadata);
-        self.first.wal.append(&meta, entry, &[], Urgency::MakesRoom)
+        self.lanes.first.log_urgent(&meta, entry)
     }
 }

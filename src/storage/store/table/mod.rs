@@ -181,8 +181,8 @@ impl PartitionTable {
         owner.slot().into_iter().for_each(|slot| self.outstanding[slot as usize] += 1);
     }
 
-    pub(super) fn request_completed(&mut self, owner: Owner) {
-        owner.slot().into_iter().for_each(|slot| self.outstanding[slot as usize] -= 1);
+    pub(super) fn request_completed(&mut self, slot: u32) {
+        self.outstanding[slot as usize] -= 1;
     }
 
     /// Whether a partition has uncompleted requests, including those not yet submitted.

@@ -25,7 +25,7 @@ pub(crate) struct Unsettled {
 pub(crate) struct StoredPartition {
     pub(crate) partition: Partition,
     /// The write-ahead log that takes its entries. The generations below are that log's.
-    pub(crate) lane: LaneIndex,
+    lane: LaneIndex,
     /// For each live write-ahead log file with bytes of this partition: the file's generation
     /// number, and the place of the first such byte in the partition's log.
     logged: SmallVec<[(u64, Place); 2]>,
@@ -125,6 +125,15 @@ impl StoredPartition {
         self.recorded_need = (synced < self.end().place).then_some(0);
         self.logged =
             self.recorded_need.map(|generation| (generation, synced)).into_iter().collect();
+    }
+
+    pub(crate) fn lane(&self) -> LaneIndex {
+        self.lane
+    }
+
+    /// Assigns the log of a recovered partition, which has logged nothing in this run.
+    pub(crate) fn begin_in_lane(&mut self, lane: LaneIndex) {
+        self.lane = lane;
     }
 
     /// Continues in another of the shard's logs. The previous one counts as generation 0.

@@ -70,7 +70,7 @@ impl World {
     }
 
     fn first_lane(&mut self) -> &mut lane::CommitLane {
-        &mut self.store.committer.lanes_mut()[LaneIndex::FIRST]
+        self.store.committer.first_lane()
     }
 
     fn bypass_is_full(&self, slot: u32) -> bool {

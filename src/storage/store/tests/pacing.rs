@@ -136,8 +136,8 @@ fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
         if stops {
             it.world.store.stop(it.world.now);
         } else {
-            let admission = it.world.store.committer.admission_mut();
-            admission.wait_for(Lack::Checkpoint, 0, &mut Outputs::default());
+            let committer = &mut it.world.store.committer;
+            committer.wait_for(LaneIndex::FIRST, Lack::Checkpoint, 0, &mut Outputs::default());
         }
         it.world.store.end_turn(it.world.now);
         it.world.store.take_requests(&mut it.asked);

@@ -1,6 +1,7 @@
 //! Commits, bypassed appends, checkpoints and the queue for room.
 
-use crate::store::lane::{Committer, Lack, LaneIndex, PendingBatch};
+use crate::store::append::AppendClass;
+use crate::store::lane::{Committer, Lack, LaneIndex, PendingBatch, ReserveKind};
 use crate::store::{Owner, StoreEvent};
 use crate::types::ShardId;
 
@@ -9,7 +10,7 @@ use super::{Inputs, KIB, SLOT};
 fn opened() -> (Inputs, Committer) {
     let mut it = Inputs::new();
     let mut committer = Committer::new(&it.config);
-    committer.lanes_mut().create_first(&mut it.out);
+    committer.create_first_lane(&mut it.out);
     settle(&mut it, &mut committer);
     (it, committer)
 }
@@ -17,53 +18,33 @@ fn opened() -> (Inputs, Committer) {
 /// Completes all requests, but begins no commit.
 fn settle(it: &mut Inputs, committer: &mut Committer) {
     while let Some((owner, token, result)) = it.next_result() {
+        let Inputs { config, table, out, now, is_stopping, .. } = it;
         if owner == Owner::Checkpoint {
-            committer
-                .checkpoint_completed(token, result, it.now, it.is_stopping, &it.table, &mut it.out)
-                .unwrap();
+            committer.checkpoint_completed(token, result, *now, *is_stopping, table, out).unwrap();
         } else {
-            committer
-                .wal_completed(
-                    LaneIndex::FIRST,
-                    token,
-                    result,
-                    it.now.instant,
-                    &it.config,
-                    &mut it.out,
-                )
-                .unwrap();
+            let lane = LaneIndex::of(owner);
+            committer.wal_completed(lane, token, result, now.instant, config, out).unwrap();
         }
     }
 }
 
 /// Runs a commit. Returns the end offset of the next append that is durable.
 fn commit(it: &mut Inputs, committer: &mut Committer) -> Option<i64> {
-    committer.begin_commits(
-        it.now,
-        it.is_stopping,
-        &it.config,
-        &it.directories,
-        &mut it.table,
-        &mut it.out,
-    );
-    assert!(committer.lanes_mut()[LaneIndex::FIRST].next_durable().is_none());
+    let Inputs { config, directories, table, out, .. } = it;
+    committer.begin_commits(it.now, it.is_stopping, config, directories, table, out);
+    assert!(committer.next_durable(LaneIndex::FIRST).is_none());
     settle(it, committer);
-    committer.lanes_mut()[LaneIndex::FIRST].next_durable().map(|it| it.end.offset.get())
+    committer.next_durable(LaneIndex::FIRST).map(|it| it.end.offset.get())
 }
 
 fn append(it: &mut Inputs, committer: &mut Committer, bypasses: bool) {
     let (prepared, body) = it.batch(5 * KIB);
-    committer.log_append(
-        SLOT,
-        &prepared,
-        (&prepared.header.encode(), &body),
-        bypasses,
-        &mut it.table,
-    );
+    let mut writer = committer.writer(LaneIndex::FIRST, bypasses);
+    writer.log_append(SLOT, &prepared, (&prepared.header.encode(), &body), &mut it.table);
     it.append(5 * KIB);
     let (bytes, end) = (prepared.header.total_bytes(), it.table[SLOT].end());
     let batch = PendingBatch { place: prepared.place, bytes, end, answer: None };
-    committer.await_durable(SLOT, LaneIndex::FIRST, batch, bypasses, false);
+    writer.await_durable(SLOT, batch, false);
 }
 
 /// Advances the checkpoint as far as it gets without a commit.
@@ -114,13 +95,39 @@ fn the_source_of_an_arrival_is_released_once_both_checkpoint_files_have_it() {
 #[test]
 fn a_request_does_not_overtake_a_deferred_one() {
     let (mut it, mut committer) = opened();
-    let admission = committer.admission_mut();
     assert!(
-        !admission.admit_request(Some(Lack::Memory), KIB, &mut it.out) && it.out.wants_checkpoint()
+        !committer.admit_request(Some(Lack::Memory), KIB, &mut it.out) && it.out.wants_checkpoint()
     );
-    assert!(!admission.admit_request(None, 1, &mut it.out));
-    let queued = admission.begin_retry();
-    admission.end_retry(queued, &mut it.out);
+    assert!(!committer.admit_request(None, 1, &mut it.out));
+    let queued = committer.begin_retry();
+    committer.end_retry(queued, &mut it.out);
     assert!(matches!(it.out.events()[..], [StoreEvent::Room]));
-    assert!(admission.admit_request(None, 1, &mut it.out));
+    assert!(committer.admit_request(None, 1, &mut it.out));
+}
+
+#[test]
+fn an_append_needs_memory_and_log_room_unless_it_bypasses_the_log() {
+    let (Inputs { directories, table, out, .. }, committer) = &mut opened();
+    let mut admit = |bytes, bypasses, has_memory| {
+        let fits =
+            committer.admit((SLOT, bytes), bypasses, |_| has_memory, directories, table, out);
+        (fits, committer.admission().lack())
+    };
+    assert_eq!([admit(KIB, false, true), admit(200 * KIB, true, true)], [(true, None); 2]);
+    assert_eq!(admit(200 * KIB, false, false), (false, Some(Lack::Checkpoint)));
+    assert_eq!(admit(KIB, false, false), (false, Some(Lack::Memory)));
+}
+
+#[test]
+fn a_full_device_takes_only_decisions_and_internal_records_that_have_memory() {
+    let (mut it, mut committer) = opened();
+    let header = it.batch(KIB).0.header;
+    let mut choose = |class, is_internal, has_memory| {
+        it.table[SLOT].settings.is_internal = is_internal;
+        committer.choose_reserve(&class, SLOT, &header, |_| has_memory, &mut it.table, &mut it.out)
+    };
+    assert_eq!(choose(AppendClass::Ordinary, false, true), None);
+    assert_eq!(choose(AppendClass::Decision, false, false), Some(ReserveKind::Log));
+    assert_eq!(choose(AppendClass::Ordinary, true, true), Some(ReserveKind::Device));
+    assert_eq!(choose(AppendClass::Ordinary, true, false), None);
 }
