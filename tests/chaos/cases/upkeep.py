@@ -90,7 +90,8 @@ def objectives(cluster):
     expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
     check_admin_port(first)
     second.kill()
-    expect("a verdict without a broker", "cannot be judged" in cluster.refusal("slo", "--topic", "met", "--check"), True)
+    refusal = cluster.refusal("slo", "--topic", "met", "--check")
+    expect("a verdict without a broker", "cannot be judged" in refusal, True)
     return "three causes named"
 
 
