@@ -125,7 +125,14 @@ impl<'a> ClusterWorld<'a> {
             && self.seen.rotten_segment.is_none()
             && self.seen.may_refuse_start.is_none()
             && self.nodes.iter().all(|node| node.has_sound_disks());
-        let kind = self.strangers.planned.pop_if(|kind| may_copy || !kind.is_copy())?;
+        let kind = self.strangers.planned.pop_if(|kind| match kind {
+            // A prefix without an owner is free if it has only the folders of deleted topics.
+            StrangerKind::EmptyOnUnowned => image.topics().any(|topic| {
+                let folder = ClusterKeys(image.cluster_id.digest()).topic(topic.id);
+                self.bucket.store.objects.borrow().keys().any(|key| key.starts_with(&folder))
+            }),
+            _ => may_copy || !kind.is_copy(),
+        })?;
         let mut world = Self::new(self.strangers.plan, Vec::new(), None);
         world.prng = self.strangers.prng.fork();
         let mut behind_at = 0;
