@@ -83,6 +83,8 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
         "SSL",
         &["listeners=PLAINTEXT://:1,SSL://:2,CONTROLLER://:3"],
     ),
+    ("flush.messages", "1", &[]),
+    ("log.flush.interval.messages", "1", &[FROM_MEMORY]),
     ("memory.bytes", "100000000", &[]),
     ("latency.objectives", "ack.p99<5ms", &[]),
     ("wal.commit.bytes.max", "4096", &[]),
@@ -110,6 +112,7 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("remote.log.storage.access.key.id", "b", &[TIERING, BUCKET, KEY_ID, SECRET_KEY]),
     ("remote.log.storage.secret.access.key", "b", &[TIERING, BUCKET, KEY_ID]),
 ];
+const FROM_MEMORY: &str = "ack.durability=memory";
 const TIERING: &str = "remote.log.storage.system.enable=true";
 const BUCKET: &str = "remote.log.storage.url=s3://bucket";
 const KEY_ID: &str = "remote.log.storage.access.key.id=a";
@@ -191,8 +194,9 @@ fn effective_broker_settings_change_brokers() {
 
 #[test]
 fn effective_topic_settings_change_topics() {
-    let broker = given(&[]).unwrap();
     for definition in topic_settings().filter(|row| row.effect == Effect::Effective) {
+        let of_broker = (definition.name == "flush.messages").then_some(FROM_MEMORY);
+        let broker = given(of_broker.as_slice()).unwrap();
         let (value, beside) = sampled(definition);
         let mut overrides: Vec<_> =
             beside.iter().map(|setting| setting.split_once('=').unwrap()).collect();

@@ -162,7 +162,7 @@ fn generated_text_names_what_was_defined() {
     ] {
         assert!(text.contains(expected), "{expected} in {text}");
     }
-    assert!(compile::api_keys(&[module]).contains("Sample = 7,"));
+    assert!(compile::api_keys(&[module]).contains("ApiKey::Sample, key: 7,"));
 }
 
 #[test]
