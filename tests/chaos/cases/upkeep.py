@@ -89,8 +89,10 @@ def objectives(cluster):
     met = json.loads(cluster.run("slo", "--topic", "met", "--check", "--json"))["objectives"][0]
     expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
     check_admin_port(first)
-    second.kill()
+    # A killed broker would be fenced at once, and no longer be asked.
+    second.freeze()
     refusal = cluster.refusal("slo", "--topic", "met", "--check")
+    second.thaw()
     expect("a verdict without a broker", "cannot be judged" in refusal, True)
     return "three causes named"
 
