@@ -406,6 +406,10 @@ impl World {
                     let (id, reply) = (job.id, job.reply);
                     self.inputs.push_back(Input::Computed { id, reply, result: job.run() });
                 }
+                Effect::Figures(order) => {
+                    let document = Some("{}".into());
+                    self.inputs.push_back(Input::Figures { reply: order.reply, document });
+                }
                 Effect::Close(_) => self.closed = true,
                 Effect::Listen | Effect::Resume(_) | Effect::Log(_) | Effect::ClientMetrics(_) => {}
                 Effect::ListenForNodes | Effect::Connect { .. } | Effect::Resolve(_) => {}
