@@ -65,7 +65,7 @@ impl Request {
         }
     }
 
-    /// The response to a member's request that is invalid whatever the group's state.
+    /// Returns the error response if this request is invalid in every state of its group.
     #[inline]
     pub(super) fn objection(&self, settings: &Settings) -> Option<Response> {
         Some(match self {

@@ -56,7 +56,7 @@ struct TruncationGoal {
     anew: Option<(Offset, Producers)>,
 }
 
-/// What a truncation needs from other machines to continue.
+/// The input from other machines that a truncation needs to continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TruncationWant {
     /// Interrupt the jobs that use the segments, then call [`Truncations::claim_segments`].

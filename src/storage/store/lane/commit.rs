@@ -61,7 +61,7 @@ pub(crate) struct CommitLane {
     is_closed: bool,
 }
 
-/// What checkpoints remember of one log.
+/// The checkpoint state of one write-ahead log.
 #[derive(Debug, Default)]
 pub(super) struct LaneCheckpoints {
     /// The log's written bytes, newest generation and free bytes when the last checkpoint began.
