@@ -194,11 +194,25 @@ bugs! {
     MoveUnsynced,
     /// Loses records appended while a partition was being copied to another log directory.
     MoveWithoutRest,
-    /// For appends that bypass the write-ahead log, records them as synced before their segment is
-    /// synced.
+    /// Logs a round's batches as synced before their segment is synced.
     LogUnsynced,
-    /// For appends that bypass the write-ahead log, does not copy the segment's partial last block
-    /// into that log.
+    /// Recovery leaves out the producers of batches that a round synced in their segment.
+    ForgetSyncedProducers,
+    /// Recovery cuts a segment at its checkpoint, although a later round synced more of it.
+    CutSyncedRounds,
+    /// A checkpoint records batches that still wait for their round.
+    RecordPendingBatches,
+    /// A lane's checkpoint waits for the other lanes.
+    LaneWaitsForOthers,
+    /// A lane forgets a partition before the checkpoints of its next lane have it.
+    ForgetLeftPartition,
+    /// A stalled lane may take all the memory of the tails.
+    StalledLaneTakesMemory,
+    /// A slow leader hands over before its successor has all acknowledged records.
+    HandOverBeforeSuccessor,
+    /// A slow replica gives way although too few copies stay in sync.
+    GiveWayBelowMinimum,
+    /// A round does not copy the segment's partial last block into the write-ahead log.
     ForgetRestOfGroup,
     /// Uses the wall clock for age-based deletion even right after the clock has jumped forward.
     BelieveClock,

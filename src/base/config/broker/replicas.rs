@@ -29,6 +29,8 @@ pub struct ReplicationSettings {
     pub leader_rate: Option<u64>,
     /// Broker-wide limit for fetching throttled replicas, in bytes per second; `None` if unlimited.
     pub follower_rate: Option<u64>,
+    /// Whether replicas on a slow disk give way to their peers.
+    pub slow_gives_way: bool,
     pub scrub_bytes_per_second: u64,
     pub scrub_interval: Duration,
 }
@@ -68,6 +70,7 @@ pub(super) fn read(
         is_rack_aware: selector == RACK_AWARE,
         leader_rate: rate("leader.replication.throttled.rate")?,
         follower_rate: rate("follower.replication.throttled.rate")?,
+        slow_gives_way: reader.boolean("replica.slow.give.way.enable")?,
         scrub_bytes_per_second: reader.whole("scrub.bytes.per.second")?,
         scrub_interval: millis("scrub.interval.ms")?,
     })

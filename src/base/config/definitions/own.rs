@@ -94,6 +94,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         Effective,
         "The weight that each replica has in addition to its size, so that empty partitions are \
          spread too; a thousandth of it is added to a write rate."),
+    row("replica.slow.give.way.enable", Boolean, Some("true"), Any, ClusterWide, Effective,
+        "Whether a replica whose disk is much slower than those of its peers hands over its \
+         leadership and leaves the in-sync replicas until the disk has recovered."),
     row("super.users", Text, Some(""), Any, ReadOnly, Effective,
         "The principals that may do everything, separated by semicolons."),
     row("allow.everyone.if.no.acl.found", Boolean, Some("false"), Any, ReadOnly, Effective,
