@@ -262,7 +262,7 @@ fn store_config() -> StoreConfig {
         wal_id: 8,
         shard: ShardId::FIRST,
         wal: WAL_LIMITS,
-        group_bytes_min: 4096,
+        sync_bytes: 4096,
         background_piece_bytes: 0,
         tail_bytes_max: 1 << 24,
         checkpoint_bytes: 1 << 20,

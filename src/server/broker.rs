@@ -15,6 +15,7 @@ use rustix::process::{Resource, getrlimit};
 use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
 use super::file::{Closer, RuntimeFile, run_closer};
+use super::gauges::DiskGauges;
 use super::mesh::Mesh;
 use super::observer::Observer;
 use super::processors::{numa_node, pin, processors};
@@ -131,7 +132,7 @@ impl Broker {
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
-        let mut cores = Vec::new();
+        let (gauges, mut cores) = (DiskGauges::default(), Vec::new());
         let meshes = Mesh::new(&wakers);
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
@@ -141,7 +142,8 @@ impl Broker {
         {
             let waker = wakers[index].clone();
             let door = workers.door(waker.clone());
-            let (stop, serving) = (Arc::clone(&stop), serving_sender.clone());
+            let (stop, serving, gauges) =
+                (Arc::clone(&stop), serving_sender.clone(), gauges.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
             let (processor, bucket) = (is_pinned.then(|| processors[index]), bucket.clone());
@@ -156,6 +158,7 @@ impl Broker {
                     slots,
                     rings,
                     loads,
+                    gauges,
                     mesh,
                     waker,
                     door,

@@ -13,6 +13,7 @@ mod exposition;
 mod figures;
 mod file;
 mod freeing;
+mod gauges;
 mod lag;
 mod log;
 mod log_level;

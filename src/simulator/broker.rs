@@ -16,7 +16,7 @@ use crate::request::Identity;
 use crate::shard::{
     Effect, Exit, Input, LoginCheck, Message, Shard, ShardConfig, TransferredConnection,
 };
-use crate::store::{CompactionLimits, Owner, StoreConfig};
+use crate::store::{CompactionLimits, DiskPace, DiskShortage, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
 use crate::wal::WalLimits;
 
@@ -123,7 +123,7 @@ pub(super) fn shard_configs(
     let map_bytes_max = tail_bytes_max / 64;
     let checkpoint_bytes = 16 << 10 << prng.below(4);
     // Appends of this size or more bypass the write-ahead log: all in some runs, none in others.
-    let group_bytes_min = 256 << (2 * prng.below(6));
+    let sync_bytes = 256 << (2 * prng.below(6));
     // Some starts have no lanes, and recover those of the start before.
     let has_lanes = log_directories.is_empty() || prng.percent(85);
     let recompresses = settings.topic_defaults.compression != Compression::Producer;
@@ -159,7 +159,7 @@ pub(super) fn shard_configs(
                 shard: ShardId::new(shard),
                 wal,
                 lane_spare_bytes: has_lanes.then_some(512 << 10),
-                group_bytes_min,
+                sync_bytes,
                 background_piece_bytes: wal.commit_bytes_max / 2,
                 tail_bytes_max,
                 checkpoint_bytes,
@@ -177,6 +177,18 @@ pub(super) fn shard_configs(
             },
         })
         .collect()
+}
+
+/// Stands in for the gauge, which needs longer strain than a run has. Any pace must be safe, and so
+/// must any change of it. Half of the runs of a shard have no shortage.
+fn drawn_pace(run: u64, now: Now) -> DiskPace {
+    use DiskShortage::{Bytes, Nothing, Operations};
+    if run.is_multiple_of(2) {
+        return DiskPace::default();
+    }
+    let mut prng = Prng::new(run ^ (now.instant.get() >> 25));
+    let shortage = [Nothing, Bytes, Bytes, Operations][prng.below(4) as usize];
+    DiskPace { shortage, gap: core::time::Duration::from_micros(30 << prng.below(7)) }
 }
 
 /// A running broker.
@@ -236,6 +248,12 @@ impl SimBroker {
         disks: &mut Disks,
         wishes: &mut Vec<Wish>,
     ) {
+        if let Some(running) = self.shard(shard) {
+            let run = running.store().wal().id();
+            running
+                .store_mut()
+                .pace_disks(now.instant, &mut |device, _| drawn_pace(run ^ device, now));
+        }
         self.handle(now, shard, Input::TurnEnded, disks, wishes);
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(running) = self.shard(shard) {

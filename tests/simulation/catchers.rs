@@ -136,7 +136,8 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         // "answers": a consumer fetches past lost records that it has already seen. Where log
         // starts move, "starts" judges the same out-of-range response.
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers", "starts"],
-        Bug::LoseProducers => &["duplicates"],
+        Bug::LoseProducers | Bug::ForgetSyncedProducers => &["duplicates"],
+        Bug::CutSyncedRounds | Bug::RecordPendingBatches => &["recovery"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
             &["recovery", "acknowledged", "shown", "answers"]
         }

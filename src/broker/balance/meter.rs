@@ -36,6 +36,8 @@ pub struct LoadCounters {
     pub commit_nanos: u64,
     /// Number of times an append waited for memory or for a write-ahead log file.
     pub shortages: u64,
+    /// Set while the disk is the limit. More logs would then only make its writes smaller.
+    pub has_disk_shortage: bool,
 }
 
 /// The load that a shard reports to the planner. The default value describes an idle shard.
@@ -127,7 +129,10 @@ impl LoadMeter {
             bytes_per_second: (u128::from(counters.served_bytes - last.served_bytes)
                 * NANOS_PER_SECOND
                 / nanos) as u64,
-            log: share(counters.commit_nanos - last.commit_nanos) as u32,
+            log: match counters.has_disk_shortage {
+                true => 0,
+                false => share(counters.commit_nanos - last.commit_nanos) as u32,
+            },
             is_short: counters.shortages > last.shortages,
             is_busy: busy_partitions > 0,
         };
@@ -162,6 +167,7 @@ mod tests {
         let (mut meter, mut counters) = (LoadMeter::default(), LoadCounters::default());
         let loads = samples.iter().map(|(cpu, log, shortages, busy)| {
             counters = LoadCounters {
+                has_disk_shortage: false,
                 at: Instant::new(counters.at.get() + 1000),
                 thread: ThreadTimes {
                     running_nanos: counters.thread.running_nanos + cpu,
@@ -184,6 +190,21 @@ mod tests {
         assert!(load(&[idle, light, light, light]).is_steady);
         assert_eq!(load(&[light, light, (700, 100, 0, 4)]).cpu, 700);
         assert_eq!(load(&[(700, 100, 0, 4), light, light]).cpu, 300);
+    }
+
+    #[test]
+    fn a_busy_log_does_not_make_a_shard_hot_while_the_disk_is_the_limit() {
+        for has_disk_shortage in [false, true] {
+            let mut meter = LoadMeter::default();
+            let [_, load] = [1000, 2000].map(|commit_nanos| {
+                let at = Instant::new(commit_nanos);
+                meter.measure(
+                    LoadCounters { at, commit_nanos, has_disk_shortage, ..Default::default() },
+                    4,
+                )
+            });
+            assert_eq!(load.is_hot, !has_disk_shortage);
+        }
     }
 
     #[test]

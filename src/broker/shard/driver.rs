@@ -81,7 +81,7 @@ impl Shard {
         self.service.store()
     }
 
-    /// The store, for a simulation that reads back the remaining data.
+    /// The store, for the disk gauges and for a simulation that reads back the remaining data.
     pub fn store_mut(&mut self) -> &mut Store {
         self.service.store_mut()
     }

@@ -307,6 +307,7 @@ fn summary(log: &Replayed) -> Vec<(String, Json)> {
         ("metadata", count(LogEntryKind::Metadata).into()),
         ("fences", count(LogEntryKind::Fence).into()),
         ("states", count(LogEntryKind::State).into()),
+        ("syncs", count(LogEntryKind::Synced).into()),
         ("torn", Json::Bool(log.torn)),
     ])
 }

@@ -5,7 +5,7 @@ use crate::cli::json::Json;
 use crate::io::BLOCK_BYTES;
 use crate::log::{FileKind, Finding, Place, file_name};
 use crate::record::BatchHeader;
-use crate::store::{PartitionRecord, PartitionSource};
+use crate::store::{PartitionRecord, PartitionSource, synced_progress};
 use crate::types::{Offset, PartitionSequence, Position};
 use crate::wal::{EntryKind, ReplayedEntry};
 
@@ -27,6 +27,10 @@ pub(super) struct Plan {
     removed_files: usize,
     files_set_aside: usize,
     fault: Option<String>,
+}
+
+fn has_segment_bytes(entry: &ReplayedEntry) -> bool {
+    matches!(entry.meta.kind, EntryKind::Append | EntryKind::Carry)
 }
 
 impl Plan {
@@ -64,17 +68,18 @@ impl Plan {
         let mut plan = Self {
             known: true,
             checkpoint: record.map(|it| (it.log.synced, it.log.start_offset, it.log.end_offset)),
-            believed: record.map_or(
+            believed: source.progress().map_or(
                 Place { segment_base_offset: first.unwrap_or_default(), ..Place::default() },
-                |record| record.log.synced,
+                |progress| progress.synced,
             ),
             end_offset: record.map_or(Offset::ZERO, |record| record.log.end_offset),
             ..Self::default()
         };
         plan.follow(&entries, record);
         plan.compare(files);
-        if let Some(record) = record {
-            plan.reach(&entries, record.log.logged);
+        if let Some(progress) = source.progress() {
+            entries.retain(|entry| has_segment_bytes(entry));
+            plan.reach(&entries, progress.logged);
         }
         plan
     }
@@ -86,13 +91,24 @@ impl Plan {
             let meta = &entry.meta;
             let end = meta.position.plus(entry.payload.len() as u64);
             let place = (meta.segment_base_offset, end);
-            if place > (self.believed.segment_base_offset, self.believed.position) {
+            if has_segment_bytes(entry)
+                && place > (self.believed.segment_base_offset, self.believed.position)
+            {
                 self.replayed += 1;
                 self.replayed_bytes += entry.payload.len() as u64;
             } else {
                 self.already_in_segments += 1;
             }
-            if meta.kind != EntryKind::Append || meta.sequence <= sequence {
+            if meta.kind == EntryKind::Carry || meta.sequence <= sequence {
+                continue;
+            }
+            if meta.kind != EntryKind::Append {
+                sequence = sequence.next();
+                if meta.sequence != sequence {
+                    return self.fail(format!("change {sequence} is missing"));
+                }
+                let round = synced_progress(entry).filter(|_| meta.kind == EntryKind::Synced);
+                self.end_offset = round.map_or(self.end_offset, |it| it.end_offset);
                 continue;
             }
             let Ok(header) = BatchHeader::decode(&entry.payload) else {

@@ -66,7 +66,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 shard: ShardId::new(shard),
                 wal,
                 lane_spare_bytes: storage.has_wal_lanes.then_some(lane_spare_bytes),
-                group_bytes_min: wal.commit_bytes_max / COMMITS_PER_GROUP,
+                sync_bytes: wal.commit_bytes_max / COMMITS_PER_GROUP,
                 background_piece_bytes: BACKGROUND_PIECE_BYTES,
                 tail_bytes_max,
                 checkpoint_bytes,

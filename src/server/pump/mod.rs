@@ -27,6 +27,7 @@ use super::claim::ListeningSocket;
 use super::clock;
 use super::connect::{ConnectFailure, OpenedSocket, Securing};
 use super::figures::FigureQueue;
+use super::gauges::DiskGauges;
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
 use super::observer::Question;
@@ -75,6 +76,7 @@ pub(super) struct Core {
     pub(super) rings: usize,
     /// Each core's write-ahead log activity, which is used to pace disk reads.
     pub(super) loads: Arc<[PublishedLoad]>,
+    pub(super) gauges: DiskGauges,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
     pub(super) door: Door,
@@ -215,6 +217,7 @@ impl Pump {
             .publish(self.core.shard.store_figures());
         self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
+        self.core.gauges.exchange(&mut self.core.shard, now.instant);
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
             self.held = false;

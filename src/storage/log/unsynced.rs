@@ -1,8 +1,11 @@
-//! The bytes of a log that are not yet durable in its segments. These bytes must be archived
-//! elsewhere when the log's directory goes offline.
+//! The bytes of a log that are not yet durable in its segments. A round writes and syncs them, and
+//! they are archived elsewhere when the log's directory goes offline.
 
 use super::tail::Ranges;
+use super::token::{Step, Token};
+use super::writer::Goal;
 use super::{Log, Place};
+use crate::io::{DiskQueue, round_down_to_block};
 use crate::types::{Offset, Position};
 
 /// A contiguous range of a segment.
@@ -16,6 +19,48 @@ pub struct Unsynced {
 }
 
 impl Log {
+    /// Sets whether small chunks wait for a round or a checkpoint, and then share writes.
+    pub fn gather_writes(&mut self, gathers: bool) {
+        self.active.iter_mut().for_each(|active| active.writer.gathers = gathers);
+    }
+
+    /// Starts writing all whole blocks, without syncing them.
+    pub fn write_whole_blocks(&mut self, queue: &mut DiskQueue<'_>) {
+        if let Some(active) = &mut self.active {
+            active.writer.wanted = round_down_to_block(active.size.get());
+        }
+        self.pump(queue);
+    }
+
+    /// Whether the bytes before `place` are written, or are in a segment that sealing will sync.
+    pub fn has_written(&self, place: Place) -> bool {
+        let active = self.active.as_ref().filter(|it| it.base() == place.segment_base_offset);
+        active.is_none_or(|active| active.writer.written() >= place.position.get())
+    }
+
+    /// Like [`Log::sync`], but leaves out the blocks after `place`.
+    pub fn sync_to(&mut self, place: Place, queue: &mut DiskQueue<'_>) {
+        self.sync_wanted = true;
+        if let Some(active) = &mut self.active
+            && active.base() == place.segment_base_offset
+        {
+            let goal = active.writer.durable_goal().max(place.position.get());
+            active.writer.set_goal(Goal::Durable(goal));
+        }
+        self.pump(queue);
+    }
+
+    /// The bytes of a segment's write in flight, or 0 for its sync. `None` for other requests.
+    pub fn bytes_of_request(&self, token: u32) -> Option<u64> {
+        let token = Token::decode(token);
+        let sealing = self.sealing.iter().map(|sealing| &sealing.writer);
+        let mut writers = self.active.iter().map(|active| &active.writer).chain(sealing);
+        match token.step {
+            Step::Write => writers.find_map(|writer| writer.bytes_of(token)),
+            step => (step == Step::Sync).then_some(0),
+        }
+    }
+
     /// Everything from [`Log::synced`] to the log end, in order.
     pub fn unsynced(&self) -> Vec<Unsynced> {
         let synced = self.synced();

@@ -7,14 +7,16 @@ use super::segment::{FileKind, file_name};
 use super::tail::Tail;
 use super::token::{Step, Token};
 use crate::io::{
-    BLOCK_BYTES, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName,
-    OpenMode, round_down_to_block, round_up_to_block,
+    BLOCK_BYTES, Buffer, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName,
+    MemoryRange, OpenMode, round_down_to_block, round_up_to_block,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
 
 /// Maximum writes in flight for one segment.
 const WRITES_MAX: usize = 4;
+/// While a writer gathers, it copies smaller pieces of chunks together into writes of this size.
+const GATHERED_BYTES: u64 = 1 << 20;
 /// Size of a segment's first space reservation. Later ones double, up to the maximum.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
@@ -73,6 +75,10 @@ pub(super) struct SegmentWriter {
     syncing: Option<u64>,
     synced: u64,
     goal: Goal,
+    /// A round waits for the bytes before this position to be written.
+    pub(super) wanted: u64,
+    /// Set while few, large writes matter more than an even flow.
+    pub(super) gathers: bool,
     /// The length to which the file is truncated when opened. Bytes after it are not trusted.
     kept: u64,
     /// Set if reserved space may make the file longer than its data.
@@ -113,6 +119,8 @@ impl SegmentWriter {
             syncing: None,
             synced,
             goal: Goal::Chunks,
+            wanted: 0,
+            gathers: false,
             kept: synced,
             is_longer: false,
             held: false,
@@ -191,11 +199,25 @@ impl SegmentWriter {
         self.goal = goal;
     }
 
-    pub(super) fn reached_goal(&self) -> bool {
+    pub(super) fn durable_goal(&self) -> u64 {
         match self.goal {
-            Goal::Chunks => true,
-            Goal::Durable(end) => self.synced >= end,
+            Goal::Chunks => 0,
+            Goal::Durable(end) => end,
         }
+    }
+
+    pub(super) fn reached_goal(&self) -> bool {
+        self.synced >= self.durable_goal()
+    }
+
+    pub(super) fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// The size of this writer's write in flight that has the token.
+    pub(super) fn bytes_of(&self, token: Token) -> Option<u64> {
+        let write = self.in_flight.iter().find(|write| write.number == token.number)?;
+        (token.serial == self.serial).then_some(write.end - write.start)
     }
 
     /// Whether this writer has no request in flight.
@@ -220,10 +242,8 @@ impl SegmentWriter {
         queue: &mut DiskQueue<'_>,
     ) {
         let full = tail.full_chunks_end(self.base_offset).map_or(0, Position::get);
-        let target = match self.goal {
-            Goal::Chunks => full,
-            Goal::Durable(goal) => goal.max(full),
-        };
+        let needed = self.wanted.max(self.durable_goal());
+        let target = needed.max(full);
         let is_refused = self.in_flight.iter().any(|write| write.is_refused);
         if self.held || (self.submitted >= target && self.reached_goal() && !is_refused) {
             return;
@@ -241,7 +261,8 @@ impl SegmentWriter {
                 if is_refused && !self.starved {
                     self.write_refused(&file, tail, queue);
                 }
-                self.write(&file, tail, target, queue);
+                let is_small = self.gathers && full < self.submitted.max(needed) + GATHERED_BYTES;
+                self.write(&file, tail, if is_small { needed } else { target }, queue);
                 self.sync(&file, queue);
             }
         }
@@ -280,7 +301,11 @@ impl SegmentWriter {
         while self.submitted < target && self.in_flight.len() < WRITES_MAX {
             let position = Position::new(self.submitted);
             let mut ranges = tail.ranges_from(self.base_offset, position, target - self.submitted);
-            let bytes = ranges.next().expect("unwritten bytes stay in the tail");
+            let mut bytes = ranges.next().expect("unwritten bytes stay in the tail");
+            if self.gathers && bytes.len() as u64 <= GATHERED_BYTES / 4 {
+                let len = (target - self.submitted).min(GATHERED_BYTES);
+                bytes = contiguous(tail, self.base_offset, position, len);
+            }
             assert!(bytes.len().is_multiple_of(BLOCK_BYTES), "only whole blocks are written");
             let number = self.next_write;
             self.next_write = number.wrapping_add(1) & Token::NUMBER_MAX;
@@ -308,8 +333,7 @@ impl SegmentWriter {
         for write in self.in_flight.iter_mut().filter(|write| write.is_refused) {
             write.is_refused = false;
             let (position, len) = (write.start, write.end - write.start);
-            let mut ranges = tail.ranges_from(base, Position::new(position), len);
-            let bytes = ranges.next().expect("unwritten bytes stay in the tail");
+            let bytes = contiguous(tail, base, Position::new(position), len);
             assert_eq!(bytes.len() as u64, len, "as it was asked for before");
             let token = Token { step: Step::Write, serial, number: write.number };
             queue.push(token.encode(), DiskOp::Write { file: file.clone(), position, bytes });
@@ -438,6 +462,17 @@ impl SegmentWriter {
             self.kept = self.kept.max(self.synced);
         }
     }
+}
+
+/// Bytes of a segment in one range. They are copied if they span several chunks.
+fn contiguous(tail: &Tail, base: Offset, position: Position, len: u64) -> MemoryRange {
+    let ranges = tail.ranges(base, position, len);
+    if let [only] = &ranges[..] {
+        return only.clone();
+    }
+    let mut buffer = Buffer::with_capacity(len as usize);
+    ranges.iter().for_each(|range| buffer.extend(range));
+    buffer.range(0..buffer.len())
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use super::lane::{CommitLane, LaneIndex};
 use super::reading::FirstRecordSearch;
 use super::table::{Claim, Unsettled};
 use super::{
-    AppendBarrier, CompactionLimits, DirectorySpace, LogQuery, ReadFailure, ReadOutcome, Reply,
-    Skip, Store, StoreEvent, StoreFigures,
+    AppendBarrier, CompactionLimits, DirectorySpace, DiskPace, DiskWork, LogQuery, ReadFailure,
+    ReadOutcome, Reply, Skip, Store, StoreEvent, StoreFigures,
 };
 use crate::config::CompactionSettings;
 use crate::log::{
@@ -274,6 +274,19 @@ impl Store {
     /// Keeps the claims of previous runs on the lanes of offline directories.
     pub fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
         self.committer.inherit_claims(claims);
+    }
+
+    /// Passes each disk's device number and this shard's work on it to `gauge`, and follows the
+    /// answer.
+    pub fn pace_disks(&mut self, now: Instant, gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace) {
+        if self.is_recovered {
+            let device = |index| self.directories.device(index).unwrap_or_default();
+            self.committer.pace_disks(now, |index, work| gauge(device(index), work));
+        }
+    }
+
+    pub fn has_disk_shortage(&self) -> bool {
+        self.committer.has_disk_shortage()
     }
 
     /// Slows compaction, scrubbing and moves down to a floor until `until`.

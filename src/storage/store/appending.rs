@@ -2,7 +2,7 @@
 //! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
 use super::append::AppendClass;
-use super::lane::{Commit, Lack, LaneIndex, PendingBatch, Queued, ReserveKind};
+use super::lane::{Commit, Committer, Lack, LaneIndex, PendingBatch, Queued, ReserveKind};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
 use crate::io::MemoryRange;
@@ -88,14 +88,7 @@ impl Store {
         response_bytes: usize,
         now: Now,
     ) -> Result<(), AppendError> {
-        let Self { config, directories, .. } = self;
-        let is_bulk = self.committer.is_bulk(
-            &self.table[slot],
-            batches.len(),
-            response_bytes,
-            config,
-            directories,
-        );
+        let is_bulk = Committer::is_bulk(batches.len(), response_bytes, &self.config);
         let mut after = self.table[slot].end().offset;
         let (mut position, mut rest) = (0, None);
         for fetched in Batches::new(batches) {
@@ -210,7 +203,8 @@ impl Store {
         }
         let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
         let Self { config, directories, tails, table, out, .. } = self;
-        let bypasses = self.committer.bypasses(slot, bytes, is_bulk, config, directories, table);
+        let bypasses =
+            self.committer.defers(slot, batch.header, is_bulk, config, directories, table);
         let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table);
         if !self.committer.admit((slot, bytes), bypasses, make_memory, directories, table, out) {
             return Outcome::NoRoom;
@@ -281,11 +275,13 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        writer.await_durable(slot, PendingBatch { place, bytes, end, answer }, is_maintained);
+        writer.earn_credit(bytes, is_maintained);
+        let (append, stored) =
+            (PendingBatch { place, bytes, end, answer }, (&prepared.header, batch.body));
+        writer.await_durable((slot, partition), append, Some(stored), early.then_some(now.instant));
         self.out.figures_mut().appended_bytes += bytes as u64;
         self.table.count_usage(slot, bytes as u64);
         if early {
-            writer.acknowledged_early(now.instant);
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             return self.acknowledge(slot, reply, appended);
         }
@@ -321,7 +317,8 @@ impl Store {
         let answer = reply.map(|reply| (reply, appended));
         let append = PendingBatch { place: end.place, bytes: 0, end, answer };
         let bypasses = self.committer.is_bypassing(slot);
-        self.committer.writer(partition.lane(), bypasses).await_durable(slot, append, false);
+        let writer = self.committer.writer(partition.lane(), bypasses);
+        writer.await_durable((slot, partition), append, None, None);
         Outcome::Pending
     }
 

@@ -345,7 +345,7 @@ impl Store {
             }
             Some(TruncationWant::LogEntry(bytes)) => {
                 let has_room =
-                    self.committer.has_state_room(slot, bytes, false, &self.table, &mut self.out);
+                    self.committer.has_state_room(slot, bytes, &self.table, &mut self.out);
                 if has_room {
                     let Self { table, out, .. } = self;
                     let kind =

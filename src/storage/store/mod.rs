@@ -20,6 +20,7 @@ mod appending;
 mod background;
 mod directories;
 mod figures;
+mod gauge;
 mod jobs;
 mod lane;
 mod layout;
@@ -33,6 +34,7 @@ mod reply;
 mod roles;
 mod start;
 mod survey;
+mod synced;
 mod table;
 mod tails;
 mod watermarks;
@@ -64,6 +66,7 @@ use crate::wal::WalLimits;
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX};
 pub use self::figures::StoreFigures;
+pub use self::gauge::{DiskGauge, DiskPace, DiskShortage, DiskWork};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;
@@ -88,6 +91,7 @@ pub use self::survey::{
     KAFKA_REMEDY, LastUse, clean_marker, has_kafka_run, kafka_checkpoints,
     refuse_partitions_of_kafka,
 };
+pub use self::synced::synced_progress;
 pub use crate::partition::Marker;
 
 /// The configuration of a store.
@@ -104,9 +108,9 @@ pub struct StoreConfig {
     /// A log directory on another file system gets a write-ahead log of its own if it can spare
     /// these bytes. `None` turns that off.
     pub lane_spare_bytes: Option<u64>,
-    /// Minimum bytes of one partition's appends that bypass the write-ahead log and are synced
-    /// directly in their segment.
-    pub group_bytes_min: usize,
+    /// The bytes of one partition that are worth a sync of its segment on a disk without a
+    /// shortage. The other sizes of a round follow from it.
+    pub sync_bytes: usize,
     /// Bytes of background writes allowed after each write-ahead log commit, in addition to an
     /// allowance proportional to the commit's size. 0 disables pacing.
     pub background_piece_bytes: usize,
@@ -214,7 +218,10 @@ impl Store {
         let cleanup = cleanup.filter(|_| self.is_recovered && !self.is_stopping);
         let deadlines =
             [checkpoint, self.directories.deadline(), cleanup, self.committer.lanes().deadline()];
-        deadlines.into_iter().flatten().min()
+        let earliest = deadlines.into_iter().flatten().min();
+        self.committer
+            .round_deadline()
+            .map_or(earliest, |due| earliest.into_iter().chain([due]).min())
     }
 
     /// Runs the work that is due, and retries appends that waited for room.
@@ -241,10 +248,23 @@ impl Store {
     pub fn end_turn(&mut self, now: Now) {
         // An append may have run out of room since the last tick and requested a checkpoint.
         self.continue_checkpoint(now);
-        let Self { config, directories, table, out, .. } = self;
-        self.committer.continue_bypass(None, config, directories, table, out);
-        self.committer.begin_commits(now, self.is_stopping, config, directories, table, out);
+        if self.committer.has_deferred() {
+            self.continue_rounds(now);
+        }
+        // A commit that has begun leaves room in the next, which rounds get before new appends.
+        if self.committer.begin_commits(now, self.is_stopping, &mut self.out)
+            && self.committer.has_deferred()
+        {
+            self.continue_rounds(now);
+        }
         self.committer.tick_schedulers(now.instant, self.is_stopping, &self.config);
+    }
+
+    fn continue_rounds(&mut self, now: Now) {
+        let Self { config, table, out, .. } = self;
+        self.committer.continue_rounds(now.instant, self.is_stopping, config, table, out);
+        // A busy partition is without deferred batches only just after its round.
+        self.continue_checkpoint(now);
     }
 
     /// Moves the disk requests that may start now to `ready`.
@@ -329,8 +349,7 @@ impl Store {
         if self.committer.lanes()[index].is_closed() {
             return Ok(());
         }
-        let Self { config, out, .. } = self;
-        match self.committer.wal_completed(index, token, result, now.instant, config, out) {
+        match self.committer.wal_completed(index, token, result, now.instant, &mut self.out) {
             Ok(false) => {}
             Ok(true) => {
                 self.wal_committed(index, now);
@@ -358,6 +377,7 @@ impl Store {
         result: DiskResult,
     ) -> Result<(), StoreFault> {
         self.table.request_completed(slot);
+        self.committer.count_request(&self.table[slot], token);
         if self.is_online(slot)
             && let Err(DirectoryFault(index, error)) =
                 self.directories.log_completed(slot, token, result, &mut self.table, &mut self.out)

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::directories::Directories;
 use super::output::Outputs;
-use super::{Owner, PartitionRecord};
+use super::{Owner, PartitionRecord, synced};
 use crate::io::{DiskResult, FileName};
 use crate::log::{Chunks, Log, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
-use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, ProducerId, TopicPartition, Uuid};
 use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry};
 
 /// Maximum logs recovered concurrently.
@@ -154,6 +154,8 @@ impl Sources {
             if matches!(entry.meta.kind, EntryKind::State | EntryKind::Truncate) {
                 let state = super::record::decode(&entry.payload, now);
                 self.take_record(state.ok_or(DamagedRecord { wal_id })?, &entry.payload);
+            } else if entry.meta.kind == EntryKind::Synced && synced::outlines(&entry).is_none() {
+                return Err(DamagedRecord { wal_id });
             } else {
                 self.take_entry(entry);
             }
@@ -315,7 +317,7 @@ impl Recovery {
             self.may_have_lost |= returning.has_directory && returning.source.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
-            let checkpoint = returning.source.record.as_ref().map(|record| record.log);
+            let checkpoint = returning.source.progress();
             let bytes = returning.source.entries.iter().filter_map(replayed_bytes).collect();
             let settings = returning.settings.log;
             let mut machine = LogRecovery::new(log, checkpoint, bytes, settings);
@@ -430,24 +432,28 @@ fn apply(
 ) -> Result<(), RecoveryError> {
     let EntryMeta { kind, sequence, segment_base_offset, position, .. } = entry.meta;
     let place = crate::log::Place { segment_base_offset, position };
+    // Detect a missing entry by its sequence number. A gap in the offsets proves nothing, because a
+    // follower's log may have valid gaps.
     let (follows, log) = (sequence == state.sequence.next(), &mut state.log);
     match kind {
         EntryKind::Append => {
             let header =
                 BatchHeader::decode(&entry.payload).map_err(|_| RecoveryError::Corrupt(place))?;
-            // Detect a missing entry by its sequence number. A gap in the offsets proves nothing,
-            // because a follower's log may have valid gaps.
-            let is_gap = header.base_offset > log.end_offset && planted(Bug::RefuseGaps);
-            if !follows || header.base_offset < log.end_offset || is_gap {
-                return Err(RecoveryError::Gap(place));
+            apply_batch(state, &header, &entry.payload[HEADER_BYTES..], now)
+                .filter(|()| follows)
+                .ok_or(RecoveryError::Gap(place))?;
+        }
+        EntryKind::Synced if !follows => return Err(RecoveryError::Gap(place)),
+        EntryKind::Synced => {
+            for mut batch in synced::outlines(entry).ok_or(RecoveryError::Corrupt(place))? {
+                if planted(Bug::ForgetSyncedProducers) {
+                    batch.header.producer_id = ProducerId::new(-1);
+                }
+                apply_batch(state, &batch.header, &batch.body, now)
+                    .ok_or(RecoveryError::Gap(place))?;
             }
-            state.aborted.extend(state.producers.appended(
-                &header,
-                &entry.payload[HEADER_BYTES..],
-                now,
-            ));
-            state.epochs.assign(header.leader_epoch, header.base_offset);
-            log.end_offset = header.next_offset();
+            // The earlier segments are sealed, with their transaction indexes.
+            state.aborted.retain(|it| it.marker_offset >= segment_base_offset);
         }
         EntryKind::LogStart => {
             let start = decode_log_start(&entry.payload);
@@ -459,6 +465,21 @@ fn apply(
     }
     state.sequence = sequence;
     Ok(())
+}
+
+/// Returns `None` if the batch does not continue the log.
+fn apply_batch(
+    state: &mut PartitionRecord,
+    header: &BatchHeader,
+    body: &[u8],
+    now: Now,
+) -> Option<()> {
+    let is_gap = header.base_offset > state.log.end_offset && planted(Bug::RefuseGaps);
+    (header.base_offset >= state.log.end_offset && !is_gap).then(|| {
+        state.aborted.extend(state.producers.appended(header, body, now));
+        state.epochs.assign(header.leader_epoch, header.base_offset);
+        state.log.end_offset = header.next_offset();
+    })
 }
 
 #[cfg(test)]

@@ -112,7 +112,7 @@ impl PartitionSource {
         let entries = || self.entries.iter().filter_map(replayed_bytes);
         let (record, first) = (self.record.as_ref(), first_sequence(self.generation));
         let was_truncated = record.is_some_and(|it| it.truncation_sequence > first);
-        let checkpoint = record.map(|record| record.log).unwrap_or_default();
+        let checkpoint = self.progress().unwrap_or_default();
         let is_unwritten =
             !was_truncated && checkpoint.end_offset == Offset::ZERO && entries().next().is_none();
         let leftovers = if self.ends_with_truncation() || (self.generation > 0 && self.is_empty()) {

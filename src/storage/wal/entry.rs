@@ -51,11 +51,13 @@ pub enum EntryKind {
     /// last accepted LSN. Later startups ignore that WAL's later entries, which come from a write
     /// that was in flight at a crash.
     Fence = 7,
-    /// Appends that bypassed the WAL are synced in the segment up to `position`. The payload is the
-    /// partition's state after them, in checkpoint format.
+    /// The segment is synced up to `position`. The payload is the partition's state, in checkpoint
+    /// format.
     State = 8,
     /// A [`LaneClaim`](super::LaneClaim), valid until the WAL has a checkpoint.
     Lane = 9,
+    /// A round has synced batches in the segment, up to `position`. The payload has their outlines.
+    Synced = 10,
 }
 
 impl EntryKind {
@@ -70,6 +72,7 @@ impl EntryKind {
             7 => Self::Fence,
             8 => Self::State,
             9 => Self::Lane,
+            10 => Self::Synced,
             _ => return None,
         })
     }

@@ -479,7 +479,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
                 file_bytes_max: 64 << 20,
                 commit_bytes_max: 1 << 20,
             },
-            group_bytes_min: 64 << 10,
+            sync_bytes: 64 << 10,
             background_piece_bytes: 0,
             // Small, so that a long run reuses memory instead of allocating more.
             tail_bytes_max: 32 << 20,

@@ -156,6 +156,7 @@ impl Shard {
             served_bytes: store.served_bytes(),
             commit_nanos: store.figures().committing_nanos,
             shortages: store.figures().shortages,
+            has_disk_shortage: store.has_disk_shortage(),
         };
         let load = ShardLoad {
             has_enough_partitions: self.view.placement.surplus(self.view.shard)

@@ -33,6 +33,8 @@ const GROWTH_BYTES_MAX: usize = 1 << 20;
 const PATIENCE_SHARE: u32 = 4;
 const PATIENCE_COMMITS: u32 = 4;
 const PATIENCE_INTERVALS_MAX: u32 = 2;
+/// The patience while the disk is the limit. Clients wait long anyway, and fewer logs are the cure.
+const SHORTAGE_INTERVALS: u32 = 10;
 
 /// A replica with the state that its shard keeps outside the store.
 #[derive(Debug)]
@@ -148,9 +150,12 @@ impl TransferHost<'_> {
         let store = self.service.store_mut();
         let patience =
             interval / PATIENCE_SHARE + store.figures().last_commit_time * PATIENCE_COMMITS;
-        let patience = transfer.room.map_or(Duration::ZERO, |_| patience);
-        transfer.gives_up_at =
-            Some(now.instant.after(patience.min(interval * PATIENCE_INTERVALS_MAX)));
+        let patience = match transfer.room {
+            None => Duration::ZERO,
+            Some(_) if store.has_disk_shortage() => interval * SHORTAGE_INTERVALS,
+            Some(_) => patience.min(interval * PATIENCE_INTERVALS_MAX),
+        };
+        transfer.gives_up_at = Some(now.instant.after(patience));
         if transfer.room.is_some() {
             store.set_leaving(transfer.ids.iter().filter_map(|id| store.slot(*id)).collect());
             // Stop fetching these partitions, or replicated batches would keep them from idling.

@@ -107,8 +107,11 @@ impl Directories {
 
     /// Whether two directories were on the same file system when last checked.
     pub(super) fn share_device(&self, one: usize, other: usize) -> bool {
-        let device = |index: usize| self.0[index].space.last_seen().map(|seen| seen.directory.0);
-        device(one) == device(other)
+        self.device(one) == self.device(other)
+    }
+
+    pub(super) fn device(&self, index: usize) -> Option<u64> {
+        self.0[index].space.last_seen().map(|seen| seen.directory.0)
     }
 
     /// Marks a directory as failed. Returns true if it was online.

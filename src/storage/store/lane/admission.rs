@@ -232,7 +232,7 @@ impl Committer {
         let partition = &table[slot];
         self.lanes[partition.lane()].shortage().is_some()
             || partition.has_claim(Claim::MoveEnd)
-            || self.bypass_is_full(slot, config, directories, table)
+            || self.round_is_full(slot, config, directories, table)
     }
 
     /// Whether a log has room for an entry of `bytes` that overtakes waiting appends.

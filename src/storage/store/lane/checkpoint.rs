@@ -299,16 +299,17 @@ impl Committer {
             while under_way.len() < SYNCS_AT_ONCE
                 && let Some(slot) = waiting.pop_front()
             {
-                if !self.bypass.has(slot) {
+                if !self.bypass.is_syncing(slot) {
                     table[slot].log.sync(&mut out.queue(Owner::Log(slot)));
                 }
                 under_way.push(slot);
             }
+            under_way.iter().for_each(|slot| self.bypass.want_state(*slot));
             // A partition that bypasses the write-ahead log may always have new unsynced appends.
             // So wait only for its current segment sync, not until all its bytes are synced.
             let is_synced = |slot: &u32| {
                 let log = &table[*slot].log;
-                match self.bypass.has(*slot) {
+                match self.bypass.has(*slot) && !planted(Bug::RecordPendingBatches) {
                     true => !self.bypass.awaits_segment(*slot, log),
                     false => log.is_synced(),
                 }
@@ -332,7 +333,7 @@ impl Committer {
 
     /// Records the state of a partition whose segments have been synced for this checkpoint.
     fn take_state(&mut self, slot: u32, table: &mut PartitionTable) {
-        if self.bypass.has(slot) {
+        if self.bypass.has(slot) && !planted(Bug::RecordPendingBatches) {
             if let Some(state) = self.bypass.take_logged_state(slot, table) {
                 self.checkpointer.replace_record(slot, state, table);
             }

@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::bypass::Bypass;
+use super::deferred::Deferred;
+use super::meter::LaneMeter;
 use super::pace::Pace;
 use super::scheduler::DiskScheduler;
 use super::{Lack, PendingBatch};
@@ -11,11 +12,13 @@ use crate::io::{BLOCK_BYTES, DiskError, DiskQueue, DiskResult};
 use crate::log::Place;
 use crate::partition::{LogEnd, Partition, Prepared};
 use crate::planted::{Bug, planted};
+use crate::record::BatchHeader;
 use crate::store::append::PendingAnswer;
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
+use crate::store::synced::BatchOutline;
 use crate::store::table::{PartitionTable, StoredPartition};
-use crate::store::{AppendError, StoreConfig};
+use crate::store::{AppendError, DiskPace, DiskShortage, StoreConfig};
 use crate::types::{Instant, Lsn};
 use crate::wal::{EntryKind, EntryMeta, LaneClaim, Logged, Urgency, Wal};
 
@@ -46,6 +49,10 @@ pub(crate) struct CommitLane {
     /// Work that waits for commits, in LSN order.
     commits: VecDeque<Commit>,
     pace: Pace,
+    pub(super) disk_pace: DiskPace,
+    pub(super) meter: LaneMeter,
+    /// Set while batches that are acknowledged from memory come fast enough to fill rounds.
+    pub(super) is_streaming: bool,
     /// Paces the background requests for the same device.
     scheduler: DiskScheduler,
     commit_begun: Instant,
@@ -86,6 +93,9 @@ impl CommitLane {
             directory,
             commits: VecDeque::new(),
             pace: Pace::default(),
+            disk_pace: DiskPace::default(),
+            meter: LaneMeter::default(),
+            is_streaming: false,
             scheduler: DiskScheduler::new(config.background_piece_bytes),
             commit_begun: Instant::new(0),
             lacks_space: false,
@@ -189,6 +199,27 @@ impl CommitLane {
             self.wal.add_carried();
         }
         partition.logged(logged.generation, place);
+    }
+
+    /// Logs a deferred batch whole. If that is not possible, returns the reason.
+    pub(super) fn log_from_tail(
+        &mut self,
+        slot: u32,
+        batch: &PendingBatch,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) -> Option<Lack> {
+        if let Some(lack) = self.lacks(batch.bytes) {
+            if lack > Lack::Commit {
+                out.want_checkpoint();
+            }
+            return Some(lack);
+        }
+        // A checkpoint's sync may have allowed the batch's eviction.
+        let bytes = table[slot].log.in_memory(batch.place, batch.bytes);
+        let Some(bytes) = bytes else { return Some(Lack::Checkpoint) };
+        self.log_batch(table.change(slot), batch.place, &bytes, &[]);
+        None
     }
 
     /// Copies the segment's partial last block into the newest file of the write-ahead log. Set
@@ -415,7 +446,7 @@ impl CommitLane {
 pub(crate) struct LaneWriter<'a> {
     pub(super) lane: &'a mut CommitLane,
     /// Set if the append bypasses the write-ahead log.
-    pub(super) bypass: Option<&'a mut Bypass>,
+    pub(super) bypass: Option<&'a mut Deferred>,
 }
 
 impl LaneWriter<'_> {
@@ -437,6 +468,8 @@ impl LaneWriter<'_> {
                 lane.carry(slot, partition, true);
             }
             lane.log_batch(partition, prepared.place, head, body);
+        } else if lane.is_streaming || lane.disk_pace.shortage != DiskShortage::Nothing {
+            partition.log.gather_writes(true);
         }
         if header.attributes.is_transactional()
             && !partition.producers.has_open_transaction(header.producer_id)
@@ -447,21 +480,28 @@ impl LaneWriter<'_> {
         }
     }
 
-    /// Keeps the append until [`CommitLane::next_durable`] returns it. `is_maintained` means that
-    /// the partition is compacted or moving.
+    /// Earns credit for background work. `is_maintained` means that the partition is compacted or
+    /// moving.
     #[inline]
-    pub(crate) fn await_durable(&mut self, slot: u32, append: PendingBatch, is_maintained: bool) {
-        self.lane.scheduler.appended(append.bytes, is_maintained);
-        match &mut self.bypass {
-            None => self.lane.await_last(slot, append.end, append.answer),
-            Some(bypass) => bypass.add(slot, append),
-        }
+    pub(crate) fn earn_credit(&mut self, bytes: usize, is_maintained: bool) {
+        self.lane.scheduler.appended(bytes, is_maintained);
     }
 
-    /// Notes that no client waits for the append, so its commit may be delayed.
-    pub(crate) fn acknowledged_early(self, now: Instant) {
-        if self.bypass.is_none() {
-            self.lane.pace.unawaited(now);
+    /// Keeps the append until [`CommitLane::next_durable`] returns it. A duplicate has no `batch`.
+    /// `early` is the time of an acknowledgement from memory, after which the write may be delayed.
+    #[inline]
+    pub(crate) fn await_durable(
+        self,
+        (slot, partition): (u32, &StoredPartition),
+        append: PendingBatch,
+        batch: Option<(&BatchHeader, &[u8])>,
+        early: Option<Instant>,
+    ) {
+        if let Some(deferred) = self.bypass {
+            let outline = batch.map(|(header, body)| BatchOutline::of(header, body));
+            return deferred.add(slot, partition, (append, outline), early);
         }
+        self.lane.await_last(slot, append.end, append.answer);
+        early.into_iter().for_each(|now| self.lane.pace.unawaited(now));
     }
 }

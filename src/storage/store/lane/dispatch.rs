@@ -22,7 +22,7 @@ impl Committer {
     ) {
         let is_awaited = |owner| match Owner::decode(owner) {
             Owner::Log(slot) | Owner::Move(slot) => {
-                self.bypass.has(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
+                self.bypass.is_syncing(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
             }
             _ => false,
         };

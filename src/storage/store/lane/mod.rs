@@ -5,22 +5,25 @@
 //! share, through which a slow disk can delay the others.
 
 mod admission;
-mod bypass;
+mod cadence;
 mod checkpoint;
 mod commit;
+mod deferred;
 mod dispatch;
 mod full;
 mod handover;
+mod meter;
 mod pace;
 mod recycling;
-mod saturation;
+mod round;
 mod scheduler;
 mod set;
+mod writing;
 
 use self::admission::Admission;
-use self::bypass::Bypass;
 use self::checkpoint::Checkpointer;
 use self::commit::{LaneWriter, with_carried};
+use self::deferred::Deferred;
 use self::handover::Handovers;
 use self::set::Lanes;
 use super::directories::Directories;
@@ -32,8 +35,8 @@ use crate::types::{Instant, Lsn, Now, Offset};
 use crate::wal::EntryKind;
 
 pub(super) use self::admission::{Lack, Queued};
-pub(super) use self::bypass::PendingBatch;
 pub(super) use self::commit::{Commit, CommitLane};
+pub(super) use self::deferred::PendingBatch;
 pub(super) use self::full::ReserveKind;
 pub(super) use self::set::LaneIndex;
 
@@ -41,7 +44,7 @@ pub(super) use self::set::LaneIndex;
 pub(super) struct Committer {
     lanes: Lanes,
     admission: Admission,
-    bypass: Bypass,
+    bypass: Deferred,
     checkpointer: Checkpointer,
     handovers: Handovers,
 }
@@ -51,7 +54,7 @@ impl Committer {
         Self {
             lanes: Lanes::new(config),
             admission: Admission::default(),
-            bypass: Bypass::default(),
+            bypass: Deferred::default(),
             checkpointer: Checkpointer::default(),
             handovers: Handovers::default(),
         }
@@ -211,38 +214,23 @@ impl Committer {
             return;
         }
         partition.change_lane(lane);
+        self.release_appends();
         self.lanes[lane].reserve_for(partition);
         self.bypass.recorded(slot);
         table.mark_changed(slot);
     }
 
-    /// Begins the commits that are due.
+    /// Begins the commits that are due. Returns whether any has begun.
     #[inline]
-    pub(super) fn begin_commits(
-        &mut self,
-        now: Now,
-        is_stopping: bool,
-        config: &StoreConfig,
-        directories: &Directories,
-        table: &mut PartitionTable,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn begin_commits(&mut self, now: Now, is_stopping: bool, out: &mut Outputs) -> bool {
         let is_urgent = is_stopping || self.admission.lack().is_some();
-        if self.lanes.first.begin_commit(now.instant, is_urgent, &mut LaneIndex::FIRST.queue(out)) {
-            self.continue_bypass(Some(LaneIndex::FIRST), config, directories, table, out);
-        }
-        if self.lanes.others.is_empty() {
-            return;
-        }
+        let mut has_begun =
+            self.lanes.first.begin_commit(now.instant, is_urgent, &mut LaneIndex::FIRST.queue(out));
         for index in self.lanes.other_indexes() {
-            // The previous lane's bypass may have released appends.
-            let is_urgent = is_stopping || self.admission.lack().is_some();
-            if self.lanes.may_commit(index)
-                && self.lanes[index].begin_commit(now.instant, is_urgent, &mut index.queue(out))
-            {
-                self.continue_bypass(Some(index), config, directories, table, out);
-            }
+            has_begun |= self.lanes.may_commit(index)
+                && self.lanes[index].begin_commit(now.instant, is_urgent, &mut index.queue(out));
         }
+        has_begun
     }
 
     /// Handles a disk result of an open log. Returns whether a commit has become durable.
@@ -252,16 +240,13 @@ impl Committer {
         token: u32,
         result: DiskResult,
         now: Instant,
-        config: &StoreConfig,
         out: &mut Outputs,
     ) -> Result<bool, DiskError> {
         let lane = &mut self.lanes[index];
         let durable = lane.completed(token, result, now, &mut index.queue(out))?;
         if let Some(bytes) = durable {
             out.figures_mut().committed(lane.commit_begun(), now);
-            if index == LaneIndex::FIRST {
-                self.watch_saturation(bytes, out.figures().last_commit_time, now, config);
-            }
+            lane.meter.committed(bytes, lane.commit_begun(), now);
         }
         Ok(durable.is_some())
     }

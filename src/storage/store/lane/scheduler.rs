@@ -71,6 +71,9 @@ pub(super) struct DiskScheduler {
     shared_bytes: usize,
     /// Until this instant, maintenance gets only [`MAINTENANCE_FLOOR`] and its `earned_bytes`.
     pub(super) yields_until: Instant,
+    /// While the disk is short of operations: the gap between its rounds. Each request then costs a
+    /// whole piece, and no write is split.
+    pub(super) saving_gap: Option<Duration>,
     last_grant: Instant,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
@@ -94,6 +97,7 @@ impl DiskScheduler {
             earned_credit: 0,
             shared_bytes: 0,
             yields_until: Instant::new(0),
+            saving_gap: None,
             last_grant: Instant::new(0),
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
@@ -146,7 +150,8 @@ impl DiskScheduler {
         let maintenance = granted + self.earned_credit;
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
-        (self.last_grant, self.next_grant) = (now, now.after(GAP));
+        (self.last_grant, self.next_grant) =
+            (now, now.after(self.saving_gap.map_or(GAP, |gap| gap.max(GAP))));
     }
 
     /// Updates the pacing state; call it at the end of each event loop turn. `is_late` means that
@@ -173,8 +178,12 @@ impl DiskScheduler {
             && let Some((class, mut request)) = self.next_of_log()
         {
             let bytes_max = (self.log_credit as usize).next_multiple_of(self.piece_bytes);
-            self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
-            self.log_credit -= self.cost(&request.op) as i64;
+            let mut least = self.piece_bytes;
+            if self.saving_gap.is_none() {
+                self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
+                least = 0;
+            }
+            self.log_credit -= self.cost(&request.op).max(least) as i64;
             out.push(request);
         }
         // Unlike the writes above, maintenance writes are not split: those of a move are small, and

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::Claim;
 use crate::log::Place;
-use crate::partition::Partition;
+use crate::partition::{Partition, first_sequence};
 use crate::store::lane::LaneIndex;
 use crate::types::{Lsn, Offset};
 use crate::wal::{EntryKind, EntryMeta};
@@ -39,6 +39,8 @@ pub(crate) struct StoredPartition {
     /// The number of the last commit that was in flight during an append, and the partition's total
     /// appended bytes at the first such append.
     commit_met: (u64, u64),
+    /// Set until a checkpoint of this run has recorded a partition that has an earlier record.
+    has_earlier_record: bool,
     /// One bit for each [`Claim`] that is held.
     claims: u8,
     pub(crate) unsettled: Unsettled,
@@ -68,6 +70,8 @@ impl StoredPartition {
     /// write-ahead log of a previous run or of another shard; such logs count as generation 0.
     pub(super) fn new(partition: Partition, lane: LaneIndex) -> Self {
         let mut stored = Self {
+            has_earlier_record: partition.sequence > first_sequence(partition.generation)
+                || partition.end().offset > Offset::ZERO,
             partition,
             lane,
             logged: SmallVec::new(),
@@ -202,10 +206,21 @@ impl StoredPartition {
         self.unrecorded = Some(generation);
         self.recorded_need = None;
         self.recorded_segment = segment;
+        self.has_earlier_record = false;
+    }
+
+    /// Notes that a checkpoint found no state to record. The partition's entries build on its last
+    /// record, which may be in the log of a previous run.
+    pub(crate) fn passed_over(&mut self) {
+        if self.has_earlier_record {
+            self.arrived();
+        }
     }
 
     /// Notes that a checkpoint records the partition's current state.
     pub(crate) fn recorded(&mut self) {
+        self.log.gather_writes(false);
+        self.has_earlier_record = false;
         self.unrecorded = None;
         self.recorded_need = self.unsynced_generation();
         self.recorded_segment = self.log.synced().segment_base_offset;

@@ -17,7 +17,7 @@ impl TwoDisks {
     /// A store whose first entries are not committed yet.
     fn recovered(free_bytes: u64) -> Self {
         let mut world = World::new_store();
-        (world.has_two_devices, world.store.config.group_bytes_min) = (true, ALWAYS_LOGGED);
+        (world.has_two_devices, world.store.config.sync_bytes) = (true, ALWAYS_LOGGED);
         world.disk.free.free_bytes = free_bytes;
         let other = LogDirectory { index: 1, id: OTHER_DISK, path: FileName::new("b") };
         world.store.open(world.now, vec![LogDirectory::only("data"), other]);
@@ -95,7 +95,7 @@ fn each_disk_commits_the_appends_to_its_partitions() {
 fn a_partition_that_changed_its_lane_while_empty_takes_a_large_first_batch() {
     let mut it = TwoDisks::new();
     let (store, slot) = (&mut it.world.store, it.slots[1]);
-    store.config.group_bytes_min = KIB;
+    store.config.sync_bytes = KIB;
     store.table[slot].log.hold_until_first_commit();
     store.committer.change_lane(slot, LaneIndex::FIRST, &mut store.table);
     let (header, body) = it.world.batch_of(9, 0, &[7; 6 * KIB]);

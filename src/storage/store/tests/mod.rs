@@ -1,7 +1,7 @@
 //! Tests of a store on a full device, and while it drains earlier write-ahead logs.
 
-mod bypass;
 mod following;
+mod gauge;
 mod lanes;
 mod machines;
 mod moves;
@@ -9,6 +9,7 @@ mod overload;
 mod pacing;
 mod restarts;
 mod roles;
+mod rounds;
 mod transactions;
 mod transfers;
 
@@ -28,10 +29,10 @@ use crate::wal::{EntryKind, EntryMeta, ReplayedEntry, Urgency, Wal};
 const KIB: usize = 1 << 10;
 const TOTAL_BYTES: u64 = 1 << 40;
 const WAL_BYTES_MAX: u64 = 1 << 20;
-/// A `group_bytes_min` that no batch reaches.
+/// A `sync_bytes` that no batch reaches.
 const ALWAYS_LOGGED: usize = 1 << 30;
 
-/// Pairs `case` with two values of `group_bytes_min`: one at which all appends go through the
+/// Pairs `case` with two values of `sync_bytes`: one at which all appends go through the
 /// write-ahead log, and one at which many bypass it.
 fn logged_and_bypassing<T: Copy>(case: T) -> [(T, usize); 2] {
     [(case, ALWAYS_LOGGED), (case, 512)]
@@ -73,9 +74,9 @@ impl World {
         self.store.committer.first_lane()
     }
 
-    fn bypass_is_full(&self, slot: u32) -> bool {
+    fn round_is_full(&self, slot: u32) -> bool {
         let Store { committer, config, directories, table, .. } = &self.store;
-        committer.bypass_is_full(slot, config, directories, table)
+        committer.round_is_full(slot, config, directories, table)
     }
 
     fn serve(&mut self) {
@@ -207,10 +208,10 @@ impl World {
             self.store.events().clear();
             // A batch held back by its partition's bypass limit gets no `StoreEvent::Room`. Poll
             // that limit instead.
-            let was_held_back = self.bypass_is_full(slot);
+            let was_held_back = self.round_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
-                (was_held_back && !self.bypass_is_full(slot))
+                (was_held_back && !self.round_is_full(slot))
                     || self.store.events().iter().any(|event| matches!(event, StoreEvent::Room))
             });
             assert!(is_told, "{base_sequence} waits for ever");
@@ -247,7 +248,7 @@ fn config() -> StoreConfig {
         wal_id: 1,
         shard: ShardId::FIRST,
         wal,
-        group_bytes_min: 512,
+        sync_bytes: 512,
         background_piece_bytes: 0,
         tail_bytes_max: 1 << 20,
         checkpoint_bytes: 1 << 30,
@@ -397,9 +398,9 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
 #[test]
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
-    for ((turns, count), group_bytes_min) in cases.flat_map(logged_and_bypassing) {
+    for ((turns, count), sync_bytes) in cases.flat_map(logged_and_bypassing) {
         let mut world = if turns % 3 == 0 { World::new() } else { World::with_two_files() };
-        world.store.config.group_bytes_min = group_bytes_min;
+        world.store.config.sync_bytes = sync_bytes;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
         let slots: Vec<u32> = (0..count).map(add).collect();
@@ -418,7 +419,7 @@ fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() 
 #[test]
 fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     let mut world = World::with_two_files();
-    world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    world.store.config.sync_bytes = ALWAYS_LOGGED;
     world.store.set_metadata_generation(None);
     let slots = [0, 1, 2, 3].map(|number| world.add_partition_with(number, settings()));
     world.look_at_the_device(2 << 20);
@@ -480,9 +481,9 @@ fn a_duplicate_is_answered_when_the_original_is_durable() {
 #[test]
 fn partitions_whose_blocks_fill_the_log_are_appended_to_nevertheless() {
     let counts = [20, 60, 100, 140, 200, 300, 600];
-    for (count, group_bytes_min) in counts.into_iter().flat_map(logged_and_bypassing) {
+    for (count, sync_bytes) in counts.into_iter().flat_map(logged_and_bypassing) {
         let mut world = World::new();
-        world.store.config.group_bytes_min = group_bytes_min;
+        world.store.config.sync_bytes = sync_bytes;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
         let slots: Vec<u32> = (0..count).map(add).collect();

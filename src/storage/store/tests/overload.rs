@@ -11,7 +11,7 @@ fn without_room() -> (World, u32, i32) {
     world.store.recovered(&[]);
     let slot = world.add_partition();
     world.settle();
-    world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    world.store.config.sync_bytes = ALWAYS_LOGGED;
     // Asking for room once makes the write-ahead log create files large enough for such a request.
     world.store.has_room(3 * KIB);
     world.settle();

@@ -28,7 +28,7 @@ impl Paced {
         let mut world = World::new_store();
         world.store = Store::new(StoreConfig {
             background_piece_bytes: piece_bytes,
-            group_bytes_min: ALWAYS_LOGGED,
+            sync_bytes: ALWAYS_LOGGED,
             tail_bytes_max: 64 << 20,
             checkpoint_bytes: 1 << 20,
             first_checkpoint_bytes: 1 << 20,
@@ -166,7 +166,7 @@ fn a_failed_piece_fails_its_write() {
 #[test]
 fn the_writes_of_a_batch_that_skips_the_log_need_no_credit() {
     let mut it = Paced::new(PIECE_BYTES);
-    it.world.store.config.group_bytes_min = 16 * KIB;
+    it.world.store.config.sync_bytes = 16 * KIB;
     it.produce(10 * PARTITIONS);
     let (slot, value) = (it.slots[0], vec![7; 500 * KIB]);
     assert_eq!(it.world.append_of(9, slot, 10, &value), Outcome::Pending);

@@ -55,7 +55,7 @@ fn a_segment_is_due_for_compaction_by_its_first_batch() {
 fn zeroed_bytes(first_checkpoint_bytes: u64) -> u64 {
     let mut world = World::starting(0);
     world.store.recovered(&[]);
-    world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    world.store.config.sync_bytes = ALWAYS_LOGGED;
     world.store.config.first_checkpoint_bytes = first_checkpoint_bytes;
     let slot = world.add_partition();
     for sequence in 0..192 {

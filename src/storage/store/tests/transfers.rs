@@ -17,7 +17,7 @@ fn store() -> World {
 /// A source store whose partition fills several write-ahead log files, and the partition's slot.
 fn source() -> (World, u32) {
     let mut source = store();
-    source.store.config.group_bytes_min = ALWAYS_LOGGED;
+    source.store.config.sync_bytes = ALWAYS_LOGGED;
     let slot = source.add_partition();
     for sequence in 0..40 {
         source.append_with_patience(slot, sequence, 3 * KIB).unwrap();

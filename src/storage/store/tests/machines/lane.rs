@@ -18,20 +18,19 @@ fn opened() -> (Inputs, Committer) {
 /// Completes all requests, but begins no commit.
 fn settle(it: &mut Inputs, committer: &mut Committer) {
     while let Some((owner, token, result)) = it.next_result() {
-        let Inputs { config, table, out, now, is_stopping, .. } = it;
+        let Inputs { table, out, now, is_stopping, .. } = it;
         if owner == Owner::Checkpoint {
             committer.checkpoint_completed(token, result, *now, *is_stopping, table, out).unwrap();
         } else {
             let lane = LaneIndex::of(owner);
-            committer.wal_completed(lane, token, result, now.instant, config, out).unwrap();
+            committer.wal_completed(lane, token, result, now.instant, out).unwrap();
         }
     }
 }
 
 /// Runs a commit. Returns the end offset of the next append that is durable.
 fn commit(it: &mut Inputs, committer: &mut Committer) -> Option<i64> {
-    let Inputs { config, directories, table, out, .. } = it;
-    committer.begin_commits(it.now, it.is_stopping, config, directories, table, out);
+    committer.begin_commits(it.now, it.is_stopping, &mut it.out);
     assert!(committer.next_durable(LaneIndex::FIRST).is_none());
     settle(it, committer);
     committer.next_durable(LaneIndex::FIRST).map(|it| it.end.offset.get())
@@ -44,7 +43,7 @@ fn append(it: &mut Inputs, committer: &mut Committer, bypasses: bool) {
     it.append(5 * KIB);
     let (bytes, end) = (prepared.header.total_bytes(), it.table[SLOT].end());
     let batch = PendingBatch { place: prepared.place, bytes, end, answer: None };
-    writer.await_durable(SLOT, batch, false);
+    writer.await_durable((SLOT, &it.table[SLOT]), batch, Some((&prepared.header, &body)), None);
 }
 
 /// Advances the checkpoint as far as it gets without a commit.
@@ -61,8 +60,8 @@ fn a_bypassed_append_is_durable_after_its_segment_and_a_later_commit() {
     append(&mut it, &mut committer, false);
     assert_eq!(commit(&mut it, &mut committer), Some(1));
     append(&mut it, &mut committer, true);
-    for durable in [None, Some(2)] {
-        committer.continue_bypass(None, &it.config, &it.directories, &mut it.table, &mut it.out);
+    for durable in [None, None, Some(2)] {
+        committer.continue_rounds(it.now.instant, false, &it.config, &mut it.table, &mut it.out);
         assert_eq!(commit(&mut it, &mut committer), durable);
     }
 }

@@ -21,7 +21,7 @@ impl Busy {
         world.store.config.first_checkpoint_bytes = WAL_BYTES_MAX / 8;
         // Of six 1 KiB batches per turn, one then bypasses the write-ahead log. That batch alone is
         // below this threshold, so it does not get a segment sync.
-        world.store.config.group_bytes_min = 1200;
+        world.store.config.sync_bytes = 1200;
         Self { world, slot, asked: Vec::new(), stalled: None }
     }
 
@@ -89,7 +89,7 @@ fn with_two_disks() -> Busy {
     world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
     world.settle();
     world.store.recovered(&[]);
-    world.store.config.group_bytes_min = 16 * KIB;
+    world.store.config.sync_bytes = 16 * KIB;
     Busy { world, slot: 0, asked: Vec::new(), stalled: None }
 }
 
@@ -123,30 +123,86 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
     }
 }
 
-#[test]
-fn small_batches_for_another_disk_bypass_a_log_that_is_saturated() {
-    let bypassed = |disk, partitions, turn_micros| {
-        let (mut busy, mut bypassed) = (with_two_disks(), 0);
-        busy.world.store.config.group_bytes_min = 2 * KIB;
-        let add = |index| busy.world.add_partition_in(disk, index, settings());
-        let slots: Vec<_> = (0..partitions).map(add).collect();
-        for sequence in 0..100 {
-            for slot in &slots {
-                busy.slot = *slot;
-                busy.append(9, sequence, &[7; 700]);
-                bypassed += usize::from(busy.world.store.committer.is_bypassing(*slot));
-            }
-            let now = &mut busy.world.now.instant;
-            *now = now.after(Duration::from_micros(turn_micros));
-            busy.turn();
-        }
-        busy.end(100);
-        bypassed
+/// A store with a broker's sizes, and 16 partitions that have logged a first batch.
+fn with_real_sizes(durability: Durability, shortage: DiskShortage) -> World {
+    let (file_bytes_max, commit_bytes_max) = (4 << 20, 1 << 20);
+    let wal = WalLimits {
+        bytes_max: 1 << 28,
+        first_file_bytes: 4 << 20,
+        file_bytes_max,
+        commit_bytes_max,
     };
-    assert_eq!(bypassed(OTHER_DISK, 6, 500), 0, "the log is fast");
-    assert_eq!(bypassed(OTHER_DISK, 1, 10_000), 0, "the load is light");
-    assert_eq!(bypassed(Uuid::ZERO, 6, 10_000), 0, "there is no other disk");
-    assert!(bypassed(OTHER_DISK, 6, 10_000) > 0);
+    let config = StoreConfig {
+        wal,
+        sync_bytes: 64 * KIB,
+        tail_bytes_max: 1 << 27,
+        reserve_bytes: 1 << 26,
+        ..config()
+    };
+    let mut world = World { store: Store::new(config), ..World::new_store() };
+    world.recover(0);
+    world.serve();
+    for number in 0..16 {
+        let log = LogSettings { segment_bytes: 1 << 30, ..settings().log };
+        let slot =
+            world.add_partition_with(number, PartitionSettings { durability, log, ..settings() });
+        world.append(slot, 0);
+    }
+    world.look_at_the_device(TOTAL_BYTES);
+    let pace = DiskPace { shortage, gap: Duration::from_millis(20) };
+    world.store.pace_disks(world.now.instant, &mut |_, _| pace);
+    world
+}
+
+/// Appends 1,600 default batches of as many producers: a burst, and then four in each millisecond.
+/// Returns the percentage of their bytes that was logged, and the disk's operations.
+fn default_batches(mut world: World) -> (u64, u64) {
+    for number in 0..1600 {
+        let outcome = world.append_of(100 + i64::from(number), number % 16, 0, &[7; 15_600]);
+        assert!(matches!(outcome, Outcome::Pending | Outcome::Answered(Ok(_))));
+        if number >= 100 && number % 4 == 0 {
+            world.now.instant = world.now.instant.after(Duration::from_millis(1));
+            world.settle();
+        }
+    }
+    world.look_at_the_device(TOTAL_BYTES);
+    assert!(world.store.partitions().all(|it| it.durable_end().offset.get() == 101));
+    let mut work = DiskWork::default();
+    world.store.pace_disks(world.now.instant, &mut |_, done| {
+        work = *done;
+        DiskPace::default()
+    });
+    (work.log_bytes * 100 / (1600 * 15_600), work.operations)
+}
+
+#[test]
+fn default_batches_are_written_once_if_the_disk_is_short_of_bytes() {
+    let (logged, operations) =
+        default_batches(with_real_sizes(Durability::Disk, DiskShortage::Bytes));
+    assert!(logged <= 4 && operations < 800, "{logged} % in {operations} operations");
+}
+
+#[test]
+fn a_disk_that_is_short_of_operations_gets_few_large_writes() {
+    let run = |shortage| default_batches(with_real_sizes(Durability::Disk, shortage)).1;
+    let (usual, few) = (run(DiskShortage::Nothing), run(DiskShortage::Operations));
+    assert!(usual > 700 && few < 120, "{usual} and {few} operations");
+}
+
+#[test]
+fn a_stream_that_is_acknowledged_from_memory_is_written_once() {
+    let (logged, _) = default_batches(with_real_sizes(Durability::Memory, DiskShortage::Nothing));
+    assert!(logged <= 4, "{logged} %");
+}
+
+#[test]
+fn a_client_with_one_request_in_flight_never_waits_for_the_gap() {
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
+    for sequence in 1..20 {
+        world.append(0, sequence);
+        world.settle();
+        assert_eq!(world.store.partition(0).durable_end().offset.get(), i64::from(sequence) + 1);
+    }
 }
 
 #[test]
@@ -251,10 +307,10 @@ fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     let store = &mut busy.world.store;
     let commit_bytes = store.config.wal.commit_bytes_max;
     assert!(
-        !store.committer.has_state_room(0, commit_bytes, false, &store.table, &mut store.out),
+        !store.committer.has_state_room(0, commit_bytes, &store.table, &mut store.out),
         "what is left is for checkpoints"
     );
-    assert!(store.committer.has_state_room(0, commit_bytes, true, &store.table, &mut store.out));
+    assert!(busy.world.first_lane().wal_mut().has_room(commit_bytes, Urgency::MakesRoom));
     busy.stalled = None;
     for _ in 0..2000 {
         busy.append(9, appended, &[7; KIB]);

@@ -1,0 +1,204 @@
+//! Finds out what a disk is short of, from the work of all shards on it. Performs no I/O.
+//!
+//! A disk that keeps producers waiting does not say whether bytes or operations are its limit. The
+//! gauge therefore tries the other way of writing for a moment, and keeps it if the disk then takes
+//! more records.
+
+use core::time::Duration;
+
+use crate::types::{Instant, ShardId};
+
+const WINDOW: Duration = Duration::from_millis(200);
+/// A window is *strained* if waits of at least these lengths cover these percentages of it. The
+/// first finds a disk that is always busy. The second finds one that uses up an allowance and then
+/// stalls, as throttled volumes do.
+pub(super) const STRAINS: [(Duration, u32); 2] =
+    [(Duration::from_millis(2), 80), (Duration::from_millis(12), 15)];
+/// Consecutive strained windows before a decision. A single stall, however long, spans fewer.
+const WINDOWS_PER_PERIOD: u32 = 3;
+/// A disk with fewer operations a second under strain may be short of them.
+const FEW_OPERATIONS: u64 = 600;
+/// No disk is taken to be short of bytes while it carries fewer bytes of records a second.
+const FEW_BYTES: u64 = 4_000_000;
+/// The gain, in percent, from which a trial wins.
+const GAIN_PERCENT: u64 = 10;
+/// The time until the next trial. It doubles with each trial.
+const PAUSE_MIN: Duration = Duration::from_secs(20);
+const PAUSE_MAX: Duration = Duration::from_secs(80);
+const GAP_MIN: Duration = Duration::from_micros(500);
+const GAP_MAX: Duration = Duration::from_millis(50);
+/// Calm windows after which a shortage ends although the load is as high as at its beginning.
+const CALM_WINDOWS_MAX: u32 = 150;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum DiskShortage {
+    #[default]
+    Nothing,
+    Bytes,
+    Operations,
+}
+
+/// How all shards write to one disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DiskPace {
+    pub shortage: DiskShortage,
+    /// During a shortage: the time from one round's beginning for which the next gathers batches.
+    pub gap: Duration,
+}
+
+/// The work of one shard on one disk since its last report.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskWork {
+    pub(super) operations: u64,
+    pub(super) log_bytes: u64,
+    pub(super) segment_bytes: u64,
+    /// Bytes of the batches that rounds began to sync in their segments.
+    pub(super) unlogged_bytes: u64,
+    /// The time covered by commits and rounds of at least each length in [`STRAINS`].
+    pub(super) waited: [Duration; 2],
+    pub(super) longest_wait: Duration,
+}
+
+impl DiskWork {
+    fn add(&mut self, other: &Self) {
+        self.operations += other.operations;
+        self.log_bytes += other.log_bytes;
+        self.segment_bytes += other.segment_bytes;
+        self.unlogged_bytes += other.unlogged_bytes;
+        self.waited = [0, 1].map(|kind| self.waited[kind] + other.waited[kind]);
+        self.longest_wait = self.longest_wait.max(other.longest_wait);
+    }
+
+    /// The bytes of records that this work carries in the long run. Counting appended bytes would
+    /// flatter logging, whose segment writes come later.
+    fn record_bytes(&self) -> u64 {
+        let (logged, unlogged) = (u128::from(self.log_bytes), u128::from(self.unlogged_bytes));
+        let written = logged + u128::from(self.segment_bytes);
+        (written * (logged + unlogged) / (2 * logged + unlogged).max(1)) as u64
+    }
+}
+
+fn per_second(count: u64, time: Duration) -> u64 {
+    (u128::from(count) * 1_000_000 / time.as_micros().max(1)) as u64
+}
+
+/// Consecutive strained windows.
+#[derive(Debug, Default)]
+struct StrainPeriod {
+    windows: u32,
+    work: DiskWork,
+    time: Duration,
+}
+
+#[derive(Debug, Default)]
+pub struct DiskGauge {
+    pace: DiskPace,
+    /// The current window's work, by shard.
+    window: Vec<DiskWork>,
+    window_begun: Instant,
+    period: StrainPeriod,
+    calm_windows: u32,
+    /// During a trial: the previous shortage, and its bytes of records a second.
+    rival: Option<(DiskShortage, u64)>,
+    /// The bytes of records a second with which the disk was last strained without a shortage.
+    plain_rate: u64,
+    next_trial: Instant,
+    pause: Duration,
+}
+
+impl DiskGauge {
+    /// Takes a shard's work, and returns how to write from now on.
+    pub fn report(&mut self, now: Instant, shard: ShardId, work: &DiskWork) -> DiskPace {
+        self.window.resize(self.window.len().max(shard.index() + 1), DiskWork::default());
+        self.window[shard.index()].add(work);
+        let time = now.since(self.window_begun.min(now));
+        if time >= WINDOW && work.operations > 0 {
+            let (mut all, mut is_strained) = (DiskWork::default(), false);
+            for one in self.window.drain(..) {
+                all.add(&one);
+                let mut kinds = one.waited.iter().zip(STRAINS);
+                is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
+            }
+            self.window_begun = now;
+            if is_strained { self.strained(now, &all, time) } else { self.calm(&all, time) }
+        }
+        self.pace
+    }
+
+    fn strained(&mut self, now: Instant, work: &DiskWork, time: Duration) {
+        self.calm_windows = 0;
+        self.period.windows += 1;
+        // The first window still has the writes of the previous decision.
+        if self.period.windows > 1 {
+            self.period.work.add(work);
+            self.period.time += time;
+        }
+        if self.period.windows == WINDOWS_PER_PERIOD {
+            let StrainPeriod { work, time, .. } = std::mem::take(&mut self.period);
+            self.pace.shortage = self.decide(now, &work, time);
+        }
+        // The gap never grows past a wait that producers have anyway.
+        let (gap, wait) = (self.pace.gap, work.longest_wait.min(GAP_MAX));
+        self.pace.gap = match self.pace.shortage {
+            DiskShortage::Nothing => Duration::ZERO,
+            _ => (gap + gap / 4).clamp(wait / 4, wait).max(gap - gap / 16),
+        };
+    }
+
+    /// Shortens the gap ever faster, so that it stays close to what a steady load needs, and yet is
+    /// gone some seconds after the disk has recovered.
+    fn calm(&mut self, work: &DiskWork, time: Duration) {
+        self.period = StrainPeriod::default();
+        for _ in 0..(time.as_millis() / WINDOW.as_millis()).min(100) {
+            self.calm_windows = self.calm_windows.saturating_add(1);
+            self.pace.gap -= self.pace.gap * self.calm_windows.min(100) / 100;
+        }
+        if self.calm_windows >= WINDOWS_PER_PERIOD {
+            self.rival = None;
+        }
+        let would_strain = self.pace.shortage == DiskShortage::Bytes
+            && per_second(work.record_bytes(), time) >= self.plain_rate
+            && self.calm_windows < CALM_WINDOWS_MAX;
+        if self.pace.shortage != DiskShortage::Nothing && self.pace.gap < GAP_MIN && !would_strain {
+            (self.pace, self.rival) = (DiskPace::default(), None);
+            (self.next_trial, self.pause) = (Instant::new(0), Duration::ZERO);
+        }
+    }
+
+    fn decide(&mut self, now: Instant, work: &DiskWork, time: Duration) -> DiskShortage {
+        use DiskShortage::{Bytes, Nothing, Operations};
+        let (current, rate) = (self.pace.shortage, per_second(work.record_bytes(), time));
+        let has_few_operations = per_second(work.operations, time) < FEW_OPERATIONS;
+        let logs_much = work.log_bytes >= work.unlogged_bytes / 10;
+        if current == Nothing {
+            self.plain_rate = rate;
+        }
+        let rival = self.rival.take();
+        if rate < FEW_BYTES {
+            if current == Operations {
+                // The catching up after a stall must not pass for a heavy load.
+                self.next_trial = self.next_trial.max(now.after(10 * WINDOW));
+            }
+            return if has_few_operations { Operations } else { Nothing };
+        }
+        // Writing once is kept unless it carries less, since it also spares the disk.
+        let loses = |before: u64| match current {
+            Bytes => rate < before - before / 100 * GAIN_PERCENT,
+            _ => rate < before + before / 100 * GAIN_PERCENT,
+        };
+        let tried = match (rival, current) {
+            (Some((Nothing, _)), Bytes) if has_few_operations => Operations,
+            (Some((previous, before)), _) => return if loses(before) { previous } else { current },
+            (None, _) if now < self.next_trial => return current,
+            (None, Nothing | Operations) if logs_much => Bytes,
+            (None, Nothing | Bytes) if has_few_operations => Operations,
+            (None, _) => Nothing,
+        };
+        if tried != current {
+            self.rival = Some((current, rate));
+            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+            self.next_trial = now.after(self.pause);
+        }
+        tried
+    }
+}

@@ -1,0 +1,70 @@
+//! Plans a round: which partitions sync their new batches in their segments, and which log them
+//! whole. A sync costs disk operations, and logging writes the bytes a second time.
+
+use core::cmp::Reverse;
+
+use crate::store::DiskShortage;
+
+/// What a segment sync must save to be worth its operations.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RoundTerms {
+    /// A partition with fewer bytes is logged whole.
+    partition_bytes_min: usize,
+    /// A round may sync one segment for each such number of bytes that it carries.
+    bytes_per_sync: usize,
+}
+
+impl RoundTerms {
+    /// `sync_bytes` is [`StoreConfig::sync_bytes`](crate::store::StoreConfig::sync_bytes).
+    #[inline]
+    pub(super) fn of(shortage: DiskShortage, sync_bytes: usize) -> Self {
+        let (partition_bytes_min, bytes_per_sync) = match shortage {
+            DiskShortage::Nothing => (sync_bytes, sync_bytes),
+            DiskShortage::Bytes => (sync_bytes / 8, sync_bytes / 2),
+            DiskShortage::Operations => (sync_bytes * 8, sync_bytes * 8),
+        };
+        Self { partition_bytes_min, bytes_per_sync }
+    }
+}
+
+/// The bytes in flight below which a disk without a shortage logs each batch at once: one commit is
+/// faster than a sync and a commit.
+#[inline]
+pub(super) const fn light_load_bytes(sync_bytes: usize) -> usize {
+    4 * sync_bytes
+}
+
+/// Moves the partitions that sync their segments to the front, and returns their number. Each item
+/// is a slot and its waiting bytes.
+pub(super) fn plan_round(terms: RoundTerms, waiting: &mut [(u32, usize)]) -> usize {
+    let is_large = |bytes: usize| bytes >= terms.partition_bytes_min;
+    // The small ones keep their order of arrival.
+    waiting.sort_by_key(|(_, bytes)| Reverse(if is_large(*bytes) { *bytes } else { 0 }));
+    let round_bytes: usize = waiting.iter().map(|(_, bytes)| bytes).sum();
+    waiting.partition_point(|(_, bytes)| is_large(*bytes)).min(round_bytes / terms.bytes_per_sync)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn synced(shortage: DiskShortage, kib: &[usize]) -> Vec<u32> {
+        let mut waiting: Vec<_> = (0..).zip(kib.iter().map(|it| it << 10)).collect();
+        let count = plan_round(RoundTerms::of(shortage, 64 << 10), &mut waiting);
+        waiting[..count].iter().map(|(slot, _)| *slot).collect()
+    }
+
+    #[test]
+    fn the_shortage_decides_which_partitions_are_worth_a_sync() {
+        let round = [2, 16, 100, 600];
+        assert_eq!(synced(DiskShortage::Bytes, &round), [3, 2, 1]);
+        assert_eq!(synced(DiskShortage::Nothing, &round), [3, 2]);
+        assert_eq!(synced(DiskShortage::Operations, &round), [3]);
+    }
+
+    #[test]
+    fn a_small_round_spends_its_few_syncs_on_the_largest_partitions() {
+        assert_eq!(synced(DiskShortage::Bytes, &[16]), []);
+        assert_eq!(synced(DiskShortage::Bytes, &[16, 20, 16, 24]), [3, 1]);
+    }
+}

@@ -1,0 +1,84 @@
+//! The gauge, on a model of a disk with limits on its bytes and its operations.
+
+use super::DiskShortage::{Bytes, Nothing, Operations};
+use super::*;
+
+const WINDOW: Duration = Duration::from_millis(200);
+const FULL_SPEED: u64 = 1 << 40;
+
+#[derive(Default)]
+struct ModelDisk {
+    gauge: DiskGauge,
+    now: Instant,
+    pace: DiskPace,
+}
+
+impl ModelDisk {
+    /// Offers a load in kB/s to a disk with limits in kB/s and operations a second. Returns the
+    /// percentage of the time in which the gauge said `expected`.
+    fn run(&mut self, seconds: u64, load: u64, limits: (u64, u64), expected: DiskShortage) -> u64 {
+        let mut hits = 0;
+        for _ in 0..5 * seconds {
+            let (copies, kb_per_operation) = match self.pace.shortage {
+                Nothing => (2, 60),
+                Bytes => (1, 40),
+                Operations => (2, 300),
+            };
+            let rate = load.min(limits.0 / copies).min(limits.1 * kb_per_operation);
+            let (bytes, wait) = (rate * 200, if rate < load { WINDOW / 2 } else { Duration::ZERO });
+            let work = DiskWork {
+                operations: (rate / kb_per_operation).div_ceil(5),
+                log_bytes: bytes * (copies - 1),
+                segment_bytes: bytes,
+                unlogged_bytes: bytes * (2 - copies),
+                waited: [wait; 2],
+                longest_wait: wait / 2,
+            };
+            self.report(WINDOW, &work);
+            hits += u64::from(self.pace.shortage == expected);
+        }
+        hits * 20 / seconds
+    }
+
+    fn report(&mut self, after: Duration, work: &DiskWork) {
+        self.now = self.now.after(after);
+        self.pace = self.gauge.report(self.now, ShardId::FIRST, work);
+    }
+}
+
+#[test]
+fn the_gauge_finds_what_a_disk_is_short_of_and_lets_go_once_it_recovers() {
+    for (load, limits, shortage) in [
+        (FULL_SPEED, (60_000, 3000), Bytes),
+        (FULL_SPEED, (12_000, 3000), Bytes),
+        (45_000, (60_000, 3000), Bytes),
+        (FULL_SPEED, (60_000, 300), Operations),
+        (3000, (60_000, 40), Operations),
+        (FULL_SPEED, (600_000, 5000), Nothing),
+        (20_000, (60_000, 3000), Nothing),
+    ] {
+        let mut disk = ModelDisk::default();
+        let share = disk.run(120, load, limits, shortage);
+        assert!(share >= 85, "{load} kB/s on {limits:?}: {shortage:?} for {share} % of the time");
+        disk.run(8, 1000, (600_000, 5000), Nothing);
+        assert_eq!(disk.pace, DiskPace::default());
+    }
+}
+
+#[test]
+fn the_gauge_follows_a_disk_whose_limit_changes() {
+    let mut disk = ModelDisk::default();
+    for (operations, shortage) in [(3000, Bytes), (300, Operations), (3000, Bytes)] {
+        assert!(disk.run(1000, FULL_SPEED, (60_000, operations), shortage) >= 90, "{operations}");
+    }
+}
+
+#[test]
+fn one_stall_changes_nothing_however_long_it_is() {
+    let mut disk = ModelDisk::default();
+    let stalled = DiskWork { waited: [WINDOW; 2], longest_wait: WINDOW, ..DiskWork::default() };
+    for operations in [1, 0, 0, 0, 0, 0, 0, 1] {
+        disk.report(WINDOW, &DiskWork { operations, ..stalled });
+        assert_eq!(disk.pace, DiskPace::default());
+    }
+}
