@@ -9,15 +9,15 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Once;
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use super::claim::{lock_exclusively, private_files};
 use super::file::{Closer, RuntimeFile};
 use super::freeing;
 use super::ring::{RingOp, error_from};
 use crate::io::{
-    DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileName, FreeSpace,
-    OpenMode,
+    DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
+    FreeSpace, OpenMode,
 };
 
 /// Converts a disk request into an io_uring operation.
@@ -64,6 +64,14 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         | DiskOp::Sync { .. }
         | DiskOp::Allocate { .. } => unreachable!("{op:?} belongs to the ring"),
     }
+}
+
+/// Performs a [`DiskOp::Allocate`]. Returns `None` if the file system has no `fallocate`.
+pub(super) fn allocate(file: &FileHandle, position: u64, len: u64) -> Option<DiskResult> {
+    let call =
+        || rustix::fs::fallocate(RuntimeFile::of(file), FallocateFlags::empty(), position, len);
+    let result = rustix::io::retry_on_intr(call);
+    (result != Err(rustix::io::Errno::OPNOTSUPP)).then(|| done(result))
 }
 
 fn failed(error: impl Into<io::Error>) -> DiskError {

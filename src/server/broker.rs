@@ -14,7 +14,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
-use super::file::{Closer, RuntimeFile, run_closer};
+use super::devices::DevicePaths;
+use super::file::{Closer, RuntimeFile};
 use super::mesh::Mesh;
 use super::observer::Observer;
 use super::processors::{numa_node, pin, processors};
@@ -113,12 +114,8 @@ impl Broker {
             .map_err(|it| StartError::Security(it.0))?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
-        let (closer, closing) = Closer::new();
-        thread::Builder::new()
-            .name("closer".to_owned())
-            .spawn(move || run_closer(&closing))
+        let (workers, closer) = Workers::start(DevicePaths::of(&configs[0]), security.has_logins())
             .map_err(StartError::Core)?;
-        let workers = Workers::start(&closer, security.has_logins());
         let bucket = start_bucket(&configs[0], closer)?;
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();

@@ -1,4 +1,4 @@
-//! An open file of the runtime, and the thread that closes files.
+//! An open file of the runtime, and the threads that close files.
 
 use std::any::Any;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -63,6 +63,12 @@ impl RuntimeFile {
         &file.cached
     }
 
+    /// The index of the device whose threads have opened the file.
+    pub(super) fn device(handle: &FileHandle) -> usize {
+        let file: &Self = handle.downcast().expect("handles come from this runtime only");
+        file.closer.device
+    }
+
     /// The descriptor of a handle.
     pub(super) fn of(handle: &FileHandle) -> BorrowedFd<'_> {
         let file: &Self = handle.downcast().expect("handles come from this runtime only");
@@ -102,21 +108,28 @@ impl Drop for RuntimeFile {
     }
 }
 
-/// Hands descriptors to the closing thread.
+/// Hands descriptors to the closing thread of one device.
 #[derive(Clone, Debug)]
-pub struct Closer(Sender<OwnedFd>);
+pub struct Closer {
+    queue: Sender<OwnedFd>,
+    device: usize,
+}
 
 impl Closer {
     /// Creates a closer, and the queue to pass to [`run_closer`].
     pub fn new() -> (Self, Receiver<OwnedFd>) {
-        let (sender, receiver) = channel();
-        (Self(sender), receiver)
+        Self::of_device(0)
+    }
+
+    pub(super) fn of_device(device: usize) -> (Self, Receiver<OwnedFd>) {
+        let (queue, receiver) = channel();
+        (Self { queue, device }, receiver)
     }
 
     fn close(&self, descriptor: OwnedFd) {
         // Sending fails only if the closing thread has exited. Dropping the error then closes the
         // descriptor on this thread.
-        let _ = self.0.send(descriptor);
+        let _ = self.queue.send(descriptor);
     }
 }
 

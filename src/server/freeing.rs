@@ -1,13 +1,14 @@
-//! Frees large deleted files by truncating them gradually, on a dedicated thread. If the file
-//! system discards freed blocks, freeing a gigabyte at once stalls commits on that device for tens
-//! of milliseconds.
+//! Frees large deleted files by truncating them gradually, on a thread for each device. If the
+//! file system discards freed blocks, freeing a gigabyte at once stalls commits on that device for
+//! tens of milliseconds.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,12 +36,15 @@ const FREE_SHARE: u64 = 10;
 /// it for glibc.
 const F_SETSIG: libc::c_int = 10;
 
-static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
+/// The queues of the threads, by device number.
+static QUEUES: Mutex<BTreeMap<u64, SyncSender<File>>> = Mutex::new(BTreeMap::new());
+
+fn start_thread() -> SyncSender<File> {
     let (sender, receiver) = sync_channel(FILES_MAX);
     // Ignore a failure to start the thread: queuing then fails, and files are freed at once.
     let _ = thread::Builder::new().name("freeing".to_owned()).spawn(move || run(&receiver));
     sender
-});
+}
 
 /// Like [`fs::remove_file`], but the space may be freed later.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
@@ -75,8 +79,14 @@ pub(super) fn remove_directory(path: &Path) -> io::Result<()> {
 
 /// Closes a descriptor, which may be the last reference to a deleted file.
 pub(super) fn close(descriptor: OwnedFd) {
-    if let Some(file) = abandoned(descriptor.into()).filter(may_shrink) {
-        drop(QUEUE.try_send(file));
+    if let Some(file) = abandoned(descriptor.into()).filter(may_shrink)
+        && let Ok(metadata) = file.metadata()
+    {
+        let mut queues = QUEUES.lock().expect("no thread panics with it");
+        let queue = queues.entry(metadata.dev()).or_insert_with(start_thread).clone();
+        // A refused file is closed here, which may block.
+        drop(queues);
+        drop(queue.try_send(file));
     }
 }
 

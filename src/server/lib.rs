@@ -9,6 +9,7 @@ mod claim;
 mod client_metrics;
 mod clock;
 mod connect;
+mod devices;
 mod exposition;
 mod figures;
 mod file;

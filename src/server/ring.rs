@@ -14,6 +14,7 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 use rustix::process::{Resource, getrlimit};
 use slab::Slab;
 
+use super::devices::{RING_REQUESTS_MAX, RingShare};
 use super::file::RuntimeFile;
 use super::zero_copy::{Pinned, SendOutcome, ZeroCopySends};
 use crate::io::{
@@ -102,6 +103,8 @@ pub struct Ring<T> {
     ring: IoUring,
     enter_flags: EnterFlags,
     in_flight: Slab<InFlight<T>>,
+    /// One for each device. Empty if there is only one.
+    shares: Vec<RingShare>,
     sends: ZeroCopySends,
     /// Entries that did not fit into the submission queue.
     overflow: VecDeque<squeue::Entry>,
@@ -172,6 +175,7 @@ impl<T> Ring<T> {
             ring,
             enter_flags,
             in_flight: Slab::new(),
+            shares: Vec::new(),
             sends: ZeroCopySends::default(),
             overflow: VecDeque::new(),
             rearm: Vec::new(),
@@ -180,6 +184,42 @@ impl<T> Ring<T> {
             zeros: None,
             arrived: Vec::new(),
         })
+    }
+
+    /// Gives each of several devices its own part of the kernel's workers. By default a ring has only
+    /// four workers for each processor, and a hung disk could block them all.
+    pub(super) fn share_among(&mut self, devices: usize) {
+        if devices < 2 {
+            return;
+        }
+        self.shares = vec![RingShare::default(); devices];
+        // The second limit, for sockets, stays as it is.
+        let mut limits = [(devices * RING_REQUESTS_MAX) as u32, 0];
+        if let Err(error) = self.ring.submitter().register_iowq_max_workers(&mut limits) {
+            tracing::warn!(
+                target: "millstream::runtime::ring",
+                "io_uring_register failed, so a hung disk may delay the other disks: {error}"
+            );
+        }
+    }
+
+    fn share_of(&mut self, key: usize) -> Option<&mut RingShare> {
+        if self.shares.is_empty() {
+            return None;
+        }
+        let (RingOp::Write { file, .. }
+        | RingOp::Read { file, .. }
+        | RingOp::Sync { file }
+        | RingOp::Allocate { file, .. }) = &self.in_flight[key].op;
+        self.shares.get_mut(RuntimeFile::device(file))
+    }
+
+    /// Takes a completed request, and submits the next one that waits for its device.
+    fn take_request(&mut self, key: usize) -> InFlight<T> {
+        if let Some(next) = self.share_of(key).and_then(RingShare::completed) {
+            self.submit_request(next);
+        }
+        self.in_flight.remove(key)
     }
 
     /// Disk requests that have not completed.
@@ -194,7 +234,9 @@ impl<T> Ring<T> {
             _ => None,
         };
         let key = self.in_flight.insert(InFlight { name, op, buffer, done: 0, by_zeros: false });
-        self.submit_request(key);
+        if self.share_of(key).is_none_or(|share| share.admit(key)) {
+            self.submit_request(key);
+        }
     }
 
     fn submit_request(&mut self, key: usize) {
@@ -392,7 +434,7 @@ impl<T> Ring<T> {
         request.by_zeros = true;
         request.done = usize::try_from(present).expect("64-bit");
         if is_done {
-            let name = self.in_flight.remove(key).name;
+            let name = self.take_request(key).name;
             return self.finished.push((name, Ok(DiskDone::Done)));
         }
         self.make_zeros();
@@ -446,7 +488,7 @@ impl<T> Ring<T> {
                 return;
             }
         }
-        let request = self.in_flight.remove(key);
+        let request = self.take_request(key);
         let answer = match (result, request.buffer) {
             (..0, _) => Err(error_from(-result)),
             (0, _) if wanted > request.done && !matches!(request.op, RingOp::Read { .. }) => {
@@ -463,6 +505,7 @@ impl<T> Drop for Ring<T> {
     /// Waits for requests in flight, since the kernel may still write into their buffers.
     fn drop(&mut self) {
         while !self.in_flight.is_empty() {
+            self.refill();
             if self.enter(Some(Duration::from_secs(1))).is_err() {
                 break;
             }

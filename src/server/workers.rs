@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::thread;
+use std::{io, thread};
 
-use super::blocking::perform;
+use super::blocking::{allocate, perform};
 use super::cached_pages::counting_device_reads;
 use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
-use super::file::{Closer, RuntimeFile};
+use super::devices::DevicePaths;
+use super::file::{Closer, RuntimeFile, run_closer};
 use super::pump::{LoginDone, LoginPool, LoginWork};
+use super::ring::RingOp;
 use super::security::Security;
 use super::slots::Slots;
 use super::wake::Waker;
@@ -43,9 +45,24 @@ pub(super) enum Work {
 #[derive(Debug)]
 pub(super) enum Done {
     ForShard(Input),
-    Warm { connection: u64, device_bytes: u64 },
-    Connected { connection: u64, result: Result<OpenedSocket, ConnectFailure> },
-    Login { connection: u64, done: LoginDone },
+    Warm {
+        connection: u64,
+        device_bytes: u64,
+    },
+    Connected {
+        connection: u64,
+        result: Result<OpenedSocket, ConnectFailure>,
+    },
+    Login {
+        connection: u64,
+        done: LoginDone,
+    },
+    /// An allocation that the file system does not support. The ring writes zeros instead.
+    ForRing {
+        owner: u32,
+        token: u32,
+        op: RingOp,
+    },
     BucketProbed,
 }
 
@@ -86,7 +103,9 @@ fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
 /// not delay disk work, and strangers can cause logins, which must not delay the clients' jobs.
 #[derive(Clone, Debug)]
 pub(super) struct Workers {
-    disk: Sender<Order>,
+    paths: Arc<DevicePaths>,
+    /// One pool for each device.
+    disks: Vec<Sender<Order>>,
     jobs: Sender<Order>,
     /// Indexed by `LoginPool`. `None` if no listener has logins.
     logins: Option<[Sender<Order>; 3]>,
@@ -94,30 +113,27 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// Starts the threads; they end when every handle is gone.
-    pub(super) fn start(closer: &Closer, has_logins: bool) -> Self {
-        let start = |kind: &str, threads: usize| {
-            let (sender, receiver) = channel::<Order>();
-            let receiver = Arc::new(Mutex::new(receiver));
-            for index in 0..threads {
-                let (receiver, closer) = (Arc::clone(&receiver), closer.clone());
-                thread::Builder::new()
-                    .name(format!("{kind}-{index}"))
-                    .spawn(move || serve(&receiver, &closer))
-                    .expect("a thread can be started");
-            }
-            sender
-        };
+    /// Starts the threads; they end when every handle is gone. Also returns the first device's closer.
+    pub(super) fn start(paths: DevicePaths, has_logins: bool) -> io::Result<(Self, Closer)> {
+        let (mut disks, mut closers) = (Vec::new(), Vec::new());
+        for device in 0..paths.count() {
+            let (closer, closing) = Closer::of_device(device);
+            thread::Builder::new().name("closer".to_owned()).spawn(move || run_closer(&closing))?;
+            disks.push(start_pool("disk", THREADS, &closer)?);
+            closers.push(closer);
+        }
+        let closer = closers.swap_remove(0);
+        let start = |kind, threads| start_pool(kind, threads, &closer);
         // Logins may take half of the processors, so that the cores keep running during a flood.
         let half = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
-        let logins = has_logins
-            .then(|| [start("login", half), start("identity", THREADS), start("node-login", 2)]);
-        Self {
-            disk: start("disk", THREADS),
-            jobs: start("job", THREADS),
-            logins,
-            lookups: Arc::default(),
-        }
+        let logins = match has_logins {
+            true => {
+                Some([start("login", half)?, start("identity", THREADS)?, start("node-login", 2)?])
+            }
+            false => None,
+        };
+        let (paths, jobs) = (Arc::new(paths), start("job", THREADS)?);
+        Ok((Self { paths, disks, jobs, logins, lookups: Arc::default() }, closer))
     }
 
     /// Creates one core's handle to the worker threads.
@@ -129,11 +145,31 @@ impl Workers {
     }
 }
 
+fn start_pool(kind: &str, threads: usize, closer: &Closer) -> io::Result<Sender<Order>> {
+    let (sender, receiver) = channel();
+    let receiver = Arc::new(Mutex::new(receiver));
+    for index in 0..threads {
+        let (receiver, closer) = (Arc::clone(&receiver), closer.clone());
+        thread::Builder::new()
+            .name(format!("{kind}-{index}"))
+            .spawn(move || serve(&receiver, &closer))?;
+    }
+    Ok(sender)
+}
+
 fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
     loop {
         let order = orders.lock().expect("no thread panics with it").recv();
         let Ok((work, bell)) = order else { return };
         let done = match work {
+            Work::Disk { owner, token, op: DiskOp::Allocate { file, position, len } } => {
+                match allocate(&file, position, len) {
+                    Some(result) => Done::ForShard(Input::Disk { owner, token, result }),
+                    None => {
+                        Done::ForRing { owner, token, op: RingOp::Allocate { file, position, len } }
+                    }
+                }
+            }
             Work::Disk { owner, token, op } => {
                 Done::ForShard(Input::Disk { owner, token, result: perform(op, closer) })
             }
@@ -169,6 +205,10 @@ pub(super) struct Door {
 }
 
 impl Door {
+    pub(super) fn devices(&self) -> usize {
+        self.workers.disks.len()
+    }
+
     pub(super) fn order(&self, work: Work) {
         let orders = match &work {
             Work::Job(_) => &self.workers.jobs,
@@ -180,7 +220,8 @@ impl Door {
                 Some(pools) => &pools[LoginPool::Blocking as usize],
                 None => &self.workers.jobs,
             },
-            Work::Disk { .. } | Work::Warm { .. } => &self.workers.disk,
+            Work::Disk { op, .. } => &self.workers.disks[self.workers.paths.device_of(op)],
+            Work::Warm { file, .. } => &self.workers.disks[RuntimeFile::device(file)],
         };
         orders.send((work, self.bell())).expect("the threads live as long as the cores");
     }

@@ -37,7 +37,7 @@ use super::slots::Slots;
 use super::socket::{Moved, Socket};
 use super::wake::Waker;
 use super::workers::{Done, Door, Work};
-use crate::io::DiskRequest;
+use crate::io::{DiskOp, DiskRequest};
 use crate::metrics::Histogram;
 use crate::request::PushedMetrics;
 use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
@@ -139,7 +139,8 @@ struct Pump {
 /// Fails if the ring cannot be created or stops working.
 pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
     let log = Log::new(core.shard.id());
-    let ring = Ring::one_of(core.rings)?;
+    let mut ring = Ring::one_of(core.rings)?;
+    ring.share_among(core.door.devices());
     let next_connection = TOKEN_FIRST_LISTENER + core.listeners.len() as u64;
     let mut pump = Pump {
         core,
@@ -391,6 +392,7 @@ impl Pump {
                 }
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
+            Done::ForRing { owner, token, op } => return self.ring.start((owner, token), op),
             Done::BucketProbed => return self.effect(now, Effect::Listen),
         };
         self.core.shard.handle(now, input);
@@ -605,6 +607,13 @@ impl Pump {
     fn effect(&mut self, now: Now, effect: Effect) {
         match effect {
             Effect::Close(connection) => self.close(connection.get()),
+            // The kernel may queue the allocations of unrelated files behind each other, by a hash
+            // of their inodes. One on a hung disk would then block those on the others.
+            Effect::Disk(DiskRequest { owner, token, op: op @ DiskOp::Allocate { .. } })
+                if self.core.door.devices() > 1 =>
+            {
+                self.core.door.order(Work::Disk { owner, token, op })
+            }
             Effect::Resume(connection) => self.make_ready(connection.get()),
             Effect::Disk(DiskRequest { owner, token, op }) => match for_ring(op) {
                 Ok(op) => self.ring.start((owner, token), op),
