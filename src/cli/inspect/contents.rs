@@ -110,6 +110,8 @@ impl Contents {
             for (id, state) in topic.states() {
                 let Some(home) = self.directories.get(state.log_directory) else { continue };
                 let is_closed = is_closed && !image.is_offline(state);
+                let lacks_logs =
+                    lacks_logs || self.sources.lost_lanes.contains(&state.log_directory);
                 let last_use = LastUse { is_closed, has_kafka_run: home.has_kafka_run, lacks_logs };
                 let mut empty = PartitionSource::default();
                 empty.keep_generation(id, state.replica_generation);

@@ -74,7 +74,7 @@ impl Store {
     /// appends. The fetcher must not append then: the batches would wait for the move, and stall
     /// all other partitions of that fetcher.
     pub fn is_ending_move(&self, slot: u32) -> bool {
-        self.table.has_claim(slot, Claim::MoveEnd)
+        self.table.get(slot).is_some_and(|partition| partition.is_paused())
     }
 
     /// Whether the follower may report its log start and log end offsets in a fetch. The leader
@@ -168,6 +168,11 @@ impl Store {
     /// broker is standalone. Used to simulate followers on a single node.
     pub fn expect_peers(&mut self) {
         self.roles.expect_peers();
+    }
+
+    /// Sets the interval of the checks for hung disks. Used to simulate them in little time.
+    pub fn set_stall_interval(&mut self, interval: Duration) {
+        self.committer.set_stall_interval(interval);
     }
 
     /// Puts the store in cluster mode: partitions added from now on are followers until

@@ -51,6 +51,8 @@ pub enum AppendError {
     Offline,
     /// The device is full.
     StorageFull,
+    /// The batch would wait for a disk that does not respond.
+    Stalled,
     /// The broker is stopping.
     Stopping,
     Barred(super::AppendBarrier),

@@ -2,7 +2,7 @@
 //! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
 use super::append::AppendClass;
-use super::lane::{Commit, Lack, LaneIndex, PendingBatch, Queued, ReserveKind};
+use super::lane::{Commit, CommitLane, Lack, LaneIndex, PendingBatch, Queued, ReserveKind};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
 use crate::io::MemoryRange;
@@ -158,6 +158,13 @@ impl Store {
                 || planted(Bug::AcknowledgeBeforeCommit);
             let is_durable = appended.base_offset < partition.durable_end().offset;
             assert!(is_durable || may_be_early, "what is acknowledged at once is on disk");
+        } else if matches!(outcome, Outcome::NoRoom)
+            && self.committer.refuses_waiting(&self.table[slot])
+        {
+            if matches!(class, AppendClass::Ordinary) {
+                self.table[slot].producers.refused(batch.header, now);
+            }
+            return Outcome::Answered(Err(AppendError::Stalled));
         }
         outcome
     }
@@ -181,10 +188,11 @@ impl Store {
         {
             return Outcome::Answered(Err(error));
         }
-        if self.committer.admission().has_queued() {
+        let lane = partition.lane();
+        if self.committer.lanes()[lane].admission().has_queued() {
             // Wait behind the queued appends. They may include this producer's earlier batches, so
             // checking the sequence number now could report a false gap.
-            self.committer.wait_for(LaneIndex::FIRST, Lack::Commit, 0, &mut self.out);
+            self.committer.wait_for(lane, Lack::Commit, 0, &mut self.out);
             return Outcome::NoRoom;
         }
         if self.holds_back(slot) {
@@ -208,10 +216,19 @@ impl Store {
         if self.refuses(slot, bytes) {
             return self.append_to_full_device(class, slot, batch, reply, now);
         }
+        let mut is_beside_stall = false;
+        if self.committer.lanes().are_several() && !planted(Bug::StalledLaneTakesMemory) {
+            if !self.tails.take_share(slot, bytes, &mut self.table) {
+                self.committer.wait_for(lane, Lack::Checkpoint, 0, &mut self.out);
+                return Outcome::NoRoom;
+            }
+            is_beside_stall = self.committer.lanes().iter().any(CommitLane::is_stalled);
+        }
         let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
         let Self { config, directories, tails, table, out, .. } = self;
         let bypasses = self.committer.bypasses(slot, bytes, is_bulk, config, directories, table);
-        let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table);
+        // A hung lane may have exceeded its share by a batch. The others still get theirs.
+        let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table) || is_beside_stall;
         if !self.committer.admit((slot, bytes), bypasses, make_memory, directories, table, out) {
             return Outcome::NoRoom;
         }
@@ -260,7 +277,7 @@ impl Store {
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
-        let checkpoint_until = self.committer.checkpointer().ran_until(now.instant);
+        let checkpoint_until = self.lane_of(slot).checkpointer().ran_until(now.instant);
         let mut writer = self.committer.writer(partition.lane(), bypasses);
         writer.log_append(slot, &prepared, (&head, batch.body), &mut self.table);
         let (table, out) = (&mut self.table, &mut self.out);
@@ -384,7 +401,8 @@ impl Store {
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             if let Some((reply, mut appended)) = answer {
                 appended.at.1 = now.instant;
-                appended.checkpoint_until = self.committer.checkpointer().ran_until(now.instant);
+                appended.checkpoint_until =
+                    self.committer.lanes()[lane].checkpointer().ran_until(now.instant);
                 if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
                     self.out.events().push(StoreEvent::Appended(reply, answer));
                 }
@@ -411,17 +429,21 @@ impl Store {
     }
 
     fn enqueue(&mut self, queued: Queued) {
-        let is_held_back = !self.committer.admission().has_queued()
-            && self.slot(queued.id).is_some_and(|it| self.holds_back(it));
-        self.committer.enqueue(queued, is_held_back);
+        let slot = self.slot(queued.id);
+        let lane = slot.map_or(LaneIndex::FIRST, |slot| self.table[slot].lane());
+        // The next retry refuses an append that would wait for a hung disk.
+        let is_held_back = slot.is_some_and(|it| {
+            self.holds_back(it) && !self.committer.refuses_waiting(&self.table[it])
+        });
+        self.committer.enqueue(lane, queued, is_held_back);
     }
 
-    /// Runs queued appends until room runs out.
-    pub(super) fn retry_appends(&mut self, now: Now) {
-        if !self.committer.admission().has_queued() && !self.has_room_again() {
+    /// Runs a lane's queued appends until room runs out.
+    pub(super) fn retry_appends(&mut self, lane: LaneIndex, now: Now) {
+        if !self.committer.lanes()[lane].admission().has_queued() && !self.has_room_again(lane) {
             return;
         }
-        let mut queued = self.committer.begin_retry();
+        let mut queued = self.committer.begin_retry(lane);
         while let Some(next) = queued.pop_front() {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
@@ -441,7 +463,7 @@ impl Store {
                 }
                 Outcome::Pending => {}
                 Outcome::NoRoom if slot.is_some_and(|it| self.holds_back(it)) => {
-                    self.committer.enqueue(next, true);
+                    self.committer.enqueue(lane, next, true);
                 }
                 Outcome::NoRoom => {
                     queued.push_front(next);
@@ -449,7 +471,7 @@ impl Store {
                 }
             }
         }
-        self.committer.end_retry(queued, &mut self.out);
+        self.committer.end_retry(lane, queued, &mut self.out);
     }
 
     /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
@@ -459,29 +481,32 @@ impl Store {
     /// If appends are queued, the request joins them. It does not wait for an empty queue, because
     /// other cores could keep the queue filled forever. If the queue is empty and earlier requests
     /// were deferred, this request is deferred too, so that it cannot take their room.
+    ///
+    /// With several lanes no request is deferred, because it may be for a lane that has room.
     pub fn has_room(&mut self, bytes: usize) -> bool {
-        if self.committer.admission().has_queued() {
+        let lanes = self.committer.lanes();
+        if lanes.are_several() || lanes[LaneIndex::FIRST].admission().has_queued() {
             return true;
         }
         // Ask for at most half the memory, or a huge request might never proceed. Its batches then
         // wait for room one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.tails.chunks().bytes_max() / 2);
         let make_memory = || self.tails.make_free(bytes, &mut self.table);
-        let lack = self.committer.lacks(bytes, make_memory, &self.directories);
+        let lack = self.committer.lacks(LaneIndex::FIRST, bytes, make_memory, &self.directories);
         self.committer.admit_request(lack, bytes, &mut self.out)
     }
 
     /// Whether waiting appends are worth retrying now.
-    fn has_room_again(&mut self) -> bool {
+    fn has_room_again(&mut self, lane: LaneIndex) -> bool {
         let bytes =
-            self.committer.retry_bytes(&self.config).min(self.tails.chunks().bytes_max() / 2);
+            self.committer.retry_bytes(lane, &self.config).min(self.tails.chunks().bytes_max() / 2);
         let make_memory = || self.tails.make_free(bytes, &mut self.table);
-        let lack = self.committer.lacks(bytes, make_memory, &self.directories);
+        let lack = self.committer.lacks(lane, bytes, make_memory, &self.directories);
         if let Some(lack) = lack
-            && Some(lack) > self.committer.admission().lack()
+            && Some(lack) > self.committer.lanes()[lane].admission().lack()
         {
             // The shortage that appends waited for is resolved, but a more serious one remains.
-            self.committer.wait_for(LaneIndex::FIRST, lack, 0, &mut self.out);
+            self.committer.wait_for(lane, lack, 0, &mut self.out);
         }
         lack.is_none()
     }

@@ -34,8 +34,12 @@ impl Store {
                 }
                 JobOutput::ReleaseAppends => self.committer.release_appends(),
                 JobOutput::MoveEnded(slot) => {
-                    self.committer.settle_lane(slot, self.is_stopping, &mut self.table);
-                    self.committer.release_appends();
+                    self.committer.settle_lane(
+                        slot,
+                        self.is_stopping,
+                        &mut self.table,
+                        &mut self.out,
+                    );
                 }
                 JobOutput::RemoveDirectory { index, parent, name }
                     if self.directories.is_online(self.directories.place(index)) =>

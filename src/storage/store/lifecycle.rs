@@ -72,6 +72,7 @@ impl Store {
         assert!(self.is_open() && !self.is_recovered);
         self.is_recovered = true;
         self.committer.recovered(fences, &self.directories, &mut self.table);
+        self.tails.share_among(self.committer.lanes().len());
     }
 
     /// Creates an empty log for a partition.
@@ -101,7 +102,8 @@ impl Store {
             false => LaneIndex::FIRST,
         };
         let slot = self.table.insert(partition, lane);
-        self.committer.added(slot);
+        self.committer.forget_record(slot);
+        self.tails.recount(lane);
         self.tails.note_full_chunks(slot, 0, &self.table);
         slot
     }
@@ -243,7 +245,7 @@ impl Store {
         error: DiskError,
     ) -> Result<(), StoreFault> {
         let directory = self.directories.place(index).clone();
-        // Both cases are fatal: the first directory holds the checkpoints, and the limit on
+        // Both cases are fatal: the first directory holds the journal, and the limit on
         // open files affects every directory, not only this one.
         if index == FIRST || error == DiskError::TooManyOpenFiles {
             return Err(StoreFault::Log(directory.path, error));
@@ -265,7 +267,7 @@ impl Store {
     }
 
     fn take_offline(&mut self, index: usize) {
-        self.committer.close_lane(index, &mut self.table, &mut self.out);
+        self.committer.close_lane(index, &mut self.out);
         self.committer.plan_lanes(&self.config, &self.directories, &mut self.out);
         self.moves.give_move_up_to(index, &mut self.table, &mut self.out);
         self.route_jobs();
@@ -317,6 +319,8 @@ impl Store {
             for slot in slots {
                 self.committer.forget_record(slot);
                 self.drop_partition(slot);
+                // The next checkpoint gives up the logs that only this partition needed.
+                self.out.want_checkpoint();
             }
             self.next_archive();
         }
@@ -356,7 +360,7 @@ impl Store {
         // A scrub holds no claim: its task outlives a removal, and then applies to the same id.
         !self.table.awaits_disk(slot, &self.out)
             && self.committer.is_committed(slot, &self.table)
-            && !self.committer.admission().has_queued_for(id)
+            && !self.lane_of(slot).admission().has_queued_for(id)
             && !self.table[slot].has_claim(Claim::LogStart)
             && !self.reading.has(slot)
             && !self.scrubber.is_reading(id)
@@ -388,7 +392,12 @@ impl Store {
     /// Sets `room` aside until [`Store::take_over`]. Returns `false` if this store cannot spare it.
     pub fn expect_partitions(&mut self, room: TransferRoom, now: Instant) -> bool {
         let has_room = !self.is_stopping
-            && self.committer.takes_arrivals(now, &self.config)
+            && self.committer.takes_arrivals(
+                room.directories,
+                now,
+                &self.config,
+                &self.directories,
+            )
             && self.directories.all_have_room(room.directories, Some(room.unreserved_bytes))
             && self.tails.reserve(room.tail_bytes, &mut self.table);
         if has_room {

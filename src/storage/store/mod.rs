@@ -204,7 +204,7 @@ impl Store {
 
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let checkpoint = self.committer.checkpoint_deadline(&self.config, &self.table);
+        let checkpoint = self.committer.upkeep_deadline(&self.config, &self.table);
         let checkpoint = checkpoint.filter(|_| self.is_recovered);
         // No move begins while a directory is being removed. A timer is not needed meanwhile,
         // because the removal's disk result resumes the moves.
@@ -227,13 +227,18 @@ impl Store {
             self.continue_truncations(now);
         }
         self.continue_sealing();
-        self.tick_checkpoint(now);
-        if self.committer.lanes().len() > 1 {
-            self.committer.tick_lanes(&self.directories, &mut self.out);
+        if self.committer.lanes().are_several() {
+            self.tick_other_lanes(now);
         }
-        if self.committer.admission().lack().is_some() && !planted(Bug::ForgetRoom) {
-            self.retry_appends(now);
-        }
+        self.tick_lane(LaneIndex::FIRST, now);
+    }
+
+    #[inline(never)]
+    fn tick_other_lanes(&mut self, now: Now) {
+        let Self { committer, directories, table, out, .. } = self;
+        committer.settle_lanes(self.is_stopping, table, out);
+        committer.check_stalls(now.instant, self.moves.holds_back(), directories, table, out);
+        committer.lanes().other_indexes().for_each(|lane| self.tick_lane(lane, now));
     }
 
     /// Ends an event loop turn by committing all of the turn's write-ahead log entries together.
@@ -282,6 +287,11 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
+        if self.committer.lanes().are_several()
+            && let Some(lane) = self.committer.disk_responded(owner, &self.table)
+        {
+            self.tails.lane_progressed(lane);
+        }
         if self.committer.continue_write(owner, token, result.is_ok()) {
             return Ok(());
         }
@@ -307,7 +317,9 @@ impl Store {
                 self.lane_completed(LaneIndex::of(owner), token, result, now)?;
             }
             Owner::Log(slot) => self.log_completed(slot, token, result)?,
-            Owner::Checkpoint => self.checkpoint_completed(token, result, now)?,
+            Owner::Checkpoint | Owner::LaneCheckpoint(_) => {
+                self.checkpoint_completed(LaneIndex::of(owner), token, result, now)?;
+            }
             Owner::Read(key) => self.reading.completed(key, result, &mut self.table, &mut self.out),
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
@@ -411,57 +423,109 @@ impl Store {
         self.is_recovered || (planted(Bug::CheckpointBeforeRecovery) && self.is_open())
     }
 
-    fn tick_checkpoint(&mut self, now: Now) {
-        let due = self.committer.checkpoint_deadline(&self.config, &self.table);
+    #[inline]
+    fn tick_lane(&mut self, lane: LaneIndex, now: Now) {
+        let due = self.committer.checkpoint_deadline(lane, &self.config, &self.table);
         if self.speaks_for_all() && due.is_some_and(|due| due <= now.instant) {
-            self.committer.begin_interval(now.instant, self.tails.chunks_mut(), &mut self.table);
-            if self.committer.has_checkpoint_work(&self.table) {
-                self.begin_checkpoint(now);
+            self.committer.begin_interval(
+                lane,
+                now.instant,
+                self.tails.chunks_mut(),
+                &mut self.table,
+            );
+            if self.committer.has_checkpoint_work(lane, &self.table) {
+                self.begin_checkpoint(lane, now);
             }
         }
-        self.continue_checkpoint(now);
+        self.continue_checkpoint_of(lane, now);
+        if self.committer.lanes()[lane].admission().lack().is_some() && !planted(Bug::ForgetRoom) {
+            self.retry_appends(lane, now);
+        }
     }
 
-    /// Starts a checkpoint if one is needed, and advances the current one as far as possible.
+    /// Starts the checkpoints that are needed, and advances the current ones as far as possible.
     fn continue_checkpoint(&mut self, now: Now) {
-        if self.committer.checkpointer().is_idle() {
+        if self.committer.lanes().are_several() {
+            self.continue_other_checkpoints(now);
+        }
+        // The first log comes last, because its final checkpoint waits for the others.
+        self.continue_checkpoint_of(LaneIndex::FIRST, now);
+    }
+
+    #[inline(never)]
+    fn continue_other_checkpoints(&mut self, now: Now) {
+        self.committer.lanes().other_indexes().for_each(|it| self.continue_checkpoint_of(it, now));
+    }
+
+    #[inline]
+    fn continue_checkpoint_of(&mut self, lane: LaneIndex, now: Now) {
+        if self.committer.lanes()[lane].checkpointer().is_idle() {
             let Self { config, table, out, .. } = self;
-            let is_needed = self.committer.needs_checkpoint(self.is_stopping, config, table, out);
+            let is_needed =
+                self.committer.needs_checkpoint(lane, self.is_stopping, config, table, out);
             if !is_needed || !self.speaks_for_all() {
                 return;
             }
-            self.begin_checkpoint(now);
+            self.begin_checkpoint(lane, now);
         }
-        let Self { directories, table, out, .. } = self;
-        self.committer.advance_checkpoint(self.is_stopping, directories, table, out);
+        self.committer.advance_checkpoint(lane, &self.directories, &mut self.table, &mut self.out);
     }
 
-    fn begin_checkpoint(&mut self, now: Now) {
+    fn begin_checkpoint(&mut self, lane: LaneIndex, now: Now) {
         assert!(self.speaks_for_all(), "a checkpoint speaks for every partition");
         // Appends that a failed lane has lost become durable in an archive.
         if self.is_stopping && !self.offline.is_archiving() {
-            self.committer.close_partitions(&self.directories, &mut self.table, &mut self.out);
+            self.committer.close_partitions(
+                lane,
+                &self.directories,
+                &mut self.table,
+                &mut self.out,
+            );
         }
-        self.committer.begin_checkpoint(now, &mut self.table, &mut self.out);
+        self.committer.begin_checkpoint(lane, now, &mut self.table, &mut self.out);
     }
 
     fn checkpoint_completed(
         &mut self,
+        lane: LaneIndex,
         token: u32,
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let Self { table, out, .. } = self;
-        if !self.committer.checkpoint_completed(token, result, now, self.is_stopping, table, out)? {
+        let Self { committer, table, out, .. } = self;
+        let (directory, is_first) = (committer.lanes()[lane].directory(), lane == LaneIndex::FIRST);
+        if committer.lanes()[lane].is_closed() {
             return Ok(());
         }
+        match committer.checkpoint_completed(
+            (lane, token),
+            result,
+            now,
+            self.is_stopping,
+            table,
+            out,
+        ) {
+            Ok(true) => self.checkpoint_durable(lane, now),
+            Ok(false) if !is_first && committer.lanes()[lane].checkpointer().is_refused() => {
+                // Retention frees no space on this disk without a checkpoint.
+                let (space, mut queue) = self.directories.space(directory, out);
+                space.give_back(&mut queue);
+            }
+            Ok(false) => {}
+            Err(error) if is_first => return Err(StoreFault::Checkpoint(error)),
+            Err(error) => return self.directory_failed(directory, error),
+        }
+        Ok(())
+    }
+
+    fn checkpoint_durable(&mut self, lane: LaneIndex, now: Now) {
         let chunks = self.tails.chunks_mut();
-        if self.committer.admission().lack() == Some(Lack::Memory)
+        if self.committer.lanes()[lane].admission().lack() == Some(Lack::Memory)
             && !chunks.has_room(chunks.bytes_max() / 2)
         {
             self.tails.relieve(&mut self.table);
         }
-        for (slot, partition) in self.table.iter_mut() {
+        for (slot, partition) in self.table.iter_mut().filter(|(_, it)| it.lane() == lane) {
             // Recovery no longer needs the segments before the one that the checkpoint refers to.
             let segment = partition.recorded_segment();
             if segment > Offset::ZERO && self.directories.is_online(partition.log.log_directory()) {
@@ -469,7 +533,6 @@ impl Store {
             }
             partition.producers.expire(now, self.config.producer_expiry);
         }
-        Ok(())
     }
 }
 

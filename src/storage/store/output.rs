@@ -181,7 +181,8 @@ impl Outputs {
         self.news.pop()
     }
 
-    /// Starts the next checkpoint early, because work waits for the room that it frees.
+    /// Starts the next checkpoint of every lane early. Work that waits for one lane calls
+    /// `Committer::want_checkpoint`, so that a hung disk keeps no other disk busy.
     pub(super) fn want_checkpoint(&mut self) {
         self.wants_checkpoint = true;
     }

@@ -10,7 +10,10 @@ pub enum Owner {
     Wal,
     /// The write-ahead log with this index, which is above 0, in another log directory.
     Lane(u32),
+    /// The checkpoint of [`Owner::Wal`].
     Checkpoint,
+    /// The checkpoint of the [`Owner::Lane`] with this index.
+    LaneCheckpoint(u32),
     /// The log of the partition with this index.
     Log(u32),
     /// A pending read or search.
@@ -57,6 +60,7 @@ impl Owner {
             Self::Wal => (0, 0),
             Self::Lane(index) => (0, index),
             Self::Checkpoint => (1, 0),
+            Self::LaneCheckpoint(index) => (1, index),
             Self::Log(slot) => (2, slot),
             Self::Read(key) => (3, key),
             Self::Replay(key) => (4, key),
@@ -85,7 +89,8 @@ impl Owner {
         match owner >> INDEX_BITS {
             0 if index == 0 => Self::Wal,
             0 => Self::Lane(index),
-            1 => Self::Checkpoint,
+            1 if index == 0 => Self::Checkpoint,
+            1 => Self::LaneCheckpoint(index),
             2 => Self::Log(index),
             3 => Self::Read(index),
             4 => Self::Replay(index),

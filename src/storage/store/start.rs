@@ -62,6 +62,8 @@ pub struct Sources {
     pub logs_bytes: u64,
     /// The claims on lanes that have not been read.
     pub lanes: Vec<LaneClaim>,
+    /// The ids of the log directories in which the operator has given up a lost lane.
+    pub lost_lanes: Vec<Uuid>,
 }
 
 /// A checkpoint has a valid CRC, but contains an invalid partition record.
@@ -117,7 +119,7 @@ impl Sources {
     ///
     /// # Errors
     ///
-    /// A logged state is invalid.
+    /// A checkpoint record or a logged state is invalid.
     ///
     /// # Panics
     ///
@@ -130,6 +132,7 @@ impl Sources {
         for (wal_id, log) in lanes {
             let claim = self.lanes.iter().position(|claim| claim.wal_id == wal_id);
             let claim = self.lanes.remove(claim.expect("only claimed lanes are read"));
+            self.lost_lanes.extend((!log.has_files).then_some(claim.directory));
             self.take_log(wal_id, log, claim.last, now)?;
         }
         self.drop_truncated();

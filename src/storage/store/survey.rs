@@ -62,7 +62,7 @@ pub struct LastUse {
     pub is_closed: bool,
     /// See [`has_kafka_run`].
     pub has_kafka_run: bool,
-    /// Set if a standalone broker has partitions but no write-ahead log.
+    /// Set if a standalone broker has partitions but no write-ahead log, or if a lane is lost.
     pub lacks_logs: bool,
 }
 
@@ -80,7 +80,11 @@ impl LastUse {
         let remedy = if self.has_kafka_run {
             KAFKA_REMEDY.to_owned()
         } else {
-            let lost = if self.lacks_logs { "content of the directory \"wal\"" } else { "files" };
+            let lost = if self.lacks_logs {
+                "content of the directory \"wal\" or \"lanes\""
+            } else {
+                "files"
+            };
             format!(
                 "Put the broker's own {lost} back; or run `mkdir -p {directory} && touch \
                  {directory}/{SET_ASIDE_MARKER}` to keep the directory as -stray and start the \

@@ -1,13 +1,17 @@
 //! Memory for the in-memory tails (each partition's newest records). An append makes room by
 //! evicting chunks that are durable in their segments.
+//!
+//! A chunk is *pinned* until its disk has synced it. Each lane may pin an equal share of the memory,
+//! so a hung disk leaves the others theirs. Durable chunks may use all of the memory.
 
 use std::collections::VecDeque;
 
 use super::Owner;
+use super::lane::LaneIndex;
 use super::output::Outputs;
 use super::table::PartitionTable;
 use crate::io::BLOCK_BYTES;
-use crate::log::{ChunkSize, Chunks};
+use crate::log::{ChunkSize, Chunks, Log};
 use crate::partition::Prepared;
 use crate::planted::{Bug, planted};
 use crate::types::{Instant, Now};
@@ -21,17 +25,115 @@ const GROWTH_EVICTIONS_MAX: usize = 8;
 /// chunks, and one round frees only some.
 const EVICTION_ROUNDS: usize = 16;
 
+/// A lane near its bound evicts 1/8 of the chunks at a time, until 1/8 of its share is free.
+const SHARE_STEPS: usize = 8;
+
+/// A lane's use of its share of the memory. Appends draw on a credit, so that the lane's partitions
+/// are counted only when that runs out.
+#[derive(Clone, Copy, Debug, Default)]
+struct LaneMemory {
+    credit_bytes: usize,
+    /// Set if the last count found no room, and the disk has completed nothing since.
+    is_exhausted: bool,
+}
+
+/// An upper bound of a log's pinned memory, apart from the one block that every log keeps.
+fn pinned_bytes(log: &Log) -> usize {
+    let (synced, end) = (log.synced(), log.end());
+    let mut bytes = log.tail_bytes();
+    if synced.segment_base_offset == end.segment_base_offset {
+        let unsynced = end.position.get().saturating_sub(synced.position.get()) as usize;
+        bytes = bytes.min(unsynced + 2 * ChunkSize::LARGEST.bytes());
+    }
+    bytes.saturating_sub(BLOCK_BYTES)
+}
+
 #[derive(Debug)]
 pub(super) struct Tails {
     chunks: Chunks,
     /// The eviction queue. Holds the partition's index for each full chunk, in the order in which
     /// the chunks filled.
     grown: VecDeque<u32>,
+    lanes: Vec<LaneMemory>,
 }
 
 impl Tails {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { chunks: Chunks::new(bytes_max), grown: VecDeque::new() }
+        Self {
+            chunks: Chunks::new(bytes_max),
+            grown: VecDeque::new(),
+            lanes: vec![LaneMemory::default()],
+        }
+    }
+
+    pub(super) fn share_among(&mut self, lanes: usize) {
+        self.lanes = vec![LaneMemory::default(); lanes];
+    }
+
+    /// Notes that a lane has got a partition, whose memory its credit does not include.
+    pub(super) fn recount(&mut self, lane: LaneIndex) {
+        self.lanes[lane.get()] = LaneMemory::default();
+    }
+
+    pub(super) fn lane_progressed(&mut self, lane: LaneIndex) {
+        self.lanes.get_mut(lane.get()).into_iter().for_each(|it| it.is_exhausted = false);
+    }
+
+    /// Charges an append to its lane's share. Returns `false` if the lane must sync segments first.
+    pub(super) fn take_share(
+        &mut self,
+        slot: u32,
+        bytes: usize,
+        table: &mut PartitionTable,
+    ) -> bool {
+        let (lane, bytes) = (table[slot].lane(), table[slot].log.memory_needed(bytes).max(bytes));
+        let LaneMemory { mut credit_bytes, is_exhausted } = self.lanes[lane.get()];
+        if credit_bytes < bytes && !is_exhausted {
+            credit_bytes = self.free_share(lane, bytes, table);
+        }
+        let left = credit_bytes.checked_sub(bytes);
+        self.lanes[lane.get()] =
+            LaneMemory { credit_bytes: left.unwrap_or(0), is_exhausted: left.is_none() };
+        left.is_some()
+    }
+
+    /// Counts the free bytes of a lane's share. The count may include durable chunks, so those are
+    /// evicted before an append of `bytes` has to wait.
+    fn free_share(&mut self, lane: LaneIndex, bytes: usize, table: &mut PartitionTable) -> usize {
+        let share = self.chunks.bytes_max() / self.lanes.len();
+        let count = |table: &PartitionTable| {
+            share.saturating_sub(table.in_lane(lane).map(|it| pinned_bytes(&it.log)).sum())
+        };
+        let (mut free, step) = (count(table), self.grown.len().div_ceil(SHARE_STEPS));
+        while free < bytes + share / SHARE_STEPS && self.evict_from(lane, step, table) {
+            free = count(table);
+        }
+        if free >= bytes {
+            return free;
+        }
+        let mut is_clean = true;
+        for (_, partition) in table.iter_mut().filter(|(_, it)| it.lane() == lane) {
+            match partition.log.is_clean() {
+                true if pinned_bytes(&partition.log) > 0 => partition.log.rest(&mut self.chunks),
+                true => {}
+                false => is_clean = false,
+            }
+        }
+        // A lane with nothing to sync takes one batch of any size, which could otherwise never fit.
+        count(table).max(if is_clean { bytes } else { 0 })
+    }
+
+    /// Evicts up to `count` of a lane's oldest durable chunks. Returns whether there was any.
+    fn evict_from(&mut self, lane: LaneIndex, count: usize, table: &mut PartitionTable) -> bool {
+        let mut left = count;
+        self.grown.retain(|slot| {
+            let own = table.get_mut(*slot).filter(|it| left > 0 && it.lane() == lane);
+            let Some(partition) = own else { return true };
+            let is_evicted = partition.log.evict(&mut self.chunks);
+            left -= usize::from(is_evicted);
+            !is_evicted && partition.log.full_chunks() > 0
+        });
+        left < count
     }
 
     pub(super) fn chunks(&self) -> &Chunks {
@@ -126,7 +228,9 @@ impl Tails {
     /// Evicts durable chunks, oldest first, until `bytes` are free. Returns whether the append may
     /// proceed.
     fn evict(&mut self, bytes: usize, table: &mut PartitionTable) -> bool {
-        for _ in 0..self.grown.len().min(EVICTIONS_MAX) {
+        // A hung lane may have any number of pinned chunks at the front of the queue.
+        let attempts = if self.lanes.len() > 1 { usize::MAX } else { EVICTIONS_MAX };
+        for _ in 0..self.grown.len().min(attempts) {
             self.evict_oldest(table);
             if self.chunks.has_room(bytes) {
                 return true;
@@ -182,7 +286,7 @@ impl Tails {
         out: &mut Outputs,
     ) {
         self.limit_growth(now, table);
-        let busy = table.changed().len().max(1);
+        let busy = table.changed(table[slot].lane()).len().max(1) * self.lanes.len();
         let partition = &mut table[slot];
         let size = self.chunks.affordable(ChunkSize::LARGEST, busy);
         partition.log.limit_chunks(size);

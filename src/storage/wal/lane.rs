@@ -1,5 +1,6 @@
 //! A *lane* is a write-ahead log in another log directory than the first. It has only the entries
-//! of that directory's partitions, and no checkpoint of its own.
+//! and checkpoints of that directory's partitions. In formats 10 and 11, the first directory had the
+//! checkpoints of all lanes.
 
 use super::entry::EntryKind;
 use super::{Replayed, directory_name};
@@ -17,7 +18,7 @@ pub struct LaneClaim {
     pub wal_id: u64,
     /// The id of the lane's log directory.
     pub directory: Uuid,
-    /// Replay starts with this generation of the lane's files.
+    /// Replay starts with this generation of the lane's files, unless the lane has a checkpoint.
     pub first_generation: u64,
     /// Later entries are void: an earlier startup did not accept them.
     pub last: Lsn,
@@ -39,9 +40,9 @@ impl LaneClaim {
         let path = self.path(log_directory);
         format!(
             "the write-ahead log {path} is missing: put it back. If it is lost, `mkdir -p {path}` \
-             gives up the newest records of the partitions in {log_directory}. A partition that \
-             then lacks acknowledged bytes must be given up whole, by a file `set-aside` in its \
-             directory"
+             gives up its records and its checkpoint. Each partition in {log_directory} that then \
+             lacks its state or acknowledged bytes must be given up whole, by a file `set-aside` in \
+             its directory"
         )
     }
 

@@ -1,5 +1,5 @@
 //! Startup handling of the secondary log directories. The first log directory holds the
-//! checkpoints and the metadata.
+//! metadata and the claims on lanes.
 //!
 //! All directories are inspected before anything is written. If a secondary directory already
 //! belongs to a broker, an empty first directory means an unmounted disk, not a new broker.

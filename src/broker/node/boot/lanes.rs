@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::restoration::check_topics;
 use super::{Boot, EarlierLog};
 use crate::io::{DiskError, FileName};
 use crate::metadata::Image;
@@ -53,12 +54,15 @@ impl Boot {
         let lanes: Vec<_> = usable.filter_map(|(wal_id, log)| Some((wal_id, log.ok()?))).collect();
         self.has_lost_records |= lanes.iter().any(|(_, log)| !log.has_files);
         match sources.add_lanes(lanes, now) {
-            Ok(()) => self.survey(image, sources),
+            Ok(()) => match check_topics(&image, &sources) {
+                Ok(()) => self.survey(image, sources),
+                Err(problem) => self.fail(problem),
+            },
             Err(damaged) => self.fail(damaged),
         }
     }
 
-    /// Of the claims on lanes that were not read, those whose directories may come back.
+    /// Keeps the claims on lanes in offline directories, so that a later start can replay them.
     pub(super) fn claims_to_keep(&self, mut claims: Vec<LaneClaim>) -> Vec<LaneClaim> {
         let is_offline = |claim: &LaneClaim| self.offline.iter().any(|it| it.id == claim.directory);
         claims.retain(|claim| is_offline(claim) && !planted(Bug::ForgetOfflineLane));

@@ -20,6 +20,18 @@ use crate::wal::{Replayed, ReplayedEntry};
 /// Maximum ids of deleted topics that a start keeps for tiered storage.
 const KEPT_REMOVALS_MAX: usize = 10_000;
 
+/// Checks that the image knows every topic that has records in the write-ahead logs.
+pub(super) fn check_topics(image: &Image, sources: &Sources) -> Result<(), String> {
+    let mut topics = sources.partitions.keys().map(|id| id.topic);
+    let lost = topics.find(|id| image.topic(*id).is_none() && !image.removed.contains(id));
+    lost.map_or(Ok(()), |id| {
+        Err(format!(
+            "the write-ahead log has appends of topic {id} that the metadata does not know: \
+             restore the directory \"metadata\""
+        ))
+    })
+}
+
 impl Boot {
     pub(super) fn begin_journal(&mut self, image: Arc<Image>) {
         let (snapshots, is_amended) = (std::mem::take(&mut self.snapshots), self.amended.is_some());
@@ -63,19 +75,10 @@ impl Boot {
         }
     }
 
-    /// Checks that the restored image knows every topic that has records in the write-ahead logs,
-    /// then reads the lanes.
+    /// Checks the restored image, then reads the lanes.
     fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
-        let lost = sources
-            .partitions
-            .keys()
-            .find(|id| image.topic(id.topic).is_none() && !image.removed.contains(&id.topic));
-        if let Some(id) = lost {
-            return self.fail(format_args!(
-                "the write-ahead log has appends of topic {} that the metadata does not know: \
-                 restore the directory \"metadata\"",
-                id.topic
-            ));
+        if let Err(problem) = check_topics(&image, &sources) {
+            return self.fail(problem);
         }
         if image.is_member && !self.is_member {
             return self.refuse_member_directory();
@@ -144,7 +147,7 @@ impl Boot {
     /// kept, because that directory may still hold partitions of the deleted topics.
     fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
         let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
-        let has_all = self.offline.is_empty();
+        let has_all = self.offline.is_empty() && sources.lanes.is_empty();
         let keeps = self.keeps_removed_topics && image.removed.len() <= KEPT_REMOVALS_MAX;
         if !has_all || keeps || image.removed.iter().all(|id| logged.contains(id)) {
             return Arc::clone(image);

@@ -49,7 +49,8 @@ impl Boot {
             let last_use = LastUse {
                 is_closed: self.is_closed && !was_offline,
                 has_kafka_run: has_kafka_run(entries),
-                lacks_logs: self.wals.is_empty() && !image.is_member,
+                lacks_logs: (self.wals.is_empty() && !image.is_member)
+                    || sources.lost_lanes.contains(&id),
             };
             let names: BTreeSet<&str> =
                 entries.iter().map(|entry| entry.name.as_str()).collect_tree();

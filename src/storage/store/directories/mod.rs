@@ -16,7 +16,7 @@ use crate::types::{Instant, TopicPartition, Uuid};
 pub(super) use self::offline::Offline;
 pub use self::space::RESERVE_PREFIX;
 
-/// Index of the log directory that also holds the checkpoints and the metadata.
+/// Index of the log directory that also holds the journal and the claims on lanes.
 pub(super) const FIRST: usize = 0;
 
 pub(super) fn directory_bit(place: &LogDirectory) -> u64 {
@@ -50,7 +50,7 @@ struct Directory {
 pub(super) struct Directories(Vec<Directory>);
 
 impl Directories {
-    /// Sets the log directories, and checks their space. The first holds the checkpoints.
+    /// Sets the log directories, and checks their space. The first holds the journal.
     pub(super) fn open(
         &mut self,
         places: Vec<LogDirectory>,

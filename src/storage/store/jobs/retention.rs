@@ -43,8 +43,11 @@ pub(crate) struct Retention {
     next_check: Instant,
     /// Partitions that the current check has not visited yet.
     waiting: VecDeque<TopicPartition>,
-    /// The disk request in flight. Only one partition has one at a time.
-    asking: Option<Asking>,
+    /// The disk request for which the check waits, with its partition's slot.
+    asking: Option<(u32, Asking)>,
+    /// Requests that were still in flight when the next check was due, with their partitions' slots.
+    /// Checks go on, but read nothing else from these log directories, whose disks may hang.
+    overdue: Vec<(u32, Asking)>,
 }
 
 fn limits_of(partition: &Partition) -> Option<RetentionLimits> {
@@ -110,7 +113,11 @@ impl Retention {
         table: &PartitionTable,
         out: &mut Outputs,
     ) {
-        if self.waiting.is_empty() && self.next_check <= now.instant {
+        if now.instant < self.next_check {
+            return;
+        }
+        self.overdue.extend(self.asking.take_if(|_| table.has_several_lanes()));
+        if self.waiting.is_empty() {
             self.next_check = now.instant.after(config.retention_interval);
             out.figures_mut().last_retention = Some(now.timestamp);
             self.waiting = table.iter().map(|(_, partition)| partition.id).collect();
@@ -130,6 +137,10 @@ impl Retention {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
+        let directory = |slot: u32| table[slot].log.log_directory().index;
+        if self.asking.iter().chain(&self.overdue).any(|it| directory(it.0) == directory(slot)) {
+            return;
+        }
         let partition = &mut table[slot];
         let (question, op) = match lack {
             Lack::Times(base) => {
@@ -155,7 +166,7 @@ impl Retention {
     }
 
     fn ask(&mut self, slot: u32, asking: Asking, op: DiskOp, out: &mut Outputs) {
-        self.asking = Some(asking);
+        self.overdue.extend(self.asking.replace((slot, asking)));
         out.queue(Owner::Retention(slot)).push(0, op);
     }
 
@@ -167,7 +178,9 @@ impl Retention {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) -> bool {
-        let Asking { id, layout, question } = self.asking.take().expect("it asked");
+        let overdue = self.overdue.extract_if(.., |it| it.0 == slot).next();
+        let (_, Asking { id, layout, question }) =
+            overdue.or_else(|| self.asking.take()).expect("it asked");
         if table.slot(id) != Some(slot) {
             out.ask(JobOutput::LetGo);
             return false;

@@ -12,7 +12,7 @@ pub struct TransferRoom {
     pub tail_bytes: usize,
     /// Appended bytes for which the segments have no disk space reserved.
     pub unreserved_bytes: u64,
-    /// Mask of the log directories with unreserved bytes: one bit per index, modulo 64.
+    /// Mask of the partitions' log directories: one bit per index, modulo 64.
     pub directories: u64,
 }
 

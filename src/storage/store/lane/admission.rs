@@ -1,26 +1,28 @@
 //! Decides whether an entry has room in a write-ahead log, and keeps the appends that wait for room
-//! in their order of arrival.
+//! in their order of arrival. Each lane has its own queue.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::{CommitLane, Committer, LaneIndex, with_carried};
+use super::stall::stall_event;
+use super::{Committer, LaneIndex, with_carried};
 use crate::io::MemoryRange;
 use crate::record::BatchHeader;
 use crate::store::append::AppendClass;
 use crate::store::directories::Directories;
 use crate::store::output::Outputs;
-use crate::store::table::{Claim, PartitionTable};
-use crate::store::{AppendError, Reply, StoreConfig, StoreEvent};
-use crate::types::{Now, Timestamp, TopicPartition};
+use crate::store::table::{PartitionTable, StoredPartition};
+use crate::store::{AppendError, Owner, Reply, StoreConfig, StoreEvent};
+use crate::types::{Instant, Now, Timestamp, TopicPartition};
 
 /// The reason why appends wait, ordered by the effort needed to resolve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lack {
     /// The commit in flight must complete. This is normal under full load.
     Commit,
-    /// A checkpoint must free room in the write-ahead log or on the device.
+    /// The lane's checkpoint must free room in its log, its share of memory or its device.
     Checkpoint,
-    /// A checkpoint must sync the segments, so that chunks of the in-memory tails can be evicted.
+    /// All lanes must sync their segments, so that chunks of the in-memory tails can be evicted.
     Memory,
 }
 
@@ -38,14 +40,14 @@ pub(crate) struct Queued {
     pub(crate) reply: Option<Reply>,
 }
 
-/// The appends that wait for room.
+/// The appends that wait for room in one lane.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     /// Appends that wait for room, in arrival order. New appends queue after them.
     queued: VecDeque<Queued>,
     /// Appends that wait for a reason specific to their partition: it is finishing a move to
-    /// another log directory, too many of its bytes await a segment sync, or its lane is full. These
-    /// appends do not block appends to other partitions.
+    /// another log directory, or too many of its bytes await a segment sync. These appends do not
+    /// block appends to other partitions.
     held_back: VecDeque<Queued>,
     /// Set if `Store::has_room` has deferred a request since the last [`StoreEvent::Room`].
     requests_wait: bool,
@@ -72,6 +74,30 @@ impl Admission {
     pub(crate) fn lack(&self) -> Option<Lack> {
         self.lack
     }
+
+    /// Moves the held-back appends to the front of the queue for room. They arrived before every
+    /// append in that queue, so this keeps the arrival order.
+    fn release(&mut self) {
+        while let Some(last) = self.held_back.pop_back() {
+            self.queued.push_front(last);
+            self.lack = self.lack.max(Some(Lack::Commit));
+        }
+    }
+
+    /// Takes a partition's appends, oldest first.
+    pub(super) fn take(&mut self, id: TopicPartition) -> VecDeque<Queued> {
+        let mut taken = VecDeque::new();
+        for queue in [&mut self.held_back, &mut self.queued] {
+            let (mut own, others) = queue.drain(..).partition(|queued| queued.id == id);
+            *queue = others;
+            taken.append(&mut own);
+        }
+        taken
+    }
+
+    pub(super) fn hold_back(&mut self, appends: VecDeque<Queued>) {
+        self.held_back.extend(appends);
+    }
 }
 
 impl Committer {
@@ -90,47 +116,53 @@ impl Committer {
         let index = table[slot].lane();
         let lane = &mut self.lanes[index];
         let mut log_lack = || if bypasses { None } else { lane.lacks(with_carried(bytes)) };
-        if index != LaneIndex::FIRST
-            && let Some(lack) = log_lack()
-        {
-            self.wait_for(index, lack, bytes, out);
-            return false;
-        }
         let lack = match directories.make_space(slot, bytes, table, out) {
             true => log_lack().or_else(|| (!make_memory(table)).then_some(Lack::Memory)),
             false => Some(Lack::Checkpoint),
         };
         let Some(lack) = lack else { return true };
-        self.wait_for(LaneIndex::FIRST, lack, with_carried(bytes), out);
+        self.wait_for(index, lack, with_carried(bytes), out);
         false
     }
 
+    #[inline]
+    fn is_device_full(&self, lane: LaneIndex, directories: &Directories) -> bool {
+        match lane {
+            LaneIndex::FIRST => directories.are_full(),
+            _ => directories.is_full(self.lanes[lane].directory()),
+        }
+    }
+
     /// Why appends totalling `bytes` must wait, if they must. Appends that will be refused do not.
+    #[inline]
     pub(crate) fn lacks(
         &mut self,
+        lane: LaneIndex,
         bytes: usize,
         make_memory: impl FnOnce() -> bool,
         directories: &Directories,
     ) -> Option<Lack> {
-        if directories.are_full() || self.refuses_bytes(LaneIndex::FIRST, bytes) {
+        if self.is_device_full(lane, directories)
+            || self.lanes[lane].is_closed()
+            || self.refuses_bytes(lane, bytes)
+        {
             return None;
         }
-        self.lanes.first.lacks(bytes).or_else(|| (!make_memory()).then_some(Lack::Memory))
+        self.lanes[lane].lacks(bytes).or_else(|| (!make_memory()).then_some(Lack::Memory))
     }
 
     /// Notes that appends of `bytes` are waiting for the reason `lack`. [`StoreEvent::Room`] is
-    /// emitted when they can be retried. A lane other than the first holds back only its own.
+    /// emitted when they can be retried.
     pub(crate) fn wait_for(&mut self, on: LaneIndex, lack: Lack, bytes: usize, out: &mut Outputs) {
-        if on == LaneIndex::FIRST {
-            self.admission.lack = self.admission.lack.max(Some(lack));
-            self.admission.wanted_bytes = self.admission.wanted_bytes.max(bytes);
-        } else {
-            self.lanes[on].set_shortage(Some((lack, bytes)));
+        let admission = &mut self.lanes[on].admission;
+        admission.lack = admission.lack.max(Some(lack));
+        admission.wanted_bytes = admission.wanted_bytes.max(bytes);
+        match lack {
+            Lack::Commit => return,
+            Lack::Checkpoint => self.want_checkpoint(on, out),
+            Lack::Memory => out.want_checkpoint(),
         }
-        if lack > Lack::Commit {
-            out.figures_mut().shortages += 1;
-            out.want_checkpoint();
-        }
+        out.figures_mut().shortages += 1;
     }
 
     /// Refuses a partition's queued appends, which belong to a leadership that has ended.
@@ -142,24 +174,17 @@ impl Committer {
         out: &mut Outputs,
     ) {
         table[slot].unsettled.queued = 0;
-        let partition = &mut table[slot].partition;
-        for queue in [&mut self.admission.held_back, &mut self.admission.queued] {
-            for queued in queue.iter().filter(|queued| queued.id == partition.id) {
-                let Some(reply) = queued.reply else { continue };
-                partition.producers.refused(&queued.header, now);
-                out.events().push(StoreEvent::Appended(reply, Err(AppendError::NotHere)));
-            }
-            queue.retain(|queued| queued.id != partition.id);
+        let partition = &mut table[slot];
+        for queued in self.lanes[partition.lane()].admission.take(partition.id) {
+            let Some(reply) = queued.reply else { continue };
+            partition.producers.refused(&queued.header, now);
+            out.events().push(StoreEvent::Appended(reply, Err(AppendError::NotHere)));
         }
     }
 
-    /// Moves the held-back appends to the front of the queue for room. They arrived before every
-    /// append in that queue, so this keeps the arrival order.
+    /// Lets all held-back appends try again.
     pub(crate) fn release_appends(&mut self) {
-        while let Some(last) = self.admission.held_back.pop_back() {
-            self.admission.queued.push_front(last);
-            self.admission.lack = self.admission.lack.max(Some(Lack::Commit));
-        }
+        self.lanes.iter_mut().for_each(|lane| lane.admission.release());
     }
 
     /// Defers a request of `bytes` that meets a `lack`, or that would overtake deferred requests.
@@ -170,51 +195,53 @@ impl Committer {
         bytes: usize,
         out: &mut Outputs,
     ) -> bool {
-        let lack = lack.or(self.admission.requests_wait.then_some(Lack::Commit));
+        let lack = lack.or(self.lanes.first.admission.requests_wait.then_some(Lack::Commit));
         let Some(lack) = lack else { return true };
-        self.admission.requests_wait = true;
+        self.lanes.first.admission.requests_wait = true;
         self.wait_for(LaneIndex::FIRST, lack, bytes, out);
         false
     }
 
     /// Queues an append. `is_held_back` means that its partition has a reason of its own to wait.
-    pub(crate) fn enqueue(&mut self, queued: Queued, is_held_back: bool) {
-        if self.admission.queued.is_empty() && is_held_back {
-            return self.admission.held_back.push_back(queued);
+    pub(crate) fn enqueue(&mut self, lane: LaneIndex, queued: Queued, is_held_back: bool) {
+        let admission = &mut self.lanes[lane].admission;
+        if admission.queued.is_empty() && is_held_back {
+            return admission.held_back.push_back(queued);
         }
-        self.admission.lack = self.admission.lack.max(Some(Lack::Commit));
-        self.admission.queued.push_back(queued);
+        admission.lack = admission.lack.max(Some(Lack::Commit));
+        admission.queued.push_back(queued);
     }
 
     /// Takes the queue for another attempt. [`Committer::end_retry`] must follow.
-    pub(crate) fn begin_retry(&mut self) -> VecDeque<Queued> {
-        (self.admission.lack, self.admission.wanted_bytes) = (None, 0);
-        std::mem::take(&mut self.admission.queued)
+    pub(crate) fn begin_retry(&mut self, lane: LaneIndex) -> VecDeque<Queued> {
+        let admission = &mut self.lanes[lane].admission;
+        (admission.lack, admission.wanted_bytes) = (None, 0);
+        std::mem::take(&mut admission.queued)
     }
 
     /// Takes back the appends that still have no room, and wakes the deferred requests.
-    pub(crate) fn end_retry(&mut self, rest: VecDeque<Queued>, out: &mut Outputs) {
-        self.admission.queued = rest;
-        if std::mem::take(&mut self.admission.requests_wait) || self.admission.lack.is_none() {
+    pub(crate) fn end_retry(&mut self, lane: LaneIndex, rest: VecDeque<Queued>, out: &mut Outputs) {
+        let admission = &mut self.lanes[lane].admission;
+        admission.queued = rest;
+        if std::mem::take(&mut admission.requests_wait) || admission.lack.is_none() {
             out.events().push(StoreEvent::Room);
         }
     }
 
     /// The room from which waiting appends are worth retrying.
-    pub(crate) fn retry_bytes(&self, config: &StoreConfig) -> usize {
+    pub(crate) fn retry_bytes(&self, lane: LaneIndex, config: &StoreConfig) -> usize {
         let mut bytes = ROOM_BYTES.min(config.wal.commit_bytes_max);
-        if self.lanes.first.wal().is_starved() {
+        if self.lanes[lane].wal().is_starved() {
             // The write-ahead log cannot grow, so a retry helps only once the largest waiting
             // append fits in the existing files.
-            bytes = bytes.max(self.admission.wanted_bytes);
+            bytes = bytes.max(self.lanes[lane].admission.wanted_bytes);
         }
         bytes
     }
 
     /// Whether `bytes` would wait for room in a write-ahead log that itself waits for disk space.
-    /// Without the first log's commits, no checkpoint frees room in any log.
     pub(crate) fn refuses_bytes(&mut self, lane: LaneIndex, bytes: usize) -> bool {
-        self.lanes.first.lacks_space()
+        self.claim_lacks_space(lane)
             || self.lanes[lane].lacks_space()
             || (self.checkpoints_are_in_vain(lane)
                 && self.lanes[lane].lacks(with_carried(bytes)) == Some(Lack::Checkpoint))
@@ -230,8 +257,8 @@ impl Committer {
         table: &PartitionTable,
     ) -> bool {
         let partition = &table[slot];
-        self.lanes[partition.lane()].shortage().is_some()
-            || partition.has_claim(Claim::MoveEnd)
+        self.lanes[partition.lane()].watch.is_refusing()
+            || partition.is_paused()
             || self.bypass_is_full(slot, config, directories, table)
     }
 
@@ -245,11 +272,7 @@ impl Committer {
     ) -> bool {
         // On a full device the entry may use the write-ahead log's reserved room, because the entry
         // may record a deletion that frees disk space.
-        let is_device_full = match lane {
-            LaneIndex::FIRST => directories.are_full(),
-            _ => directories.is_full(self.lanes[lane].directory()),
-        };
-        let is_full = is_device_full || self.checkpoints_are_in_vain(lane);
+        let is_full = self.is_device_full(lane, directories) || self.checkpoints_are_in_vain(lane);
         let has_room = self.lanes[lane].has_urgent_room(bytes, is_full);
         // Only a checkpoint frees write-ahead log room, and on an idle shard no append would
         // request one.
@@ -259,36 +282,83 @@ impl Committer {
         has_room
     }
 
-    /// Retries the appends that a lane has held back, once they can succeed or must be refused.
-    pub(crate) fn tick_lanes(&mut self, directories: &Directories, out: &mut Outputs) {
-        for index in self.lanes.other_indexes() {
-            let Some((before, bytes)) = self.lanes[index].shortage() else { continue };
-            let is_full = directories.is_full(self.lanes[index].directory());
-            let is_refused = is_full || self.refuses_bytes(index, bytes);
-            match self.lanes[index].lacks(with_carried(bytes)).filter(|_| !is_refused) {
-                Some(lack) if lack > before => self.wait_for(index, lack, bytes, out),
-                Some(_) => {}
-                None => {
-                    self.lanes[index].set_shortage(None);
-                    self.release_appends();
-                }
+    /// Whether appends to this log wait for a checkpoint.
+    #[inline]
+    pub(super) fn lacks_checkpoint(&self, lane: LaneIndex) -> bool {
+        self.lanes[lane].admission.lack > Some(Lack::Commit)
+    }
+
+    /// Whether an append without room is refused, because it would wait for a hung disk.
+    pub(crate) fn refuses_waiting(&mut self, partition: &StoredPartition) -> bool {
+        self.lanes[partition.lane()].watch.refuses()
+            || (partition.is_paused() && self.stalls.pause.is_stalled())
+    }
+
+    /// Notes a disk result. Returns the lane whose writes have made progress, if any. Reads do not
+    /// count: the page cache and a frozen file system still serve them.
+    pub(crate) fn disk_responded(
+        &mut self,
+        owner: Owner,
+        table: &PartitionTable,
+    ) -> Option<LaneIndex> {
+        let lane = match owner {
+            Owner::Log(slot) => table[slot].lane(),
+            Owner::Wal | Owner::Lane(_) | Owner::Checkpoint | Owner::LaneCheckpoint(_) => {
+                LaneIndex::of(owner)
+            }
+            Owner::Move(_) => {
+                self.stalls.pause.progressed();
+                return None;
+            }
+            _ => return None,
+        };
+        self.lanes[lane].watch.progressed();
+        Some(lane)
+    }
+
+    pub(crate) fn set_stall_interval(&mut self, interval: Duration) {
+        self.stalls.interval = interval;
+    }
+
+    /// Looks for hung disks, if that is due. `is_moving` means that a move pauses appends.
+    pub(crate) fn check_stalls(
+        &mut self,
+        now: Instant,
+        is_moving: bool,
+        directories: &Directories,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) {
+        if now < self.stalls.next {
+            return;
+        }
+        self.stalls.next = now.after(self.stalls.interval);
+        if self.stalls.pause.check(is_moving || self.handovers.has_unsettled()).is_some() {
+            self.release_appends();
+        }
+        for index in self.lanes.indexes() {
+            let is_pending = self.awaits_own_disk(index, directories, table);
+            let lane = &mut self.lanes[index];
+            if let Some(is_stalled) = lane.watch.check(is_pending) {
+                out.log(stall_event(&directories.place(lane.directory()).path, is_stalled));
+                lane.admission.release();
             }
         }
     }
 
-    /// Whether appends wait for a checkpoint to free room.
-    pub(super) fn waits_for_checkpoint(&self) -> bool {
-        let lacks = |lane: &CommitLane| matches!(lane.shortage(), Some((Lack::Checkpoint, _)));
-        self.admission.lack() > Some(Lack::Commit) || self.lanes.others.iter().any(lacks)
-    }
-
-    /// Whether appends to this log wait for a checkpoint.
-    #[inline]
-    pub(super) fn lacks_checkpoint(&self, lane: LaneIndex) -> bool {
-        let lack = match lane {
-            LaneIndex::FIRST => self.admission.lack(),
-            _ => self.lanes[lane].shortage().map(|(lack, _)| lack),
-        };
-        lack > Some(Lack::Commit)
+    /// Whether a lane has pending writes that wait neither for space nor for another lane.
+    fn awaits_own_disk(
+        &self,
+        index: LaneIndex,
+        directories: &Directories,
+        table: &PartitionTable,
+    ) -> bool {
+        let lane = &self.lanes[index];
+        let mut full = directories.spaces().filter(|it| it.is_full);
+        let may_write = self.lanes.may_commit(index)
+            && !lane.lacks_space()
+            && !full.any(|it| self.lanes.of_directory(it.directory.index) == index);
+        lane.awaits_commit()
+            || (may_write && (lane.checkpointer.awaits_disk() || self.has_bypassing(index, table)))
     }
 }

@@ -407,8 +407,8 @@ impl Committer {
         let (generation, segment) = (logged.generation, group.synced.segment_base_offset);
         let state = LoggedState { bytes: group.state, generation, segment };
         self.bypass.logged.insert(slot, state);
-        if std::mem::take(&mut it.wants_state) && self.waits_for_checkpoint() {
-            out.want_checkpoint();
+        if std::mem::take(&mut it.wants_state) && self.lacks_checkpoint(index) {
+            self.want_checkpoint(table[slot].lane(), out);
         }
         if group.bytes < config.group_bytes_min {
             self.bypass.saturation.small_group_synced(group.slow_commits);
@@ -432,7 +432,7 @@ impl Committer {
     ) -> bool {
         let Some(lack) = self.lanes[table[slot].lane()].lacks(bytes) else { return true };
         if lack > Lack::Commit {
-            out.want_checkpoint();
+            self.want_checkpoint(table[slot].lane(), out);
         }
         is_wanted && self.lanes[table[slot].lane()].has_reserve(bytes)
     }
@@ -496,7 +496,7 @@ impl Committer {
             if bytes > 0 {
                 if let Some(lack) = self.lanes[table[slot].lane()].lacks(bytes) {
                     if lack > Lack::Commit {
-                        out.want_checkpoint();
+                        self.want_checkpoint(table[slot].lane(), out);
                     }
                     return Some(lack);
                 }

@@ -4,6 +4,9 @@
 //! The order is: sync the changed segments and their file names; capture their partitions' state;
 //! wait until the write-ahead log is durable as far as that state relies on it; durably write one
 //! of the two alternating checkpoint files (slots); recycle write-ahead log files.
+//!
+//! Each lane has its own checkpoints, on its own disk. Only the final checkpoint of a clean stop is
+//! shared: the first log writes it for all lanes, so that the next start needs none of them.
 
 use std::collections::VecDeque;
 
@@ -11,10 +14,10 @@ use super::{CommitLane, Committer, LaneIndex};
 use crate::io::{DiskError, DiskOp, DiskResult};
 use crate::log::Chunks;
 use crate::planted::{Bug, planted};
-use crate::store::directories::{Directories, FIRST};
+use crate::store::directories::Directories;
 use crate::store::output::Outputs;
-use crate::store::table::{PartitionTable, StoredPartition};
-use crate::store::{Owner, StoreConfig, StoreEvent, StoreFault};
+use crate::store::table::PartitionTable;
+use crate::store::{Owner, StoreConfig, StoreEvent};
 use crate::types::{Instant, Now, PartitionSequence};
 use crate::wal::{SLOT_NAMES, SlotWriter};
 
@@ -37,20 +40,20 @@ enum Phase {
     Idle,
     /// Syncing segments. Holds the indexes of the partitions whose sync is queued or in flight.
     Syncing { waiting: VecDeque<u32>, under_way: Vec<u32> },
-    /// Waiting until the write-ahead logs are durable as far as the captured state relies on them.
+    /// Waiting until the write-ahead log is durable as far as the captured state relies on it.
     AwaitingCommit,
     /// Writing the checkpoint file.
     Writing { drains: bool },
 }
 
+/// The checkpoints of one lane.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
     phase: Phase,
     /// The last checkpoint record of each partition, by the partition's index in the store.
     records: Vec<Option<Vec<u8>>>,
-    /// The records that the current checkpoint has replaced, of partitions that log to lanes. They
-    /// come back if the lane fails before it has committed what the new records rely on.
-    replaced: Vec<(u32, Option<Vec<u8>>)>,
+    /// Set if work waits for the next checkpoint.
+    is_wanted: bool,
     number: u64,
     last_begin: Instant,
     last_end: Instant,
@@ -76,13 +79,13 @@ enum StopPhase {
     #[default]
     Running,
     Closing,
+    /// No further checkpoint runs.
     Closed,
 }
 
 impl Checkpointer {
     /// Unregisters a partition. Returns its last checkpoint record.
     pub(super) fn removed(&mut self, slot: u32) -> Option<Vec<u8>> {
-        self.replaced.retain(|(replaced, _)| *replaced != slot);
         self.records.get_mut(slot as usize)?.take()
     }
 
@@ -101,7 +104,7 @@ impl Checkpointer {
         if self.is_idle() { self.last_end } else { now }
     }
 
-    /// Whether this shard no longer needs the write-ahead logs of previous runs.
+    /// Whether this lane no longer needs the write-ahead logs of previous runs.
     pub(super) fn is_drained(&self) -> bool {
         self.drained
     }
@@ -111,7 +114,7 @@ impl Checkpointer {
         !self.is_idle() && now.since(self.last_begin) > interval
     }
 
-    pub(super) fn is_refused(&self) -> bool {
+    pub(crate) fn is_refused(&self) -> bool {
         self.refused
     }
 
@@ -124,176 +127,211 @@ impl Checkpointer {
         (self.refused, self.in_vain) = (false, false);
     }
 
-    fn replace_record(&mut self, slot: u32, record: Vec<u8>, table: &PartitionTable) {
-        self.records.resize(self.records.len().max(slot as usize + 1), None);
-        let previous = self.records[slot as usize].replace(record);
-        if table[slot].lane() != LaneIndex::FIRST {
-            self.replaced.push((slot, previous));
-        }
+    pub(super) fn awaits_disk(&self) -> bool {
+        matches!(self.phase, Phase::Syncing { .. } | Phase::Writing { .. })
     }
 
-    /// Restores the previous records of a failed lane's partitions. All logs then keep their files
-    /// until those partitions are archived: the lane may also have lost a copy of a partial block
-    /// whose original is in an earlier log.
-    pub(super) fn withdraw_records(&mut self, lane: LaneIndex, table: &mut PartitionTable) {
-        let Self { replaced, records, .. } = self;
-        let is_in_lane = |slot: u32| table[slot].lane() == lane;
-        for (slot, previous) in replaced.extract_if(.., |(slot, _)| is_in_lane(*slot)) {
-            records[slot as usize] = previous;
-        }
-        let partitions = table.iter_mut().map(|(_, partition)| partition);
-        partitions.filter(|partition| partition.lane() == lane).for_each(StoredPartition::arrived);
+    /// Ends the lane's checkpoints. Its last durable one stays valid, since no more files are freed.
+    pub(super) fn end(&mut self) {
+        (self.phase, self.stop) = (Phase::Idle, StopPhase::Closed);
+    }
+
+    fn replace_record(&mut self, slot: u32, record: Vec<u8>) {
+        self.records.resize(self.records.len().max(slot as usize + 1), None);
+        self.records[slot as usize] = Some(record);
     }
 }
 
+/// The slots of a lane's partitions that are neither deleted nor offline.
+fn served_by(lane: LaneIndex, directories: &Directories, table: &PartitionTable) -> Vec<u32> {
+    let mut slots = table.listed_in(|place| directories.is_online(place));
+    slots.retain(|slot| table[*slot].lane() == lane);
+    slots
+}
+
 impl Committer {
-    /// Starts a new partition without a checkpoint record, also if its slot was used before.
-    pub(crate) fn added(&mut self, slot: u32) {
-        self.checkpointer.records.get_mut(slot as usize).and_then(Option::take);
+    /// Starts a lane's next checkpoint early. The first log stands in for a closed lane.
+    pub(super) fn want_checkpoint(&mut self, lane: LaneIndex, out: &mut Outputs) {
+        if !self.lanes.are_several() {
+            return out.want_checkpoint();
+        }
+        let lane = if self.lanes[lane].is_closed() { LaneIndex::FIRST } else { lane };
+        self.lanes[lane].checkpointer.is_wanted = true;
     }
 
     /// Whether a checkpoint would record anything new.
-    pub(crate) fn has_checkpoint_work(&self, table: &PartitionTable) -> bool {
-        !table.changed().is_empty()
-            || self.checkpointer.refused
-            || self.handovers.awaits_checkpoint()
+    #[inline]
+    pub(crate) fn has_checkpoint_work(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
+        !table.changed(lane).is_empty()
+            || self.lanes[lane].checkpointer.refused
+            || self.handovers.awaits_checkpoint(lane)
     }
 
+    #[inline]
     pub(crate) fn checkpoint_deadline(
         &self,
+        lane: LaneIndex,
         config: &StoreConfig,
         table: &PartitionTable,
     ) -> Option<Instant> {
-        let Checkpointer { resting, phase, last_begin, .. } = &self.checkpointer;
-        ((self.has_checkpoint_work(table) || !resting.is_empty()) && matches!(phase, Phase::Idle))
+        let Checkpointer { resting, phase, last_begin, stop, .. } = &self.lanes[lane].checkpointer;
+        let has_work = self.has_checkpoint_work(lane, table) || !resting.is_empty();
+        (has_work && matches!(phase, Phase::Idle) && *stop != StopPhase::Closed)
             .then(|| last_begin.after(config.checkpoint_interval))
     }
 
     pub(crate) fn set_metadata_generation(&mut self, generation: Option<u64>, out: &mut Outputs) {
-        let freed = generation > self.checkpointer.metadata_generation || generation.is_none();
-        self.checkpointer.metadata_generation = generation;
-        if freed && self.waits_for_checkpoint() {
+        let checkpointer = &mut self.lanes.first.checkpointer;
+        let freed = generation > checkpointer.metadata_generation || generation.is_none();
+        checkpointer.metadata_generation = generation;
+        if freed && self.lacks_checkpoint(LaneIndex::FIRST) {
             // A new metadata snapshot has made old write-ahead log files unnecessary. Run a
             // checkpoint now to free them for the waiting appends.
-            out.want_checkpoint();
+            self.want_checkpoint(LaneIndex::FIRST, out);
         }
     }
 
-    /// Whether checkpoints cannot free room in this log because a device is full, so that waiting
+    /// Whether checkpoints cannot free room in this log because its device is full, so that waiting
     /// appends need disk space first.
     #[inline]
     pub(super) fn checkpoints_are_in_vain(&self, lane: LaneIndex) -> bool {
-        self.checkpointer.in_vain
-            || self.lanes[lane].checkpoints().in_vain
-            || self.lanes.others.iter().any(CommitLane::is_stuck)
+        self.lanes[lane].checkpointer.in_vain || self.lanes[lane].checkpoints().in_vain
     }
 
     /// Whether enough was logged for a checkpoint. A log grows until it holds the bytes between two
     /// checkpoints, and a new file costs more than a recycled one: it is filled with zeros, or its
     /// commits write metadata. Checkpoints are therefore frequent after a start.
     #[inline]
-    fn checkpoint_is_due(&self, config: &StoreConfig, table: &PartitionTable) -> bool {
-        let (logged, first) = (self.lanes.uncheckpointed_bytes(), config.first_checkpoint_bytes);
+    fn checkpoint_is_due(
+        &self,
+        lane: LaneIndex,
+        config: &StoreConfig,
+        table: &PartitionTable,
+    ) -> bool {
+        let (logged, first) =
+            (self.lanes.uncheckpointed_bytes(lane), config.first_checkpoint_bytes);
         if logged < first {
             return false;
         }
-        let written: u64 = self.lanes.iter().map(|lane| lane.wal().written().1).sum();
-        let syncs = table.changed().len() as u64 * (first / FIRST_CHECKPOINT_SYNCS);
+        let written = self.lanes[lane].wal().written().1;
+        let syncs = table.changed(lane).len() as u64 * (first / FIRST_CHECKPOINT_SYNCS);
         logged >= (written / WRITTEN_SHARE).max(syncs).min(config.checkpoint_bytes)
     }
 
-    /// Whether the next checkpoint is due already while this one runs.
-    pub(super) fn checkpoint_is_late(&self, config: &StoreConfig) -> bool {
-        !matches!(self.checkpointer.phase, Phase::Idle)
-            && self.lanes.uncheckpointed_bytes() >= config.checkpoint_bytes
+    /// Whether appends wait for a checkpoint, or the next one is due already while this one runs.
+    #[inline]
+    pub(super) fn checkpoint_is_late(&self, lane: LaneIndex, config: &StoreConfig) -> bool {
+        self.lacks_checkpoint(lane)
+            || (!self.lanes[lane].checkpointer.is_idle()
+                && self.lanes.uncheckpointed_bytes(lane) >= config.checkpoint_bytes)
     }
 
     /// Whether a checkpoint should begin before its interval has passed.
     #[inline]
     pub(crate) fn needs_checkpoint(
         &self,
+        lane: LaneIndex,
         is_stopping: bool,
         config: &StoreConfig,
         table: &PartitionTable,
         out: &Outputs,
     ) -> bool {
-        let Checkpointer { drained, stop, refused, .. } = self.checkpointer;
-        let wanted = out.wants_checkpoint() || self.checkpoint_is_due(config, table) || !drained;
-        (is_stopping && stop != StopPhase::Closed) || (wanted && !refused)
+        let Checkpointer { drained, stop, refused, is_wanted, .. } = self.lanes[lane].checkpointer;
+        let wanted = is_wanted
+            || out.wants_checkpoint()
+            || self.checkpoint_is_due(lane, config, table)
+            || !drained;
+        // A stop repeats checkpoints until all appends are durable, which a hung disk prevents.
+        let stops = is_stopping && !self.lanes.iter().any(CommitLane::is_stalled);
+        (stops || (wanted && !refused)) && stop != StopPhase::Closed
     }
 
-    /// Advances the current checkpoint as far as possible.
+    /// Advances a lane's current checkpoint as far as possible.
     pub(crate) fn advance_checkpoint(
         &mut self,
-        is_stopping: bool,
+        index: LaneIndex,
         directories: &Directories,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        self.sync_partitions(is_stopping, directories, table, out);
-        let is_committed = |lane: &CommitLane| {
-            lane.has_settled(lane.checkpoints().awaited)
-                || (lane.directory() != FIRST && planted(Bug::CheckpointBeforeLane))
-        };
-        if matches!(self.checkpointer.phase, Phase::AwaitingCommit)
-            && self.lanes.iter().all(is_committed)
+        self.sync_partitions(index, directories, table, out);
+        let (lane, is_first) = (&self.lanes[index], index == LaneIndex::FIRST);
+        let is_committed = |lane: &CommitLane| lane.has_settled(lane.checkpoints().awaited);
+        let is_behind = |it: &CommitLane| !is_committed(it) || it.checkpointer.awaits_disk();
+        if !matches!(lane.checkpointer.phase, Phase::AwaitingCommit)
+            || !(is_committed(lane) || (!is_first && planted(Bug::CheckpointBeforeLane)))
+            || !self.lanes.may_commit(index)
+            || (planted(Bug::LaneWaitsForOthers) && self.lanes.iter().any(is_behind))
         {
-            self.write_slot(directories, table, out);
+            return;
+        }
+        let has_ended = |it: &CommitLane| it.checkpointer.stop == StopPhase::Closed;
+        match lane.checkpointer.stop {
+            StopPhase::Closing if !is_first => self.lanes[index].checkpointer.end(),
+            StopPhase::Closing if !self.lanes.others.iter().all(has_ended) => {}
+            _ => self.write_slot(index, directories, table, out),
         }
     }
 
     pub(crate) fn begin_checkpoint(
         &mut self,
+        lane: LaneIndex,
         now: Now,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let checkpointer = &mut self.checkpointer;
-        checkpointer.last_begin = now.instant;
-        self.lanes.iter_mut().for_each(CommitLane::checkpoint_begun);
+        self.lanes.iter_mut().for_each(|it| it.checkpointer.is_wanted |= out.wants_checkpoint());
         out.checkpoint_begun();
-        let mut changed = table.replace_changed(Vec::new());
+        self.lanes[lane].checkpoint_begun();
+        let checkpointer = &mut self.lanes[lane].checkpointer;
+        (checkpointer.last_begin, checkpointer.is_wanted) = (now.instant, false);
+        let mut changed = table.replace_changed(lane, Vec::new());
         // Also wait for the segment syncs of partitions that bypass the write-ahead log. If such a
         // sync stalls, checkpoints that did not wait would repeat without freeing a file, and each
         // would use up more of the write-ahead log's reserved room.
         let awaits_segment = |slot: &u32| self.bypass.awaits_segment(*slot, &table[*slot].log);
         changed.extend(self.bypass.slots().filter(awaits_segment));
+        changed.retain(|slot| table[*slot].lane() == lane);
         changed.sort_unstable();
         changed.dedup();
         let waiting = VecDeque::from(changed);
         checkpointer.phase = Phase::Syncing { waiting, under_way: Vec::new() };
     }
 
-    /// Seals the active segment of every partition for shutdown, once all appends are durable.
+    /// Seals the active segments of a lane's partitions for shutdown, once the appends of all lanes
+    /// are durable.
     pub(crate) fn close_partitions(
         &mut self,
+        lane: LaneIndex,
         directories: &Directories,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
         let is_quiet = self.lanes.open().all(|lane| lane.wal().is_idle()) && self.bypass.is_empty();
-        if self.checkpointer.stop != StopPhase::Running || !is_quiet {
+        if self.lanes[lane].checkpointer.stop != StopPhase::Running || !is_quiet {
             return;
         }
-        self.checkpointer.stop = StopPhase::Closing;
-        let slots: Vec<u32> = table.listed_in(|place| directories.is_online(place));
+        self.lanes[lane].checkpointer.stop = StopPhase::Closing;
+        let slots = served_by(lane, directories, table);
         for slot in &slots {
             let partition = &mut table[*slot];
             let snapshot = partition.producers.segment_snapshot(partition.settings.tiering);
             let snapshot = (!partition.producers.is_empty()).then_some(snapshot);
             partition.log.stop(snapshot, &mut out.queue(Owner::Log(*slot)));
         }
-        table.replace_changed(slots);
+        table.replace_changed(lane, slots);
     }
 
     fn sync_partitions(
         &mut self,
-        is_stopping: bool,
+        lane: LaneIndex,
         directories: &Directories,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let Phase::Syncing { waiting, under_way } = &mut self.checkpointer.phase else { return };
+        let Phase::Syncing { waiting, under_way } = &mut self.lanes[lane].checkpointer.phase else {
+            return;
+        };
         let mut taken = Vec::new();
         loop {
             while under_way.len() < SYNCS_AT_ONCE
@@ -318,32 +356,34 @@ impl Committer {
         }
         let done = waiting.is_empty() && under_way.is_empty();
         for slot in taken {
-            self.settle_lane(slot, is_stopping, table);
             self.take_state(slot, table);
             self.carry_old_block(slot, table);
         }
         if done {
-            let slots = table.listed_in(|place| directories.is_online(place));
+            let slots = served_by(lane, directories, table);
             slots.into_iter().for_each(|slot| self.carry_old_block(slot, table));
-            self.lanes.iter_mut().for_each(CommitLane::states_captured);
-            self.checkpointer.phase = Phase::AwaitingCommit;
+            if lane == LaneIndex::FIRST {
+                self.lanes.carry_fences();
+            }
+            self.lanes[lane].states_captured();
+            self.lanes[lane].checkpointer.phase = Phase::AwaitingCommit;
         }
     }
 
     /// Records the state of a partition whose segments have been synced for this checkpoint.
     fn take_state(&mut self, slot: u32, table: &mut PartitionTable) {
+        let checkpointer = &mut self.lanes[table[slot].lane()].checkpointer;
         if self.bypass.has(slot) {
             if let Some(state) = self.bypass.take_logged_state(slot, table) {
-                self.checkpointer.replace_record(slot, state, table);
+                checkpointer.replace_record(slot, state);
             }
             return table.mark_changed(slot);
         }
         self.bypass.recorded(slot);
         table[slot].recorded();
-        let record = table.record_of(slot);
-        self.checkpointer.replace_record(slot, record, table);
+        checkpointer.replace_record(slot, table.record_of(slot));
         let partition = &table[slot];
-        self.checkpointer.resting.push((slot, partition.sequence));
+        checkpointer.resting.push((slot, partition.sequence));
         if !partition.log.is_clean() {
             // A new segment was started during the sync and is not synced yet. Keep the partition
             // marked as changed, so that the next checkpoint syncs it even without further appends.
@@ -355,12 +395,14 @@ impl Committer {
     /// been idle since the last checkpoint.
     pub(crate) fn begin_interval(
         &mut self,
+        lane: LaneIndex,
         now: Instant,
         chunks: &mut Chunks,
         table: &mut PartitionTable,
     ) {
-        self.checkpointer.last_begin = now;
-        for (slot, sequence) in std::mem::take(&mut self.checkpointer.resting) {
+        let checkpointer = &mut self.lanes[lane].checkpointer;
+        checkpointer.last_begin = now;
+        for (slot, sequence) in std::mem::take(&mut checkpointer.resting) {
             if let Some(partition) = table.get_mut(slot)
                 && partition.sequence == sequence
             {
@@ -369,72 +411,90 @@ impl Committer {
         }
     }
 
-    fn write_slot(&mut self, directories: &Directories, table: &PartitionTable, out: &mut Outputs) {
-        self.handovers.cover_arrivals(table);
-        let (drains, claims) =
-            self.plan_replay(self.checkpointer.stop == StopPhase::Closing, directories, table, out);
-        let (wal, checkpoints) = (self.lanes.first.wal(), self.lanes.first.checkpoints());
-        let checkpointer = &mut self.checkpointer;
-        checkpointer.number += 1;
-        checkpointer.replaced.clear();
+    fn write_slot(
+        &mut self,
+        index: LaneIndex,
+        directories: &Directories,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let is_final = self.lanes[index].checkpointer.stop == StopPhase::Closing;
+        self.handovers.cover_arrivals(index, &self.lanes, table);
+        let drains = self.plan_replay(index, is_final, table, out);
         let mut writer = SlotWriter::default();
-        let records = checkpointer.records.iter().flatten().chain(self.handovers.kept_records());
-        records.for_each(|record| writer.push(record));
-        claims.iter().for_each(|claim| writer.claim(claim));
-        let bytes = writer.finish(wal.id(), checkpointer.number, checkpoints.next_generation);
+        // The records of a closed lane may rely on a commit that has failed.
+        let is_included =
+            |it: &LaneIndex| *it == index || (is_final && !self.lanes[*it].is_closed());
+        for lane in self.lanes.indexes().filter(is_included) {
+            let records = self.lanes[lane].checkpointer.records.iter().flatten();
+            records.chain(self.handovers.kept_records(lane)).for_each(|record| writer.push(record));
+        }
+        if index == LaneIndex::FIRST {
+            self.claims(is_final, directories, table).iter().for_each(|claim| writer.claim(claim));
+        }
+        let lane = &mut self.lanes[index];
+        lane.checkpointer.number += 1;
+        lane.checkpointer.phase = Phase::Writing { drains };
+        let (wal, number) = (lane.wal(), lane.checkpointer.number);
+        let bytes = writer.finish(wal.id(), number, lane.checkpoints().next_generation);
         let slots = if planted(Bug::OverwriteSlot) { 1 } else { SLOT_NAMES.len() as u64 };
-        let name = SLOT_NAMES[(checkpointer.number % slots) as usize];
-        let path = wal.directory().join(name);
-        checkpointer.phase = Phase::Writing { drains };
-        let mut queue = out.queue(Owner::Checkpoint);
-        queue.push(TOKEN_SLOT, DiskOp::WriteFile { path, bytes });
+        let path = wal.directory().join(SLOT_NAMES[(number % slots) as usize]);
+        index.checkpoint_queue(out).push(TOKEN_SLOT, DiskOp::WriteFile { path, bytes });
     }
 
-    /// Handles a disk result. Returns whether the checkpoint has become durable.
+    /// Handles a disk result of an open lane. Returns whether the checkpoint has become durable.
     pub(crate) fn checkpoint_completed(
         &mut self,
-        token: u32,
+        (lane, token): (LaneIndex, u32),
         result: DiskResult,
         now: Now,
         is_stopping: bool,
         table: &PartitionTable,
         out: &mut Outputs,
-    ) -> Result<bool, StoreFault> {
-        let refused = matches!(result, Err(DiskError::Full));
-        if refused && self.checkpointer.stop == StopPhase::Running {
+    ) -> Result<bool, DiskError> {
+        let is_awaited = self.lacks_checkpoint(lane);
+        let checkpointer = &mut self.lanes[lane].checkpointer;
+        let is_final = checkpointer.stop == StopPhase::Closing;
+        if matches!(result, Err(DiskError::Full)) && !is_final {
             // The device is full. The previous checkpoint stays valid; retry when there is space.
-            self.checkpointer.number -= 1;
-            self.checkpointer.phase = Phase::Idle;
-            self.checkpointer.refused = true;
-            self.checkpointer.in_vain = self.waits_for_checkpoint();
+            checkpointer.number -= 1;
+            checkpointer.phase = Phase::Idle;
+            (checkpointer.refused, checkpointer.in_vain) = (true, is_awaited);
             return Ok(false);
         }
-        result.map_err(StoreFault::Checkpoint)?;
-        self.checkpointer.refused = false;
-        if token == TOKEN_SLOT && self.checkpointer.number <= SLOT_NAMES.len() as u64 {
-            let path = self.lanes.first.wal().directory().clone();
-            let mut queue = out.queue(Owner::Checkpoint);
-            queue.push(TOKEN_NAME, DiskOp::SyncDirectory { path });
+        result?;
+        checkpointer.refused = false;
+        if token == TOKEN_SLOT && checkpointer.number <= SLOT_NAMES.len() as u64 {
+            let path = self.lanes[lane].wal().directory().clone();
+            lane.checkpoint_queue(out).push(TOKEN_NAME, DiskOp::SyncDirectory { path });
             return Ok(false);
         }
-        let Phase::Writing { drains } = self.checkpointer.phase else {
+        let Phase::Writing { drains } = std::mem::take(&mut checkpointer.phase) else {
             unreachable!("a slot was being written")
         };
-        out.figures_mut().checkpointed(self.checkpointer.last_begin, now.instant);
-        self.checkpointer.last_end = now.instant;
-        self.checkpointer.phase = Phase::Idle;
-        self.checkpointer.in_vain = false;
-        self.lanes.indexes().for_each(|lane| self.recycle(lane, table, out));
-        if drains && !self.checkpointer.drained {
-            self.checkpointer.drained = true;
-            self.lanes.iter_mut().for_each(|lane| lane.set_earlier_bytes(0));
-            out.events().push(StoreEvent::Drained);
+        out.figures_mut().checkpointed(checkpointer.last_begin, now.instant);
+        (checkpointer.last_end, checkpointer.in_vain) = (now.instant, false);
+        self.recycle(lane, table, out);
+        self.release_sources(lane, is_stopping, out);
+        for index in self.lanes.indexes() {
+            let is_spent = self.lanes[index].is_closed() && !self.is_in_use(index, table);
+            if is_spent || (drains && (index == lane || is_final)) {
+                self.drained(index, out);
+            }
         }
-        self.release_sources(is_stopping, out);
-        if self.checkpointer.stop == StopPhase::Closing {
-            self.checkpointer.stop = StopPhase::Closed;
+        if is_final {
+            self.lanes[lane].checkpointer.end();
             out.events().push(StoreEvent::Stopped);
         }
         Ok(true)
+    }
+
+    /// Notes that a lane no longer needs the logs of previous runs.
+    fn drained(&mut self, lane: LaneIndex, out: &mut Outputs) {
+        let was_drained = std::mem::replace(&mut self.lanes[lane].checkpointer.drained, true);
+        self.lanes[lane].set_earlier_bytes(0);
+        if !was_drained && self.lanes.iter().all(|it| it.checkpointer.drained) {
+            out.events().push(StoreEvent::Drained);
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use super::bypass::Bypass;
 use super::pace::Pace;
 use super::scheduler::DiskScheduler;
-use super::{Lack, PendingBatch};
+use super::{Admission, Checkpointer, Lack, PendingBatch, StallWatch};
 use crate::io::{BLOCK_BYTES, DiskError, DiskQueue, DiskResult};
 use crate::log::Place;
 use crate::partition::{LogEnd, Partition, Prepared};
@@ -53,9 +53,9 @@ pub(crate) struct CommitLane {
     lacks_space: bool,
     /// The log counts as full until this instant, after it had no room for a batch.
     is_full_until: Instant,
-    /// Why appends are held back, and the bytes that the oldest needs. Never set for the first log,
-    /// whose appends wait in the store's common queue.
-    shortage: Option<(Lack, usize)>,
+    pub(super) admission: Admission,
+    pub(super) checkpointer: Checkpointer,
+    pub(super) watch: StallWatch,
     checkpoints: LaneCheckpoints,
     /// Set once the directory has failed, or had no space for the lane.
     is_closed: bool,
@@ -70,9 +70,7 @@ pub(super) struct LaneCheckpoints {
     free_bytes: u64,
     /// The current checkpoint relies on the entries up to this one.
     pub(super) awaited: Lsn,
-    /// The generation with which replay starts by the durable checkpoint, and by the one that is
-    /// being written.
-    pub(super) replay_generation: u64,
+    /// The generation with which replay starts by the checkpoint that is being written.
     pub(super) next_generation: u64,
     /// Set if the last checkpoint freed nothing for waiting appends, and the device has no room for
     /// more files.
@@ -90,8 +88,10 @@ impl CommitLane {
             commit_begun: Instant::new(0),
             lacks_space: false,
             is_full_until: Instant::new(0),
-            shortage: None,
-            checkpoints: LaneCheckpoints { replay_generation: 1, ..LaneCheckpoints::default() },
+            admission: Admission::default(),
+            checkpointer: Checkpointer::default(),
+            watch: StallWatch::default(),
+            checkpoints: LaneCheckpoints::default(),
             is_closed: false,
         }
     }
@@ -101,7 +101,7 @@ impl CommitLane {
         self.wal.durable_lsn() >= lsn || self.is_closed
     }
 
-    /// Whether this is a lane whose commit waits for disk space. Checkpoints wait with it.
+    /// Whether this is a lane whose commit waits for disk space.
     pub(crate) fn is_stuck(&self) -> bool {
         self.directory != FIRST && !self.is_closed && self.wal.is_refused()
     }
@@ -150,6 +150,7 @@ impl CommitLane {
         if self.wal.is_homeless() && self.directory != FIRST {
             // Nothing is logged yet, so the directory's partitions can use the first log instead.
             self.is_closed = true;
+            self.checkpointer.end();
             return false;
         }
         self.wal.is_homeless() || self.wal.is_refused()
@@ -235,8 +236,19 @@ impl CommitLane {
         self.lacks_space
     }
 
-    pub(super) fn shortage(&self) -> Option<(Lack, usize)> {
-        self.shortage
+    #[inline]
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    #[inline]
+    pub(crate) fn checkpointer(&self) -> &Checkpointer {
+        &self.checkpointer
+    }
+
+    /// Whether the lane's disk has stopped responding. Only a shard with several lanes checks that.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.watch.is_stalled()
     }
 
     pub(super) fn commit_begun(&self) -> Instant {
@@ -272,10 +284,6 @@ impl CommitLane {
         self.wal.set_earlier_bytes(bytes);
     }
 
-    pub(super) fn set_shortage(&mut self, shortage: Option<(Lack, usize)>) {
-        self.shortage = shortage;
-    }
-
     /// When the delayed commit is due, or the scheduler has credit for a waiting request.
     #[inline]
     pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
@@ -295,7 +303,7 @@ impl CommitLane {
         is_urgent: bool,
         queue: &mut DiskQueue<'_>,
     ) -> bool {
-        if !(self.pace.is_due(&self.wal, now) || self.shortage.is_some() || is_urgent) {
+        if !(self.pace.is_due(&self.wal, now) || self.admission.lack().is_some() || is_urgent) {
             return false;
         }
         let (commits, _) = self.wal.written();
@@ -326,7 +334,8 @@ impl CommitLane {
 
     /// Takes no more entries, and fails the appends that waited for a commit.
     pub(super) fn close(&mut self, out: &mut Outputs) {
-        (self.is_closed, self.shortage) = (true, None);
+        (self.is_closed, self.watch) = (true, StallWatch::default());
+        self.checkpointer.end();
         out.refuse(self.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
     }
 
@@ -378,9 +387,9 @@ impl CommitLane {
         &self.checkpoints
     }
 
-    /// The claim on this lane from `generation` on.
-    pub(super) fn claim(&self, generation: u64, directories: &Directories) -> LaneClaim {
-        LaneClaim::open(self.wal.id(), directories.place(self.directory).id, generation)
+    /// The claim on this lane. Once the lane has a checkpoint, that names the first file to replay.
+    pub(super) fn claim(&self, directories: &Directories) -> LaneClaim {
+        LaneClaim::open(self.wal.id(), directories.place(self.directory).id, 1)
     }
 
     pub(super) fn checkpoint_begun(&mut self) {
@@ -401,8 +410,7 @@ impl CommitLane {
     /// checkpoint may free more.
     pub(super) fn recycle(&mut self, has_changes: bool, may_give_up: bool) -> bool {
         let Self { wal, checkpoints, .. } = self;
-        checkpoints.replay_generation = checkpoints.next_generation;
-        let freed = wal.recycle(checkpoints.replay_generation);
+        let freed = wal.recycle(checkpoints.next_generation);
         // Another checkpoint is worth trying if this one increased the free room in the write-ahead
         // log, or if some partitions still have unrecorded changes.
         let another_helps = (freed && wal.free_bytes() > checkpoints.free_bytes) || has_changes;

@@ -40,10 +40,11 @@ impl Committer {
         is_stopping: bool,
         config: &StoreConfig,
     ) {
-        let is_late = is_stopping || self.waits_for_checkpoint() || self.checkpoint_is_late(config);
+        let is_late = is_stopping || self.checkpoint_is_late(LaneIndex::FIRST, config);
         self.lanes.first.tick_scheduler(now, is_late);
-        for lane in &mut self.lanes.others {
-            lane.tick_scheduler(now, is_late);
+        for index in self.lanes.other_indexes() {
+            let is_late = is_stopping || self.checkpoint_is_late(index, config);
+            self.lanes[index].tick_scheduler(now, is_late);
         }
     }
 

@@ -56,10 +56,11 @@ impl Committer {
             return lane.has_reserve(bytes).then_some(ReserveKind::Log);
         }
         let lack = lane.lacks(bytes).or_else(|| (!make_memory(table)).then_some(Lack::Memory));
+        let has_room = lack.is_none() && !lane.lacks_space();
         if lack > Some(Lack::Commit) {
-            out.want_checkpoint();
+            self.want_checkpoint(table[slot].lane(), out);
         }
-        (lack.is_none() && !lane.lacks_space()).then_some(ReserveKind::Device)
+        has_room.then_some(ReserveKind::Device)
     }
 
     /// Places the next append, of `bytes`, in the reserve if it fits nowhere else.
@@ -85,7 +86,13 @@ impl Committer {
 
     /// Whether a full log refuses clients' records for a log directory.
     pub(crate) fn is_full_for(&self, directory: usize, now: Instant) -> bool {
-        let lanes = &self.lanes;
-        lanes[lanes.of_directory(directory)].is_full(now) || lanes.first.lacks_space()
+        let lane = self.lanes.of_directory(directory);
+        self.lanes[lane].is_full(now) || self.claim_lacks_space(lane)
+    }
+
+    /// Whether a lane cannot commit because the first log has no space for the lane's claim.
+    #[inline]
+    pub(super) fn claim_lacks_space(&self, lane: LaneIndex) -> bool {
+        self.lanes.first.lacks_space() && !self.lanes.may_commit(lane)
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps a partition recoverable while it passes from one shard's checkpoints to another's.
+//! Keeps a partition recoverable while it passes from one lane's checkpoints to another's: to
+//! another shard, or with a move to another log directory.
 //!
 //! Startup merges the checkpoint records and entries of all write-ahead logs by the partition's
 //! sequence number. Two rules keep that merge complete:
@@ -10,12 +11,16 @@
 //!   checkpoint if the newer is damaged.
 //!
 //! The target treats the source's log files as generation 0, like the logs of a previous run.
+//!
+//! A partition changes disks only with all its bytes synced. The source then keeps just a record, so
+//! a hung target holds none of its files.
 
-use super::{Committer, LaneIndex};
+use super::{Committer, LaneIndex, Lanes};
 use crate::io::BLOCK_BYTES;
 use crate::planted::{Bug, planted};
+use crate::store::directories::{Directories, directory_bit};
 use crate::store::output::Outputs;
-use crate::store::table::{PartitionTable, StoredPartition};
+use crate::store::table::{Claim, PartitionTable, StoredPartition};
 use crate::store::{StoreConfig, StoreEvent};
 use crate::types::{Instant, ShardId, TopicPartition};
 use crate::wal::SLOT_NAMES;
@@ -36,17 +41,25 @@ struct Departure {
     generation: Option<u64>,
 }
 
-/// A partition that came from another shard, and whose recovery still needs that shard's
-/// write-ahead log.
+/// The log from which a partition came.
+#[derive(Debug)]
+enum PreviousLog {
+    Shard(ShardId),
+    /// Another lane of this shard, whose checkpoints keep this record.
+    Lane(LaneIndex, Vec<u8>),
+}
+
+/// A partition whose recovery still needs its previous log.
 #[derive(Debug)]
 struct Arrival {
     id: TopicPartition,
     slot: u32,
-    source: ShardId,
-    /// Set if the checkpoint being written no longer needs the source shard's write-ahead log.
+    source: PreviousLog,
+    /// The lane whose checkpoints replace the source.
+    lane: LaneIndex,
+    /// Set if the checkpoint being written no longer needs the source.
     is_covered: bool,
-    /// How many of the two checkpoint files are durable and no longer need the source shard's
-    /// write-ahead log.
+    /// How many of the two checkpoint files are durable and no longer need the source.
     covering_slots: usize,
     /// Checkpoints since the arrival.
     checkpoints: u32,
@@ -56,16 +69,53 @@ struct Arrival {
 pub(super) struct Handovers {
     departures: Vec<Departure>,
     arrivals: Vec<Arrival>,
+    /// The slots of the partitions with [`Claim::LaneChange`].
+    unsettled: Vec<u32>,
 }
 
 impl Handovers {
-    pub(super) fn kept_records(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.departures.iter().filter_map(|it| it.record.as_ref())
+    /// The records of the partitions that have left a lane.
+    pub(super) fn kept_records(&self, lane: LaneIndex) -> impl Iterator<Item = &Vec<u8>> {
+        let moved = self.arrivals.iter().filter_map(move |it| match &it.source {
+            PreviousLog::Lane(source, record) if *source == lane => Some(record),
+            _ => None,
+        });
+        let departed = self.departures.iter().filter(move |it| it.lane == lane);
+        departed.filter_map(|it| it.record.as_ref()).chain(moved)
+    }
+
+    /// Whether a partition that has left a lane still needs it.
+    pub(super) fn has_left(&self, lane: LaneIndex) -> bool {
+        self.kept_records(lane).next().is_some() || self.departed_generation(lane).is_some()
+    }
+
+    pub(super) fn has_unsettled(&self) -> bool {
+        !self.unsettled.is_empty()
+    }
+
+    fn add_arrival(&mut self, slot: u32, partition: &StoredPartition, source: PreviousLog) {
+        let (id, lane) = (partition.id, partition.lane());
+        self.arrivals.push(Arrival {
+            id,
+            slot,
+            source,
+            lane,
+            is_covered: false,
+            covering_slots: 0,
+            checkpoints: 0,
+        });
+    }
+
+    /// Leaves the arrivals of a closed lane to the first log's checkpoints.
+    pub(super) fn lane_closed(&mut self, lane: LaneIndex) {
+        for it in self.arrivals.iter_mut().filter(|it| it.lane == lane) {
+            (it.lane, it.is_covered, it.covering_slots) = (LaneIndex::FIRST, false, 0);
+        }
     }
 
     /// The oldest generation of a write-ahead log that a transfer still needs.
     pub(super) fn kept_generation(&self, lane: LaneIndex) -> Option<u64> {
-        self.awaits_checkpoint().then_some(0).or(self.departed_generation(lane))
+        self.awaits_checkpoint(lane).then_some(0).or(self.departed_generation(lane))
     }
 
     /// The oldest generation of a log that departed partitions still need.
@@ -73,26 +123,99 @@ impl Handovers {
         self.departures.iter().filter(|it| it.lane == lane).filter_map(|it| it.generation).min()
     }
 
-    pub(super) fn awaits_checkpoint(&self) -> bool {
-        !self.arrivals.is_empty()
+    pub(super) fn awaits_checkpoint(&self, lane: LaneIndex) -> bool {
+        self.arrivals.iter().any(|it| it.lane == lane)
     }
 
-    /// Notes for each partition that came from another shard whether the checkpoint about to be
-    /// written can recover it without that shard's write-ahead log. A partition that has since been
-    /// deleted or gone offline and been archived does not need that log either.
-    pub(super) fn cover_arrivals(&mut self, table: &PartitionTable) {
-        for arrival in &mut self.arrivals {
-            let partition = table.get(arrival.slot);
-            arrival.is_covered =
-                partition.is_none_or(|it| it.id != arrival.id || it.needed_generation() != Some(0));
+    /// Notes for each of a lane's arrivals whether the checkpoint about to be written can recover
+    /// it without its previous log. That includes a partition that has since been deleted or
+    /// archived, or has moved on and left a complete record.
+    pub(super) fn cover_arrivals(
+        &mut self,
+        lane: LaneIndex,
+        lanes: &Lanes,
+        table: &PartitionTable,
+    ) {
+        for arrival in self.arrivals.iter_mut().filter(|it| it.lane == lane) {
+            arrival.is_covered = match table.get(arrival.slot).filter(|it| it.id == arrival.id) {
+                Some(it) if it.lane() == lane => it.needed_generation() != Some(0),
+                Some(it) => !lanes[it.lane()].is_closed(),
+                None => true,
+            };
         }
     }
 }
 
 impl Committer {
-    /// Whether the partition's recovery needs only this run's logs of this shard.
+    /// Lets a partition whose move has ended log to the lane of its directory. Its appends wait
+    /// until its entries in the first log are durable.
+    pub(crate) fn settle_lane(
+        &mut self,
+        slot: u32,
+        is_stopping: bool,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let partition = &table[slot];
+        let own = self.lanes.of_directory(partition.log.log_directory().index);
+        if own != partition.lane()
+            && partition.lane() == LaneIndex::FIRST
+            && table.is_listed(slot)
+            && !is_stopping
+            && !partition.has_claim(Claim::MoveEnd)
+        {
+            if !self.has_durable_entries(slot, table) {
+                table[slot].claim(Claim::LaneChange);
+                return self.handovers.unsettled.push(slot);
+            }
+            self.change_lane(slot, own, table);
+            self.want_checkpoint(own, out);
+        }
+        table[slot].release(Claim::LaneChange);
+        self.release_appends();
+    }
+
+    /// Repeats [`Committer::settle_lane`] for the partitions that had to wait.
+    pub(crate) fn settle_lanes(
+        &mut self,
+        is_stopping: bool,
+        table: &mut PartitionTable,
+        out: &mut Outputs,
+    ) {
+        for slot in std::mem::take(&mut self.handovers.unsettled) {
+            if table.has_claim(slot, Claim::LaneChange) {
+                self.settle_lane(slot, is_stopping, table, out);
+            }
+        }
+    }
+
+    /// Moves a paused partition, whose entries are durable, to another lane with its appends.
+    pub(crate) fn change_lane(&mut self, slot: u32, lane: LaneIndex, table: &mut PartitionTable) {
+        let (id, previous, log) = (table[slot].id, table[slot].lane(), &table[slot].log);
+        if previous == lane {
+            return;
+        }
+        assert!(log.synced() >= log.end(), "the record that stays behind needs no entries");
+        let source = PreviousLog::Lane(previous, table.record_of(slot));
+        self.lanes[previous].checkpointer.set_aside(slot);
+        self.forget_record(slot);
+        let appends = self.lanes[previous].admission.take(id);
+        self.lanes[lane].admission.hold_back(appends);
+        table.unmark_changed(slot);
+        table[slot].change_lane(lane);
+        table.mark_changed(slot);
+        self.lanes[lane].reserve_for(&table[slot]);
+        self.bypass.recorded(slot);
+        if !planted(Bug::ForgetLeftPartition) {
+            self.handovers.add_arrival(slot, &table[slot], source);
+        }
+    }
+
+    /// Whether the partition's recovery needs only its lane, and that lane works.
     pub(crate) fn may_depart(&self, partition: &StoredPartition) -> bool {
-        self.checkpointer.is_drained()
+        let lane = &self.lanes[partition.lane()];
+        lane.checkpointer.is_drained()
+            && !lane.is_stalled()
             && partition.needed_generation() != Some(0)
             && self.handovers.arrivals.iter().all(|it| it.id != partition.id)
     }
@@ -101,22 +224,34 @@ impl Committer {
     pub(crate) fn depart(&mut self, slot: u32, stored: &StoredPartition, target: ShardId) {
         let (id, lane, generation) = (stored.id, stored.lane(), stored.needed_generation());
         assert_ne!(generation, Some(0), "no third log has entries that a restart needs");
-        self.checkpointer.set_aside(slot);
-        let record = self.checkpointer.removed(slot);
+        self.lanes[lane].checkpointer.set_aside(slot);
+        let record = self.lanes[lane].checkpointer.removed(slot);
         if !planted(Bug::ForgetTransferredPartition) {
             self.handovers.departures.push(Departure { id, target, record, lane, generation });
         }
         self.bypass.recorded(slot);
     }
 
-    /// Whether the logs and checkpoints work well enough to take more partitions.
-    pub(crate) fn takes_arrivals(&mut self, now: Instant, config: &StoreConfig) -> bool {
-        self.checkpointer.is_drained()
-            && !self.checkpointer.is_refused()
-            && self.lanes.iter_mut().filter(|lane| !lane.is_closed()).all(|lane| {
-                !lane.lacks_space() && !lane.wal().is_starved() && lane.lacks(BLOCK_BYTES).is_none()
-            })
-            && !self.checkpointer.is_overdue(now, config.checkpoint_interval)
+    /// Whether the lanes of the directories in the mask `bits` work well enough to take more
+    /// partitions.
+    pub(crate) fn takes_arrivals(
+        &mut self,
+        bits: u64,
+        now: Instant,
+        config: &StoreConfig,
+        directories: &Directories,
+    ) -> bool {
+        directories.spaces().filter(|it| bits & directory_bit(it.directory) != 0).all(|it| {
+            let index = self.lanes.of_directory(it.directory.index);
+            let lane = &mut self.lanes[index];
+            lane.checkpointer.is_drained()
+                && !lane.checkpointer.is_refused()
+                && !lane.lacks_space()
+                && !lane.wal().is_starved()
+                && lane.lacks(BLOCK_BYTES).is_none()
+                && !lane.is_stalled()
+                && !lane.checkpointer.is_overdue(now, config.checkpoint_interval)
+        })
     }
 
     /// Takes a partition from the shard `source`. [`StoreEvent::TransferDurable`] follows.
@@ -133,30 +268,36 @@ impl Committer {
         if planted(Bug::ReleaseTransferEarly) {
             out.events().push(StoreEvent::TransferDurable(id, source));
         }
-        let arrival =
-            Arrival { id, slot, source, is_covered: false, covering_slots: 0, checkpoints: 0 };
-        self.handovers.arrivals.push(arrival);
-        out.want_checkpoint();
+        self.handovers.add_arrival(slot, partition, PreviousLog::Shard(source));
+        self.want_checkpoint(partition.lane(), out);
     }
 
-    /// Called when a checkpoint is durable. For each partition that came from another shard,
-    /// notifies that shard once neither of this store's two checkpoint files needs that shard's
-    /// write-ahead log.
-    pub(super) fn release_sources(&mut self, is_stopping: bool, out: &mut Outputs) {
+    /// Called when a lane's checkpoint is durable. Releases the previous log of each arrival once
+    /// neither of the lane's two checkpoint files needs it.
+    pub(super) fn release_sources(
+        &mut self,
+        lane: LaneIndex,
+        is_stopping: bool,
+        out: &mut Outputs,
+    ) {
+        let (is_awaited, mut hurries) = (self.lacks_checkpoint(lane), false);
         let arrivals = &mut self.handovers.arrivals;
-        for arrival in arrivals.iter_mut() {
+        for arrival in arrivals.iter_mut().filter(|it| it.lane == lane) {
             arrival.checkpoints = arrival.checkpoints.saturating_add(1);
             arrival.covering_slots += usize::from(arrival.is_covered);
         }
-        let covered = arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len());
-        let count = out.events().len();
-        out.events().extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
-        // Unfinished transfers kept checkpoints from freeing write-ahead log files. If a transfer
-        // has just finished, another checkpoint may free room for the waiting appends.
-        let has_room_to_gain = out.events().len() > count && self.waits_for_checkpoint();
+        for covered in arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len()) {
+            // The arrival kept checkpoints from freeing write-ahead log files, so another
+            // checkpoint may free room for the waiting appends.
+            hurries |= is_awaited;
+            if let PreviousLog::Shard(source) = covered.source {
+                out.events().push(StoreEvent::TransferDurable(covered.id, source));
+            }
+        }
         let is_urgent = |it: &Arrival| it.is_covered || it.checkpoints < PROMPT_CHECKPOINTS;
-        if has_room_to_gain || self.handovers.arrivals.iter().any(is_urgent) {
-            hurry_unless_stopping(is_stopping, out);
+        hurries |= arrivals.iter().filter(|it| it.lane == lane).any(is_urgent);
+        if hurries && !is_stopping {
+            self.want_checkpoint(lane, out);
         }
     }
 
@@ -169,15 +310,10 @@ impl Committer {
     ) {
         let departures = &mut self.handovers.departures;
         if let Some(at) = departures.iter().position(|it| (it.id, it.target) == (id, target)) {
-            departures.remove(at);
-            hurry_unless_stopping(is_stopping, out);
+            let lane = departures.remove(at).lane;
+            if !is_stopping {
+                self.want_checkpoint(lane, out);
+            }
         }
-    }
-}
-
-/// Requests an early checkpoint, except at shutdown, where none may follow the final one.
-fn hurry_unless_stopping(is_stopping: bool, out: &mut Outputs) {
-    if !is_stopping {
-        out.want_checkpoint();
     }
 }

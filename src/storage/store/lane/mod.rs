@@ -1,8 +1,8 @@
 //! Makes the changes of partitions durable: the write-ahead logs, the appends that wait for them or
 //! bypass them, and the checkpoints that free them.
 //!
-//! A [`CommitLane`] has the state of one disk. The [`Committer`] has the state that all lanes
-//! share, through which a slow disk can delay the others.
+//! A [`CommitLane`] has the log, the waiting appends and the checkpoints of one disk, and waits for
+//! no other lane. The [`Committer`] routes between the lanes.
 
 mod admission;
 mod bypass;
@@ -16,6 +16,7 @@ mod recycling;
 mod saturation;
 mod scheduler;
 mod set;
+mod stall;
 
 use self::admission::Admission;
 use self::bypass::Bypass;
@@ -23,6 +24,7 @@ use self::checkpoint::Checkpointer;
 use self::commit::{LaneWriter, with_carried};
 use self::handover::Handovers;
 use self::set::Lanes;
+use self::stall::{StallChecks, StallWatch};
 use super::directories::Directories;
 use super::output::Outputs;
 use super::table::{Claim, PartitionTable};
@@ -40,9 +42,8 @@ pub(super) use self::set::LaneIndex;
 #[derive(Debug)]
 pub(super) struct Committer {
     lanes: Lanes,
-    admission: Admission,
     bypass: Bypass,
-    checkpointer: Checkpointer,
+    stalls: StallChecks,
     handovers: Handovers,
 }
 
@@ -50,9 +51,8 @@ impl Committer {
     pub(super) fn new(config: &StoreConfig) -> Self {
         Self {
             lanes: Lanes::new(config),
-            admission: Admission::default(),
             bypass: Bypass::default(),
-            checkpointer: Checkpointer::default(),
+            stalls: StallChecks::default(),
             handovers: Handovers::default(),
         }
     }
@@ -67,12 +67,32 @@ impl Committer {
         &mut self.lanes.first
     }
 
+    #[cfg(test)]
     pub(super) fn admission(&self) -> &Admission {
-        &self.admission
+        &self.lanes.first.admission
     }
 
+    #[cfg(test)]
     pub(super) fn checkpointer(&self) -> &Checkpointer {
-        &self.checkpointer
+        &self.lanes.first.checkpointer
+    }
+
+    /// When the next checkpoint or check for stalls is due.
+    #[inline]
+    pub(super) fn upkeep_deadline(
+        &self,
+        config: &StoreConfig,
+        table: &PartitionTable,
+    ) -> Option<Instant> {
+        if !self.lanes.are_several() {
+            return self.checkpoint_deadline(LaneIndex::FIRST, config, table);
+        }
+        let due = self.lanes.indexes().filter_map(|it| self.checkpoint_deadline(it, config, table));
+        due.chain([self.stalls.next]).min()
+    }
+
+    fn has_bypassing(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
+        self.bypass.slots().any(|slot| table[slot].lane() == lane)
     }
 
     /// Whether the write-ahead log lacks some of the partition's appends.
@@ -99,7 +119,7 @@ impl Committer {
 
     pub(super) fn waiting_appends(&self) -> (usize, usize) {
         let committing: usize = self.lanes.iter().map(CommitLane::waiting_count).sum();
-        (committing + self.bypass.waiting(), self.admission.len())
+        (committing + self.bypass.waiting(), self.lanes.iter().map(|it| it.admission.len()).sum())
     }
 
     /// Borrows a lane for one append, whose room is reserved.
@@ -190,32 +210,6 @@ impl Committer {
         has_room
     }
 
-    /// Lets a partition log to the lane of its directory, if all its entries are durable.
-    pub(super) fn settle_lane(&mut self, slot: u32, is_stopping: bool, table: &mut PartitionTable) {
-        let partition = &table[slot];
-        let own = self.lanes.of_directory(partition.log.log_directory().index);
-        if own != partition.lane()
-            && partition.lane() == LaneIndex::FIRST
-            && table.is_listed(slot)
-            && !is_stopping
-            && !table[slot].has_claim(Claim::MoveEnd)
-            && self.has_durable_entries(slot, table)
-        {
-            self.change_lane(slot, own, table);
-        }
-    }
-
-    pub(super) fn change_lane(&mut self, slot: u32, lane: LaneIndex, table: &mut PartitionTable) {
-        let partition = &mut table[slot];
-        if partition.lane() == lane {
-            return;
-        }
-        partition.change_lane(lane);
-        self.lanes[lane].reserve_for(partition);
-        self.bypass.recorded(slot);
-        table.mark_changed(slot);
-    }
-
     /// Begins the commits that are due.
     #[inline]
     pub(super) fn begin_commits(
@@ -227,18 +221,16 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let is_urgent = is_stopping || self.admission.lack().is_some();
-        if self.lanes.first.begin_commit(now.instant, is_urgent, &mut LaneIndex::FIRST.queue(out)) {
+        if self.lanes.first.begin_commit(now.instant, is_stopping, &mut LaneIndex::FIRST.queue(out))
+        {
             self.continue_bypass(Some(LaneIndex::FIRST), config, directories, table, out);
         }
         if self.lanes.others.is_empty() {
             return;
         }
         for index in self.lanes.other_indexes() {
-            // The previous lane's bypass may have released appends.
-            let is_urgent = is_stopping || self.admission.lack().is_some();
             if self.lanes.may_commit(index)
-                && self.lanes[index].begin_commit(now.instant, is_urgent, &mut index.queue(out))
+                && self.lanes[index].begin_commit(now.instant, is_stopping, &mut index.queue(out))
             {
                 self.continue_bypass(Some(index), config, directories, table, out);
             }
@@ -274,30 +266,21 @@ impl Committer {
             return;
         }
         lane.retry(spare_bytes, &mut index.queue(out));
-        let mut waits = self.lacks_checkpoint(index);
-        if index == LaneIndex::FIRST {
-            // This device also holds the checkpoints, which free room in every log.
-            self.checkpointer.retry();
-            waits = self.waits_for_checkpoint();
-        }
-        if waits {
-            out.want_checkpoint();
+        lane.checkpointer.retry();
+        if self.lacks_checkpoint(index) {
+            self.want_checkpoint(index, out);
         }
     }
 
     /// Closes the lane of a failed directory, and fails the appends that waited for its commits.
-    pub(super) fn close_lane(
-        &mut self,
-        directory: usize,
-        table: &mut PartitionTable,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn close_lane(&mut self, directory: usize, out: &mut Outputs) {
         let index = self.lanes.of_directory(directory);
         if index == LaneIndex::FIRST {
             return;
         }
         self.lanes[index].close(out);
-        self.checkpointer.withdraw_records(index, table);
+        self.handovers.lane_closed(index);
+        self.want_checkpoint(LaneIndex::FIRST, out);
         self.release_appends();
     }
 
@@ -310,12 +293,17 @@ impl Committer {
         out: &mut Outputs,
     ) {
         self.end_bypass(slot, error, table, out);
-        self.checkpointer.set_aside(slot);
+        let checkpointer = &mut self.lanes[table[slot].lane()].checkpointer;
+        checkpointer.set_aside(slot);
+        if error == AppendError::Offline && !checkpointer.is_drained() {
+            // Until the archive is durable, only a previous run's log may have the record.
+            table[slot].arrived();
+        }
     }
 
     /// Leaves a partition out of all further checkpoints.
     pub(super) fn forget_record(&mut self, slot: u32) {
-        self.checkpointer.removed(slot);
+        self.lanes.iter_mut().for_each(|lane| _ = lane.checkpointer.removed(slot));
     }
 
     /// Whether a deleted partition, whose entries end at `lsn`, no longer waits for its lane.

@@ -1,7 +1,7 @@
 //! Decides which files of the write-ahead logs a checkpoint makes unnecessary, and frees them.
 //!
 //! Generation 0 stands for entries in another log than the partition's own: that of a previous run,
-//! of another shard, or of another directory. While anything needs it, no log frees a file.
+//! of another shard, or of another directory. While a partition needs it, its lane frees no file.
 
 use super::full::marker_reserve;
 use super::{Committer, LaneIndex};
@@ -26,9 +26,9 @@ impl Committer {
         let Some(needed) = partition.needed_generation().filter(is_old) else { return };
         // Copying helps only if the oldest write-ahead log file can then be recycled. It cannot
         // while recovery needs previous runs' logs, or metadata or a transfer needs that file.
-        let metadata = self.metadata_generation(partition.lane());
+        let metadata = lane.checkpointer.metadata_generation;
         let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(partition.lane()));
-        let frees = self.checkpointer.is_drained() && kept.all(|it| it > wal.oldest_generation());
+        let frees = lane.checkpointer.is_drained() && kept.all(|it| it > wal.oldest_generation());
         let old = needed == 0 || (frees && wal.wants_files());
         if old && self.bypass.has(slot) {
             self.bypass.want_state(slot);
@@ -37,73 +37,85 @@ impl Committer {
         }
     }
 
-    fn metadata_generation(&self, lane: LaneIndex) -> Option<u64> {
-        self.checkpointer.metadata_generation.filter(|_| lane == LaneIndex::FIRST)
+    /// The oldest generation of a log that recovery needs in addition to the captured records.
+    fn needed_generation(&self, lane: LaneIndex, table: &PartitionTable) -> Option<u64> {
+        let own = table.in_lane(lane).filter_map(|partition| partition.needed_generation());
+        let metadata = self.lanes[lane].checkpointer.metadata_generation;
+        own.chain(metadata).chain(self.handovers.departed_generation(lane)).min()
     }
 
-    /// The oldest generation of a log that recovery needs. Also reserves the room for the next
-    /// checkpoint's copies of partial blocks, and for markers.
-    fn needed_generation(&mut self, lane: LaneIndex, table: &PartitionTable) -> Option<u64> {
-        let own = || table.iter().map(|(_, it)| it).filter(|it| it.lane() == lane);
-        let needed = || own().filter_map(|partition| partition.needed_generation());
-        let open = own().map(|partition| partition.producers.open_transaction_count()).sum();
-        let (carried, departed) = (needed().count(), self.handovers.departed_generation(lane));
-        let oldest = needed().chain(self.metadata_generation(lane)).chain(departed).min();
-        self.lanes[lane].set_carried(carried + marker_reserve(open));
-        oldest
+    /// Whether a lane has the state of any partition. A closed lane does until its partitions are
+    /// archived, and those that left it are in other checkpoints.
+    pub(super) fn is_in_use(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
+        table.in_lane(lane).next().is_some() || self.handovers.has_left(lane)
     }
 
-    /// Sets the generation with which each log's replay starts by the checkpoint that is about to
-    /// be written. Returns whether that checkpoint makes the logs of previous runs unnecessary, and
-    /// its claims on lanes.
+    /// Sets the generation with which a log's replay starts by the checkpoint that is about to be
+    /// written, and reserves room for the next checkpoint's copies of partial blocks and for
+    /// markers. Returns whether the checkpoint's partitions need no logs of previous runs.
     pub(super) fn plan_replay(
         &mut self,
+        index: LaneIndex,
+        is_final: bool,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) -> bool {
+        let needed = self.needed_generation(index, table);
+        let needs_earlier = |it: LaneIndex| match self.lanes[it].is_closed() {
+            true => self.is_in_use(it, table),
+            false => self.needed_generation(it, table) == Some(0),
+        };
+        let drains =
+            needed != Some(0) && !(is_final && self.lanes.other_indexes().any(needs_earlier));
+        let fences =
+            self.lanes.fence_generation().filter(|_| index == LaneIndex::FIRST && !is_final);
+        let lane = &mut self.lanes[index];
+        // The final checkpoint points past the newest write-ahead log file, so that startup
+        // replays nothing after a clean stop.
+        let newest = lane.wal().newest_generation() + u64::from(is_final);
+        if lane.checkpointer.metadata_generation.is_some_and(|generation| generation < newest) {
+            out.events().push(StoreEvent::MetadataIsOld);
+        }
+        let oldest = lane.wal().oldest_generation();
+        lane.plan_replay(match needed.into_iter().chain(fences).min() {
+            _ if planted(Bug::RecycleBeforeSync) => newest,
+            _ if !drains => oldest,
+            needed => needed.unwrap_or(newest).max(oldest),
+        });
+        let carried = table.in_lane(index).filter(|it| it.needed_generation().is_some()).count();
+        let open = table.in_lane(index).map(|it| it.producers.open_transaction_count()).sum();
+        lane.set_carried(carried + marker_reserve(open));
+        drains
+    }
+
+    /// The claims on lanes for the first log's next checkpoint.
+    pub(super) fn claims(
+        &self,
         is_final: bool,
         directories: &Directories,
         table: &PartitionTable,
-        out: &mut Outputs,
-    ) -> (bool, Vec<LaneClaim>) {
-        let needs: Vec<_> =
-            self.lanes.indexes().map(|lane| self.needed_generation(lane, table)).collect();
-        let (drains, mut claims) = (!needs.contains(&Some(0)), self.lanes.inherited.clone());
-        for (index, needed) in self.lanes.indexes().zip(needs) {
-            let metadata = self.metadata_generation(index);
-            let (lane, wal) = (&self.lanes[index], self.lanes[index].wal());
-            // The final checkpoint points past the newest write-ahead log file, so that startup
-            // replays nothing after a clean stop.
-            let newest = wal.newest_generation() + u64::from(is_final);
-            if metadata.is_some_and(|generation| generation < newest) {
-                out.events().push(StoreEvent::MetadataIsOld);
-            }
-            let generation = match needed {
-                _ if lane.is_closed() => lane.checkpoints().replay_generation,
-                _ if planted(Bug::RecycleBeforeSync) => newest,
-                _ if !drains => wal.oldest_generation(),
-                needed => needed.unwrap_or(newest).max(wal.oldest_generation()),
-            };
-            // A partition that has left a lane needs it as generation 0.
-            let is_needed = needed.is_some() || !drains || !(is_final || lane.is_closed());
-            if index != LaneIndex::FIRST && is_needed && wal.is_ready() {
-                claims.push(lane.claim(generation, directories));
-            }
-            self.lanes[index].plan_replay(generation);
-        }
-        (drains, claims)
+    ) -> Vec<LaneClaim> {
+        let is_needed = |it: &LaneIndex| match self.lanes[*it].is_closed() {
+            true => self.is_in_use(*it, table),
+            false => !is_final || self.needed_generation(*it, table).is_some(),
+        };
+        let own = self
+            .lanes
+            .other_indexes()
+            .filter(is_needed)
+            .map(|it| self.lanes[it].claim(directories));
+        self.lanes.inherited.iter().copied().chain(own).collect()
     }
 
     /// Frees a log's files after a checkpoint has become durable. If appends still wait for room,
     /// requests another checkpoint or gives up.
     pub(super) fn recycle(&mut self, index: LaneIndex, table: &PartitionTable, out: &mut Outputs) {
-        let may_free = |slot: &u32| {
-            let partition = &table[*slot];
-            partition.lane() == index || partition.needed_generation() == Some(0)
-        };
-        let has_changes = table.changed().iter().any(may_free);
-        let waits = self.lacks_checkpoint(index);
+        let (has_changes, waits) = (!table.changed(index).is_empty(), self.lacks_checkpoint(index));
         // Do not give up on freeing room while partitions bypass the write-ahead log: once they log
         // their state, a later checkpoint can recycle the files that they still need.
-        if self.lanes[index].recycle(has_changes, waits && self.bypass.is_empty()) && waits {
-            out.want_checkpoint();
+        let may_give_up = waits && !self.has_bypassing(index, table);
+        if self.lanes[index].recycle(has_changes, may_give_up) && waits {
+            self.want_checkpoint(index, out);
         }
     }
 }

@@ -1,15 +1,15 @@
 //! The write-ahead logs of one shard. The first is in the first log directory, and has the
-//! checkpoints and the journal's entries. Each log directory on another file system gets a log of
-//! its own, a *lane*, so that the disks commit in parallel.
+//! journal's entries and the claims on the others. Each log directory on another file system gets a
+//! log of its own, a *lane*, so that the disks work independently.
 //!
 //! Invariants:
 //!
 //! - A partition logs to the first log or to the lane of its own directory. A lost disk therefore
 //!   takes no other disk's records with it.
 //! - A partition changes logs only while all its entries are durable, so replay finds no gap.
-//! - A lane commits only after the first log has made the lane's claim durable, and the fences of
-//!   this run with it.
-//! - A lane's files are recycled only after a checkpoint's claim no longer includes them.
+//! - A lane writes commits and checkpoints only after the first log has made the lane's claim
+//!   durable, and the fences of this run with it.
+//! - The first log keeps the fences until no lane needs the logs of previous runs.
 
 use core::ops::{Index, IndexMut};
 
@@ -32,7 +32,23 @@ impl LaneIndex {
     pub(crate) const FIRST: Self = Self(0);
 
     pub(crate) fn of(owner: Owner) -> Self {
-        if let Owner::Lane(index) = owner { Self(index) } else { Self::FIRST }
+        match owner {
+            Owner::Lane(index) | Owner::LaneCheckpoint(index) => Self(index),
+            _ => Self::FIRST,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get(self) -> usize {
+        self.0 as usize
+    }
+
+    pub(super) fn checkpoint_queue(self, out: &mut Outputs) -> DiskQueue<'_> {
+        out.queue(if self == Self::FIRST {
+            Owner::Checkpoint
+        } else {
+            Owner::LaneCheckpoint(self.0)
+        })
     }
 
     pub(crate) fn queue(self, out: &mut Outputs) -> DiskQueue<'_> {
@@ -53,6 +69,8 @@ pub(crate) struct Lanes {
     opening: Lsn,
     /// Claims of previous runs on lanes in offline directories. Checkpoints pass them on.
     pub(super) inherited: Vec<LaneClaim>,
+    /// The fences of this run, each with the generation of the first log's file that has it.
+    fences: Vec<([u8; 16], u64)>,
 }
 
 impl Index<LaneIndex> for Lanes {
@@ -80,6 +98,7 @@ impl Lanes {
             is_planned: false,
             opening: Lsn::new(0),
             inherited: Vec::new(),
+            fences: Vec::new(),
         }
     }
 
@@ -87,12 +106,17 @@ impl Lanes {
         1 + self.others.len()
     }
 
+    #[inline]
+    pub(crate) fn are_several(&self) -> bool {
+        !self.others.is_empty()
+    }
+
     pub(super) fn indexes(&self) -> impl Iterator<Item = LaneIndex> + use<> {
         (0..self.len() as u32).map(LaneIndex)
     }
 
     /// The indexes of all logs but the first.
-    pub(super) fn other_indexes(&self) -> impl Iterator<Item = LaneIndex> + use<> {
+    pub(crate) fn other_indexes(&self) -> impl Iterator<Item = LaneIndex> + use<> {
         (1..self.len() as u32).map(LaneIndex)
     }
 
@@ -119,16 +143,33 @@ impl Lanes {
         self.is_planned && self.open().all(|lane| lane.wal().is_ready())
     }
 
-    /// The bytes that were logged since the last checkpoint began. Each log has only its share of
-    /// the size limit, so one that takes most of the bytes counts more.
+    /// The bytes that a log took since its last checkpoint began. Each of many logs has only a small
+    /// share of the size limit, so its bytes count more.
     #[inline]
-    pub(super) fn uncheckpointed_bytes(&self) -> u64 {
-        let bytes = |lane: &CommitLane| lane.wal().written().1 - lane.checkpoints().written_bytes;
-        if self.others.is_empty() {
-            return bytes(&self.first);
+    pub(super) fn uncheckpointed_bytes(&self, index: LaneIndex) -> u64 {
+        let bytes = self[index].wal().written().1 - self[index].checkpoints().written_bytes;
+        if self.are_several() { bytes * self.len() as u64 / 2 } else { bytes }
+    }
+
+    /// The oldest generation of the first log with fences that another lane still needs.
+    pub(super) fn fence_generation(&self) -> Option<u64> {
+        let is_needed = self.others.iter().any(|lane| !lane.checkpointer.is_drained());
+        self.fences.iter().map(|(_, generation)| *generation).min().filter(|_| is_needed)
+    }
+
+    /// Logs needed fences again, so that a lane that hangs after the start keeps no file of the
+    /// first log.
+    pub(super) fn carry_fences(&mut self) {
+        if self.fence_generation().is_none() {
+            return;
         }
-        let most = self.iter().map(bytes).max().unwrap_or(0);
-        self.iter().map(bytes).sum::<u64>().max(most * self.len() as u64 / 2)
+        let meta = EntryMeta::without_partition(EntryKind::Fence);
+        let newest = self.first.wal().newest_generation();
+        for (fence, generation) in &mut self.fences {
+            if *generation < newest && self.first.has_reserve(fence.len()) {
+                *generation = self.first.log_urgent(&meta, fence).generation;
+            }
+        }
     }
 
     /// The log for the partitions of a log directory.
@@ -209,10 +250,12 @@ impl Committer {
     ) {
         let meta = EntryMeta::without_partition(EntryKind::Fence);
         for (wal_id, last) in fences {
-            self.lanes.first.log_urgent(&meta, &encode_fence(*wal_id, *last));
+            let fence = encode_fence(*wal_id, *last);
+            let logged = self.lanes.first.log_urgent(&meta, &fence);
+            self.lanes.fences.push((fence, logged.generation));
         }
         let own = self.lanes.others.iter().filter(|lane| !lane.is_closed());
-        let mut claims: Vec<_> = own.map(|lane| lane.claim(1, directories)).collect();
+        let mut claims: Vec<_> = own.map(|lane| lane.claim(directories)).collect();
         claims.extend(&self.lanes.inherited);
         let count = self.lanes.len() as u64;
         let meta = EntryMeta::without_partition(EntryKind::Lane);
@@ -226,6 +269,9 @@ impl Committer {
         for (_, partition) in table.iter_mut() {
             let lane = self.lanes.of_directory(partition.log.log_directory().index);
             partition.begin_in_lane(lane);
+        }
+        for slot in table.replace_changed(LaneIndex::FIRST, Vec::new()) {
+            table.mark_changed(slot);
         }
     }
 

@@ -117,6 +117,8 @@ impl LogQuery {
 #[derive(Debug)]
 struct Job {
     slot: u32,
+    /// The index of the log directory in whose queue the job is.
+    directory: usize,
     id: TopicPartition,
     kind: LogQuery,
     reply: Reply,
@@ -126,10 +128,16 @@ struct Job {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Reading {
-    jobs: Slab<Job>,
+struct DirectoryReads {
     queued: VecDeque<u32>,
     at_disk: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    jobs: Slab<Job>,
+    /// One queue for each log directory, so that a hung disk delays only its own reads.
+    queues: Vec<DirectoryReads>,
     segments: VecDeque<(u32, Offset)>,
 }
 
@@ -148,16 +156,17 @@ impl Reading {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let id = table[slot].id;
-        let job = Job { slot, id, kind, reply, waits_for: None, layout: 0 };
+        let (id, directory) = (table[slot].id, table[slot].log.log_directory().index);
+        self.queues.resize_with(self.queues.len().max(directory + 1), DirectoryReads::default);
+        let job = Job { slot, directory, id, kind, reply, waits_for: None, layout: 0 };
         let key = u32::try_from(self.jobs.insert(job)).expect("bounded by connections");
-        self.queued.push_back(key);
-        self.run_queued(table, out);
+        self.queues[directory].queued.push_back(key);
+        self.run_queued(directory, table, out);
     }
 
-    fn run_queued(&mut self, table: &mut PartitionTable, out: &mut Outputs) {
-        while self.at_disk < READS_MAX
-            && let Some(key) = self.queued.pop_front()
+    fn run_queued(&mut self, directory: usize, table: &mut PartitionTable, out: &mut Outputs) {
+        while self.queues[directory].at_disk < READS_MAX
+            && let Some(key) = self.queues[directory].queued.pop_front()
         {
             if let Some(answer) = self.run(key, table, out) {
                 let job = self.jobs.remove(key as usize);
@@ -182,7 +191,7 @@ impl Reading {
         };
         let Some(op) = log.load(load) else { return Some(Err(ReadFailure::Gone)) };
         (job.waits_for, job.layout) = (Some(load), log.layout());
-        self.at_disk += 1;
+        self.queues[job.directory].at_disk += 1;
         out.queue(Owner::Read(key)).push(0, op);
         None
     }
@@ -194,21 +203,22 @@ impl Reading {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        self.at_disk -= 1;
+        let directory = self.jobs[key as usize].directory;
+        self.queues[directory].at_disk -= 1;
         let (slot, id) = (self.jobs[key as usize].slot, self.jobs[key as usize].id);
         if table.slot(id) != Some(slot) {
             // The partition is gone, and its slot may have been reused.
             let job = self.jobs.remove(key as usize);
             out.events().push(StoreEvent::Read(job.reply, job.id, Err(ReadFailure::Gone)));
-            return self.run_queued(table, out);
+            return self.run_queued(directory, table, out);
         }
         let job = &mut self.jobs[key as usize];
         let load = job.waits_for.take().expect("a load was under way");
         if job.layout != table[slot].log.layout() {
             // Segment files were replaced or removed during the load, so its result may be stale.
             // Discard the result and run the job again.
-            self.queued.push_front(key);
-            return self.run_queued(table, out);
+            self.queues[directory].queued.push_front(key);
+            return self.run_queued(directory, table, out);
         }
         let failed = match (load, result) {
             (Load::Bytes { segment_base_offset, position, len }, Ok(DiskDone::Read(bytes))) => {
@@ -232,11 +242,11 @@ impl Reading {
         } else if matches!(self.jobs[key as usize].kind, LogQuery::Search(_) | LogQuery::Header(_))
         {
             // A search may read a whole segment, so let other reads go first.
-            self.queued.push_back(key);
+            self.queues[directory].queued.push_back(key);
         } else {
-            self.queued.push_front(key);
+            self.queues[directory].queued.push_front(key);
         }
-        self.run_queued(table, out);
+        self.run_queued(directory, table, out);
     }
 
     /// Tracks the segments with loaded files or indexes, and unloads the oldest above the limit.

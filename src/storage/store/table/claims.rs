@@ -12,6 +12,8 @@ pub(crate) enum Claim {
     Truncation,
     /// A move is in its last stages. Appends wait.
     MoveEnd,
+    /// A move has ended, and the partition is not yet in the lane of its directory. Appends wait.
+    LaneChange,
     /// The log is being sealed, so that its directory can be set aside.
     Sealing,
     /// A new log start offset is logged, but not yet durable.

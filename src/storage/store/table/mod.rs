@@ -42,8 +42,8 @@ pub(super) fn is_transferable(partition: &Partition) -> bool {
 pub(super) struct PartitionTable {
     partitions: Slab<StoredPartition>,
     slots: Map<TopicPartition, u32>,
-    /// Partitions with changes that no checkpoint has recorded.
-    changed: Vec<u32>,
+    /// Partitions with changes that no checkpoint has recorded, by lane.
+    changed: Vec<Vec<u32>>,
     /// Number of disk requests in flight, by slot.
     outstanding: Vec<u32>,
     /// Each partition's recent load in bytes. Stored apart from the partitions, so that decaying
@@ -83,7 +83,7 @@ impl PartitionTable {
         let index = self.partitions.insert(StoredPartition::new(partition, lane));
         let slot = u32::try_from(index).expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
-        self.changed.push(slot);
+        self.mark_changed(slot);
         self.outstanding.resize(self.outstanding.len().max(index + 1), 0);
         self.usage.resize(self.outstanding.len(), 0);
         self.usage[index] = 0;
@@ -92,7 +92,7 @@ impl PartitionTable {
 
     pub(super) fn unlist(&mut self, slot: u32) {
         self.slots.remove(&self.partitions[slot as usize].id);
-        self.changed.retain(|changed| *changed != slot);
+        self.unmark_changed(slot);
     }
 
     /// Frees the slot of an unlisted partition.
@@ -143,25 +143,44 @@ impl PartitionTable {
 
     /// Has the next checkpoint record the partition.
     pub(super) fn mark_changed(&mut self, slot: u32) {
-        self.changed.push(slot);
+        self.changed_mut(self[slot].lane()).push(slot);
+    }
+
+    pub(super) fn unmark_changed(&mut self, slot: u32) {
+        self.changed_mut(self[slot].lane()).retain(|changed| *changed != slot);
     }
 
     /// Borrows a partition to log a change. Only its first change after a checkpoint marks it.
     #[inline]
     pub(super) fn change(&mut self, slot: u32) -> &mut StoredPartition {
-        let partition = &mut self.partitions[slot as usize];
-        if partition.is_recorded() {
-            self.changed.push(slot);
+        if self[slot].is_recorded() {
+            self.mark_changed(slot);
         }
-        partition
+        &mut self[slot]
     }
 
-    pub(super) fn changed(&self) -> &[u32] {
-        &self.changed
+    #[inline]
+    pub(super) fn changed(&self, lane: LaneIndex) -> &[u32] {
+        self.changed.get(lane.get()).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn replace_changed(&mut self, slots: Vec<u32>) -> Vec<u32> {
-        std::mem::replace(&mut self.changed, slots)
+    fn changed_mut(&mut self, lane: LaneIndex) -> &mut Vec<u32> {
+        self.changed.resize_with(self.changed.len().max(lane.get() + 1), Vec::new);
+        &mut self.changed[lane.get()]
+    }
+
+    pub(super) fn replace_changed(&mut self, lane: LaneIndex, slots: Vec<u32>) -> Vec<u32> {
+        std::mem::replace(self.changed_mut(lane), slots)
+    }
+
+    /// Whether any lane other than the first has been in use.
+    pub(super) fn has_several_lanes(&self) -> bool {
+        self.changed.len() > 1
+    }
+
+    /// The partitions that log to a lane, including unlisted ones.
+    pub(super) fn in_lane(&self, lane: LaneIndex) -> impl Iterator<Item = &StoredPartition> {
+        self.iter().map(|(_, it)| it).filter(move |it| it.lane() == lane)
     }
 
     /// The state of a partition as a checkpoint would take it now.

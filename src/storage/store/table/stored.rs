@@ -103,6 +103,12 @@ impl StoredPartition {
         self.claims & claim.bit() != 0
     }
 
+    /// Whether appends wait for the end of a move to another log directory.
+    #[inline]
+    pub(crate) fn is_paused(&self) -> bool {
+        self.claims & (Claim::MoveEnd.bit() | Claim::LaneChange.bit()) != 0
+    }
+
     /// Whether a compaction or a move may take the segments. A waiting truncation goes first.
     pub(crate) fn has_free_segments(&self) -> bool {
         !self.log.is_claimed() && !self.has_claim(Claim::Truncation)
@@ -140,6 +146,8 @@ impl StoredPartition {
     pub(crate) fn change_lane(&mut self, lane: LaneIndex) {
         (self.lane, self.commit_met) = (lane, (0, 0));
         self.unsettled.log_start = Lsn::new(0);
+        // The previous log's last checkpoint may not be durable.
+        self.recorded_segment = Offset::ZERO;
         self.rely_on_other_logs();
         self.arrived();
     }

@@ -10,6 +10,8 @@ struct TwoDisks {
     world: World,
     slots: [u32; 2],
     stalled: Option<Owner>,
+    /// The disk whose log, checkpoints and segments do not respond.
+    hung: Option<usize>,
     held: Vec<DiskRequest>,
 }
 
@@ -26,7 +28,7 @@ impl TwoDisks {
         world.store.recovered(&[]);
         let slots = [(Uuid::ZERO, 0), (OTHER_DISK, 1)]
             .map(|(disk, number)| world.add_partition_in(disk, number, settings()));
-        Self { world, slots, stalled: None, held: Vec::new() }
+        Self { world, slots, stalled: None, hung: None, held: Vec::new() }
     }
 
     fn new() -> Self {
@@ -42,7 +44,16 @@ impl TwoDisks {
             let mut requests = std::mem::take(&mut self.held);
             self.world.store.take_requests(&mut requests);
             for request in requests {
-                match Some(Owner::decode(request.owner)) == self.stalled {
+                let owner = Owner::decode(request.owner);
+                let disk = match owner {
+                    Owner::Wal | Owner::Checkpoint => Some(0),
+                    Owner::Lane(_) | Owner::LaneCheckpoint(_) => Some(1),
+                    Owner::Log(slot) => {
+                        Some(self.world.store.partition(slot).log.log_directory().index)
+                    }
+                    _ => None,
+                };
+                match Some(owner) == self.stalled || (disk.is_some() && disk == self.hung) {
                     true => self.held.push(request),
                     false => self.world.answer(request),
                 }
@@ -71,6 +82,26 @@ impl TwoDisks {
     fn fail(&mut self, error: DiskError) {
         for request in std::mem::take(&mut self.held) {
             self.world.store.completed(LANE, request.token, Err(error), self.world.now).unwrap();
+        }
+    }
+
+    /// Runs the checks for stalls of `seconds`. Returns the lines of the broker's log.
+    fn wait(&mut self, seconds: u32) -> String {
+        for _ in 0..4 * seconds {
+            self.world.now.instant = self.world.now.instant.after(Duration::from_millis(250));
+            self.settle();
+        }
+        let lines = self.world.store.events().extract_if(.., |it| matches!(it, StoreEvent::Log(_)));
+        lines.map(|it| format!("{it:?}")).collect::<Vec<_>>().concat()
+    }
+
+    /// Asserts that a disk's empty partition takes more than its log and all memory hold.
+    fn assert_works(&mut self, disk: usize) {
+        for round in 0..20 {
+            assert!(self.world.store.has_room(KIB));
+            let sequences = round * 100..(round + 1) * 100;
+            sequences.clone().for_each(|sequence| _ = self.produce(disk, sequence));
+            assert_eq!(self.answers(), sequences.map(|it| Ok(it.into())).collect::<Vec<_>>());
         }
     }
 
@@ -145,25 +176,75 @@ fn a_failed_lane_takes_only_its_directory_offline() {
     assert_eq!(it.answers(), [Ok(0)]);
 }
 
-/// The failed commit may have held the only new copy of a block that an older log has.
 #[test]
-fn no_log_frees_a_file_until_the_partitions_of_a_failed_lane_are_archived() {
-    let mut it = TwoDisks::new();
+fn earlier_logs_stay_until_the_partitions_of_a_failed_lane_are_archived() {
+    let mut it = TwoDisks::recovered(TOTAL_BYTES);
     it.stalled = Some(LANE);
     it.produce(1, 0);
     it.settle();
     it.fail(DiskError::Permission);
-    it.stalled = Some(Owner::Archive);
-    (0..150).for_each(|sequence| _ = it.produce(0, sequence));
-    it.settle();
-    let oldest = it.world.store.wal().oldest_generation();
-    for (stalled, frees) in [(Some(Owner::Archive), false), (None, true)] {
+    for (stalled, drains) in [(Some(Owner::Archive), false), (None, true)] {
         it.stalled = stalled;
         it.settle();
-        it.world.store.out.want_checkpoint();
-        it.settle();
-        assert_eq!(it.world.store.wal().oldest_generation() > oldest, frees);
+        let events = it.world.store.events();
+        assert_eq!(events.iter().any(|event| matches!(event, StoreEvent::Drained)), drains);
     }
+}
+
+#[test]
+fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
+    for (hung, name) in [(0, "data"), (1, "b")] {
+        let mut it = TwoDisks::new();
+        it.hung = Some(hung);
+        let taken = (0..100).filter(|n| it.produce(hung, *n) == Outcome::Pending).count();
+        it.assert_works(1 - hung);
+        assert!(it.wait(3).contains(&format!("directory {name} has stalled")));
+        assert_eq!(it.answers(), vec![Err(AppendError::Stalled); 100 - taken]);
+        assert_eq!(it.produce(hung, 100), Outcome::Answered(Err(AppendError::Stalled)));
+
+        it.hung = None;
+        assert!(it.wait(1).contains(&format!("directory {name} responds again")));
+        assert_eq!(it.produce(hung, 101), Outcome::Answered(Err(AppendError::AwaitsEarlierBatch)));
+        (taken as i32..102).for_each(|sequence| _ = it.produce(hung, sequence));
+        assert_eq!(it.answers(), (0..102).map(Ok).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_slow_disk_refuses_nothing() {
+    let mut it = TwoDisks::new();
+    it.hung = Some(1);
+    (0..200).for_each(|sequence| _ = it.produce(1, sequence));
+    for _ in 0..15 {
+        assert_eq!(it.wait(1), "");
+        std::mem::take(&mut it.held).into_iter().for_each(|request| it.world.answer(request));
+    }
+    assert!(it.world.store.waiting_appends().1 > 0);
+    it.hung = None;
+    assert_eq!(it.answers(), (0..200).map(Ok).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_lane_whose_segments_hang_leaves_the_others_their_memory() {
+    let mut it = TwoDisks::new();
+    it.world.store.tails = Tails::new(128 * KIB);
+    it.world.store.tails.share_among(2);
+    it.stalled = Some(Owner::Log(it.slots[1]));
+    (0..200).for_each(|sequence| _ = it.produce(1, sequence));
+    assert!((40..=64).contains(&it.answers().len()));
+    it.assert_works(0);
+}
+
+#[test]
+fn a_partition_that_has_moved_to_a_hung_disk_keeps_no_file_of_its_old_lane() {
+    let mut it = TwoDisks::new();
+    it.produce(0, 0);
+    it.world.store.want_move(it.world.store.partition(it.slots[0]).id, Some(OTHER_DISK));
+    assert_eq!(it.answers(), [Ok(0)]);
+    it.hung = Some(1);
+    it.world.store.end_move(true, it.world.now);
+    it.slots[0] = it.world.add_partition_in(Uuid::ZERO, 2, settings());
+    it.assert_works(0);
 }
 
 #[test]
@@ -180,7 +261,7 @@ fn a_lane_without_space_delays_no_deletion() {
 }
 
 #[test]
-fn appends_are_refused_if_they_would_wait_for_a_lane_without_space() {
+fn a_lane_without_space_refuses_only_its_own_appends() {
     let mut it = TwoDisks::new();
     it.stalled = Some(LANE);
     it.produce(1, 0);
@@ -189,10 +270,8 @@ fn appends_are_refused_if_they_would_wait_for_a_lane_without_space() {
     // The release of the reserve allows one more attempt.
     it.settle();
     it.fail(DiskError::Full);
-    (0..2000).for_each(|sequence| _ = it.produce(0, sequence));
-    let answers = it.answers();
-    assert_eq!((answers.len(), answers[0]), (2000, Ok(0)));
-    assert!(answers.contains(&Err(AppendError::StorageFull)));
+    assert_eq!(it.produce(1, 1), Outcome::Answered(Err(AppendError::StorageFull)));
+    it.assert_works(0);
 }
 
 #[test]
@@ -206,11 +285,7 @@ fn a_disk_without_room_for_a_lane_uses_the_first_log() {
 #[test]
 fn a_lane_recycles_its_files_within_its_share_of_the_limit() {
     let mut it = TwoDisks::new();
-    for round in 0..20 {
-        let sequences = round * 100..(round + 1) * 100;
-        sequences.clone().for_each(|sequence| _ = it.produce(1, sequence));
-        assert_eq!(it.answers(), sequences.map(|it| Ok(it.into())).collect::<Vec<_>>());
-    }
+    it.assert_works(1);
     let lane = it.world.store.wals().last().unwrap();
     assert!(lane.written().1 > 2 * WAL_BYTES_MAX && lane.total_bytes() < WAL_BYTES_MAX * 3 / 4);
 }

@@ -20,7 +20,16 @@ fn settle(it: &mut Inputs, committer: &mut Committer) {
     while let Some((owner, token, result)) = it.next_result() {
         let Inputs { config, table, out, now, is_stopping, .. } = it;
         if owner == Owner::Checkpoint {
-            committer.checkpoint_completed(token, result, *now, *is_stopping, table, out).unwrap();
+            committer
+                .checkpoint_completed(
+                    (LaneIndex::FIRST, token),
+                    result,
+                    *now,
+                    *is_stopping,
+                    table,
+                    out,
+                )
+                .unwrap();
         } else {
             let lane = LaneIndex::of(owner);
             committer.wal_completed(lane, token, result, now.instant, config, out).unwrap();
@@ -50,7 +59,7 @@ fn append(it: &mut Inputs, committer: &mut Committer, bypasses: bool) {
 /// Advances the checkpoint as far as it gets without a commit.
 fn advance(it: &mut Inputs, committer: &mut Committer) {
     for _ in 0..3 {
-        committer.advance_checkpoint(it.is_stopping, &it.directories, &mut it.table, &mut it.out);
+        committer.advance_checkpoint(LaneIndex::FIRST, &it.directories, &mut it.table, &mut it.out);
         settle(it, committer);
     }
 }
@@ -71,7 +80,7 @@ fn a_bypassed_append_is_durable_after_its_segment_and_a_later_commit() {
 fn a_checkpoint_waits_for_the_entries_that_it_relies_on() {
     let (mut it, mut committer) = opened();
     append(&mut it, &mut committer, false);
-    committer.begin_checkpoint(it.now, &mut it.table, &mut it.out);
+    committer.begin_checkpoint(LaneIndex::FIRST, it.now, &mut it.table, &mut it.out);
     advance(&mut it, &mut committer);
     assert!(!committer.checkpointer().is_idle());
     commit(&mut it, &mut committer);
@@ -85,7 +94,7 @@ fn the_source_of_an_arrival_is_released_once_both_checkpoint_files_have_it() {
     committer.arrive(SLOT, ShardId::FIRST, &mut it.table, &mut it.out);
     for is_released in [false, true] {
         assert!(it.out.wants_checkpoint());
-        committer.begin_checkpoint(it.now, &mut it.table, &mut it.out);
+        committer.begin_checkpoint(LaneIndex::FIRST, it.now, &mut it.table, &mut it.out);
         advance(&mut it, &mut committer);
         let last = it.out.events().pop();
         assert_eq!(matches!(last, Some(StoreEvent::TransferDurable(..))), is_released);
@@ -99,8 +108,8 @@ fn a_request_does_not_overtake_a_deferred_one() {
         !committer.admit_request(Some(Lack::Memory), KIB, &mut it.out) && it.out.wants_checkpoint()
     );
     assert!(!committer.admit_request(None, 1, &mut it.out));
-    let queued = committer.begin_retry();
-    committer.end_retry(queued, &mut it.out);
+    let queued = committer.begin_retry(LaneIndex::FIRST);
+    committer.end_retry(LaneIndex::FIRST, queued, &mut it.out);
     assert!(matches!(it.out.events()[..], [StoreEvent::Room]));
     assert!(committer.admit_request(None, 1, &mut it.out));
 }

@@ -4,6 +4,7 @@ use crate::io::{DiskError, DiskOp, FileName};
 use crate::log::{Read, ReadLimits};
 use crate::store::append::AppendClass;
 use crate::store::directories::Offline;
+use crate::store::lane::LaneIndex;
 use crate::store::reading::Reading;
 use crate::store::roles::Roles;
 use crate::store::table::Claim;
@@ -18,10 +19,10 @@ use super::{Inputs, KIB, REPLY, SLOT};
 #[test]
 fn an_unlisted_partition_is_not_checkpointed_and_still_awaits_its_requests() {
     let Inputs { mut table, mut out, id, .. } = Inputs::new();
-    assert_eq!((table.slot(id), table.changed()), (Some(SLOT), &[SLOT][..]));
+    assert_eq!((table.slot(id), table.changed(LaneIndex::FIRST)), (Some(SLOT), &[SLOT][..]));
     out.queue(Owner::Scrub(SLOT)).push(0, DiskOp::Remove { path: FileName::new("a") });
     table.unlist(SLOT);
-    assert!(table.slot(id).is_none() && table.changed().is_empty());
+    assert!(table.slot(id).is_none() && table.changed(LaneIndex::FIRST).is_empty());
     assert!(table.awaits_disk(SLOT, &out), "queued");
     out.requests().clear();
     table.request_sent(Owner::Scrub(SLOT));
