@@ -112,6 +112,20 @@ impl Disks {
         self.disks.len()
     }
 
+    pub(super) fn device_of(&self, disk: usize) -> usize {
+        if self.are_apart { disk } else { disk % 2 }
+    }
+
+    pub(super) fn devices(&self) -> usize {
+        if self.are_apart { self.len() } else { self.len().min(2) }
+    }
+
+    /// The device of a submitted request.
+    pub(super) fn device_of_request(&self, number: u64) -> Option<usize> {
+        let disk = (number % (self.len() as u64 + 1)) as usize;
+        (disk < self.len()).then(|| self.device_of(disk))
+    }
+
     /// The index of the disk that a request targets; `None` for the parent directory of the mount
     /// points.
     fn number_of(&self, op: &DiskOp) -> Option<usize> {

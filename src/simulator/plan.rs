@@ -91,6 +91,8 @@ features! {
     OldDisks "old-disks" [0, 0, 30],
     /// A fresh copy of the cluster, or an empty cluster with its id, uses the same prefix.
     SecondCluster "second-cluster" [0, 0, 45],
+    /// One of several disks hangs or is very slow, under load.
+    HungDisk "hung-disk" [40, 0, 0],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -138,6 +140,8 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[UncleanElections, ShareGroups], "a group's state would outlive lost records"),
     never(&[UncleanElections, Deletion], "the deleting client would name lost offsets"),
     never(&[UncleanElections, MemoryAcks], "the model has one cause for lost records"),
+    never(&[HungDisk], "another disk must be healthy").unless(SeveralDisks),
+    never(&[HungDisk, MemoryAcks, Transactions], "the power cuts of such a run lose plain records"),
 ];
 
 impl Feature {

@@ -45,6 +45,8 @@ pub struct RunReport {
     pub fail_stops: u64,
     /// Log directories that went offline while others were served.
     pub offline: u64,
+    /// Hung or slow disks beside which another disk was shown to keep acknowledging.
+    pub hangs: u64,
     /// Startups that failed on a full disk.
     pub full_starts: u64,
     /// Startups that could not create a log directory.
@@ -115,6 +117,7 @@ impl RunReport {
             ("fail-stops", self.fail_stops),
             ("starts on a full disk", self.full_starts),
             ("directories that went offline", self.offline),
+            ("hung disks beside a working one", self.hangs),
             ("foreign indexes", self.foreign_indexes),
             ("foreign segments", self.foreign_segments),
             ("starts at a damaged snapshot", self.damaged_snapshots),

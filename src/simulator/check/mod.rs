@@ -44,6 +44,7 @@ pub(super) mod settled;
 pub(super) mod share_start;
 pub(super) mod shown;
 pub(super) mod stable;
+pub(super) mod stands_alone;
 pub(super) mod stranger;
 pub(super) mod tiered;
 pub(super) mod truncated;

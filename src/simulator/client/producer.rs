@@ -77,6 +77,9 @@ pub(crate) struct Producer {
     compression: Compression,
     /// The segment size, which no batch may exceed.
     segment_bytes: u64,
+    /// Set if the producer writes large batches to this partition only, and asks for no metadata.
+    only: Option<i32>,
+    pub(crate) acknowledged_bytes: usize,
 }
 
 impl Producer {
@@ -109,7 +112,16 @@ impl Producer {
             refresh: true,
             compression: Compression::new(codec),
             segment_bytes,
+            only: None,
+            acknowledged_bytes: 0,
         }
+    }
+
+    /// Makes the producer write only to `target`, or rest without one.
+    pub(crate) fn aim_at(&mut self, target: Option<(&str, Key)>) {
+        self.topics = target.iter().map(|(name, key)| ((*name).to_owned(), (key.0, 0))).collect();
+        self.only = Some(target.map_or(0, |(_, key)| key.1));
+        self.compression = Compression::new(Codec::None);
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -119,7 +131,7 @@ impl Producer {
 
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
         self.stream = Some(Stream::new(view.now));
-        self.refresh = true;
+        self.refresh = self.only.is_none();
         self.work(view)
     }
 
@@ -213,6 +225,7 @@ impl Producer {
             return Ok(());
         }
         if error == 0 {
+            self.acknowledged_bytes += batch.bytes.len();
             let end = base_offset + batch.identities.len() as i64;
             let written = self.written.entry(batch.key).or_default();
             *written = end.max(*written);
@@ -397,7 +410,7 @@ impl Producer {
         let names: Vec<&String> = self.topics.keys().filter(known).collect();
         let topic = *names.get(view.prng.below(names.len().max(1) as u64) as usize)?;
         let (id, partitions) = &self.topics[topic];
-        let partition = view.prng.below(*partitions as u64) as i32;
+        let partition = self.only.unwrap_or_else(|| view.prng.below(*partitions as u64) as i32);
         let key = (*id, partition);
         let (sequence, number) = self.next.entry(key).or_default();
         let count = 1 + view.prng.below(4);
@@ -413,7 +426,8 @@ impl Producer {
         let mut builder =
             BatchBuilder::new(BatchOptions { producer, compression, ..BatchOptions::default() });
         let large_percent = if view.model.recompresses { 40 } else { 5 };
-        let most = if view.prng.percent(large_percent) { 20_000 } else { 600 };
+        let most =
+            if self.only.is_some() || view.prng.percent(large_percent) { 20_000 } else { 600 };
         let most = most.min(self.segment_bytes / (2 * count));
         let mut identities = Vec::new();
         for _ in 0..count {

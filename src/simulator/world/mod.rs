@@ -2,6 +2,7 @@
 //! to event. Everything is determined by the plan.
 
 mod foreign;
+mod hang;
 mod lives;
 mod network;
 mod replicas;
@@ -70,6 +71,7 @@ enum Event {
     Closed { connection: u64 },
     Wake { client: usize },
     Fault,
+    HangStep,
     Cut { life: u32 },
     Replicas { life: u32 },
     EndSlow { disk: usize },
@@ -152,6 +154,7 @@ pub(super) struct World {
     /// The damaged metadata snapshot, if any.
     rot: Option<Rot>,
     foreign: foreign::ForeignSegments,
+    hangs: hang::Hangs,
     /// Number of requests that a full disk had refused before the broker last started.
     refused_before: u64,
     stopping: bool,
@@ -213,6 +216,7 @@ impl World {
             recovery_steps: None,
             rot: None,
             foreign: foreign::ForeignSegments::default(),
+            hangs: hang::Hangs::default(),
             refused_before: 0,
             stopping: false,
             served: 0,
@@ -271,6 +275,9 @@ impl World {
             self.secure();
         }
         share_clients(&self.model, &mut self.prng).into_iter().for_each(|it| self.add_client(it));
+        if self.config.plan.has(Feature::HungDisk) {
+            self.make_hang_clients();
+        }
     }
 
     fn add_client(&mut self, client: Client) {
@@ -475,7 +482,8 @@ impl World {
             Event::Connect { client } => self.connect(client),
             Event::Closed { connection } => self.link_lost(connection),
             Event::Wake { client } => self.wake(client),
-            Event::Fault => self.next_fault(),
+            Event::Fault if !self.hangs_instead() => self.next_fault(),
+            Event::HangStep => self.step_hang()?,
             Event::Cut { life } if life == self.life => self.cut(),
             Event::Replicas { life } if life == self.life => self.replicas_act()?,
             Event::EndSlow { disk } => self.disks.disk(disk).faults.slow = 0,
@@ -497,6 +505,7 @@ impl World {
         configs.iter_mut().for_each(|it| it.balance = balancing::config(self.config.plan));
         self.broker = Some(SimBroker::new(configs));
         self.expect_replicas();
+        self.expect_hangs();
         self.listening = vec![false; usize::from(self.shards)];
         self.turn_at = vec![None; usize::from(self.shards)];
         self.exits = 0;
@@ -582,7 +591,8 @@ impl World {
                         let within = self.prng.below(nanos);
                         self.after(within, Event::Cut { life });
                     }
-                    self.after(nanos, Event::Disk { life, shard, owner, token, number, commit });
+                    let event = Event::Disk { life, shard, owner, token, number, commit };
+                    self.plan_completion(number, nanos, event);
                 }
                 Wish::Message { from, to, message } => {
                     // The same delay for all messages keeps them in order, as the real queues do.
