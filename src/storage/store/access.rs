@@ -265,6 +265,11 @@ impl Store {
         self.committer.lanes()[LaneIndex::FIRST].wal()
     }
 
+    #[inline]
+    pub fn has_several_lanes(&self) -> bool {
+        self.committer.lanes().are_several()
+    }
+
     /// All write-ahead logs of this shard, starting with that in the first log directory.
     pub fn wals(&self) -> impl Iterator<Item = &Wal> {
         self.committer.lanes().iter().map(CommitLane::wal)

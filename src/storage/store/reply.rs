@@ -26,6 +26,8 @@ pub enum Destination {
     Tiering,
     /// The store's compaction. The job names its partition, so there is no key.
     Compaction,
+    /// The shard's stock of producer ids. There is no key.
+    ProducerIds,
 }
 
 /// The replicas that must have a batch before its append is acknowledged.

@@ -118,8 +118,9 @@ fn a_missing_lane_ends_the_start_until_the_operator_gives_it_up() {
 }
 
 #[test]
-fn a_partition_whose_checkpoint_relies_on_a_lost_lane_is_given_up_whole() {
+fn a_partition_with_segments_whose_lane_is_lost_is_given_up_whole() {
     let it = TwoDisks::after_a_kill();
+    it.start(&[]).stop_cleanly();
     it.start_and_drain().kill().unwrap();
     let lane = it.lanes().remove(0);
     fs::remove_dir_all(&lane).unwrap();

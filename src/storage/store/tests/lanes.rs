@@ -196,8 +196,9 @@ fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
     for (hung, name) in [(0, "data"), (1, "b")] {
         let mut it = TwoDisks::new();
         it.hung = Some(hung);
-        let taken = (0..100).filter(|n| it.produce(hung, *n) == Outcome::Pending).count();
+        (0..100).for_each(|sequence| _ = it.produce(hung, sequence));
         it.assert_works(1 - hung);
+        let (taken, _) = it.world.store.waiting_appends();
         assert!(it.wait(3).contains(&format!("directory {name} has stalled")));
         assert_eq!(it.answers(), vec![Err(AppendError::Stalled); 100 - taken]);
         assert_eq!(it.produce(hung, 100), Outcome::Answered(Err(AppendError::Stalled)));
@@ -231,7 +232,8 @@ fn a_lane_whose_segments_hang_leaves_the_others_their_memory() {
     it.world.store.tails.share_among(2);
     it.stalled = Some(Owner::Log(it.slots[1]));
     (0..200).for_each(|sequence| _ = it.produce(1, sequence));
-    assert!((40..=64).contains(&it.answers().len()));
+    assert!(!it.answers().is_empty());
+    assert!(it.world.store.tail_bytes() <= 68 * KIB, "half of the memory, and one block");
     it.assert_works(0);
 }
 
