@@ -74,7 +74,7 @@ impl Store {
     /// appends. The fetcher must not append then: the batches would wait for the move, and stall
     /// all other partitions of that fetcher.
     pub fn is_ending_move(&self, slot: u32) -> bool {
-        self.table.has_claim(slot, Claim::MoveEnd)
+        self.table.get(slot).is_some_and(|partition| partition.is_paused())
     }
 
     /// Whether the follower may report its log start and log end offsets in a fetch. The leader
@@ -170,6 +170,11 @@ impl Store {
         self.roles.expect_peers();
     }
 
+    /// Sets the interval of the checks for hung disks. Used to simulate them in little time.
+    pub fn set_stall_interval(&mut self, interval: Duration) {
+        self.committer.set_stall_interval(interval);
+    }
+
     /// Puts the store in cluster mode: partitions added from now on are followers until
     /// [`Store::lead`].
     pub fn join_cluster(&mut self) {
@@ -258,6 +263,11 @@ impl Store {
     /// The write-ahead log in the first log directory.
     pub fn wal(&self) -> &Wal {
         self.committer.lanes()[LaneIndex::FIRST].wal()
+    }
+
+    #[inline]
+    pub fn has_several_lanes(&self) -> bool {
+        self.committer.lanes().are_several()
     }
 
     /// All write-ahead logs of this shard, starting with that in the first log directory.

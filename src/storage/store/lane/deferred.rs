@@ -146,7 +146,7 @@ impl Deferred {
             self.queues[queue].push(slot, 0);
             DeferredPartition { queue, ..DeferredPartition::default() }
         });
-        self.queues[queue].arrived(batch.0.bytes, it.is_in_round, early);
+        self.queues[it.queue].arrived(batch.0.bytes, it.is_in_round, early);
         self.bytes += batch.0.bytes;
         it.waiting_bytes += batch.0.bytes;
         it.waiting.push_back(batch);

@@ -315,9 +315,7 @@ impl Committer {
         let (lane, bytes) = (&mut self.lanes[partition.lane()], payload.len() + 2 * BLOCK_BYTES);
         if let Some(lack) = lane.lacks(bytes) {
             it.lacks_room = lack > Lack::Commit;
-            if it.lacks_room {
-                out.want_checkpoint();
-            }
+            lane.checkpointer.is_wanted |= it.lacks_room;
             if it.lacks_room && it.wants_state && group.state.is_none() {
                 it.dissolve_group();
                 again.push(slot);
@@ -365,7 +363,7 @@ impl Committer {
             let (generation, segment) = (logged.generation, progress.synced.segment_base_offset);
             self.bypass.states.insert(slot, RoundState { bytes, generation, segment });
             if self.lacks_checkpoint(index) {
-                out.want_checkpoint();
+                self.want_checkpoint(table[slot].lane(), out);
             }
         }
     }
@@ -409,7 +407,7 @@ impl Committer {
         let (lane, count, mut lack) = (&mut self.lanes[queue.lane], waiting.len(), None);
         while let Some((batch, _)) = waiting.front() {
             if batch.bytes > 0 {
-                lack = lane.log_from_tail(slot, batch, table, out);
+                lack = lane.log_from_tail(slot, batch, table);
             }
             if lack.is_some() {
                 break;
@@ -424,6 +422,9 @@ impl Committer {
             queue.last_lsn = lane.wal().last_lsn();
             self.release_appends();
         }
+        if lack > Some(Lack::Commit) {
+            self.want_checkpoint(table[slot].lane(), out);
+        }
         lack
     }
 
@@ -437,7 +438,7 @@ impl Committer {
     ) -> bool {
         let lack = self.lanes[table[slot].lane()].lacks(bytes);
         if lack > Some(Lack::Commit) {
-            out.want_checkpoint();
+            self.want_checkpoint(table[slot].lane(), out);
         }
         lack.is_none()
     }
