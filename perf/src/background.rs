@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millstream::client::Cluster;
-use millstream::client::log_directories::{begin_move, describe};
+use millstream::client::log_directories::{LogDirectory, begin_move, describe};
 use rustix::fs::{Advice, fadvise};
 
 use crate::Result;
@@ -18,6 +18,7 @@ use crate::workload::Workload;
 const OLD: &str = "/old-";
 /// Time between evictions. A fast consumer reads a few hundred megabytes in that time.
 const INTERVAL: Duration = Duration::from_millis(300);
+const MOVE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs `work` while another thread does the evictions and moves that the workload asks for.
 pub(crate) fn during<T>(
@@ -67,6 +68,30 @@ fn keep_moving(cluster: &mut Cluster, topic: &str) -> Result<()> {
         let partitions: Vec<i32> = replicas.map(|replica| replica.partition).collect();
         if !partitions.is_empty() {
             begin_move(cluster, from.node, (topic, &partitions), &to.path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves the topics that have a `directory` there, and waits until they have arrived.
+pub(crate) fn place_topics(workload: &Workload, site: &Site) -> Result<()> {
+    let (node, begun) = (&site.nodes[0], Instant::now());
+    for topics in &workload.topics {
+        let Some(number) = topics.directory else { continue };
+        let (path, mut cluster) = (node.log_dir(number)?, Cluster::new(&node.address)?);
+        let (names, partitions) = (topics.names(), Vec::from_iter(0..topics.partitions));
+        let id = *cluster.brokers()?.keys().next().ok_or("the cluster has no broker")?;
+        for name in &names {
+            begin_move(&mut cluster, id, (name, &partitions), path)?;
+        }
+        let has_strays = |it: &LogDirectory| {
+            it.path != path && it.replicas.iter().any(|replica| names.contains(&replica.topic))
+        };
+        while describe(&mut cluster, |_, _| ())?.iter().any(has_strays) {
+            if begun.elapsed() > MOVE_PATIENCE {
+                return Err(format!("the topics do not move to {path}").into());
+            }
+            thread::sleep(INTERVAL);
         }
     }
     Ok(())

@@ -1,13 +1,14 @@
-//! Counters of a broker's processes that `millstream bench` does not report.
+//! Counters of a broker's processes and disks that `millstream bench` does not report.
 
 use std::fs;
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
 use millstream::load::report::Part;
 
 use crate::broker::Broker;
+use crate::disk::{self, DeviceWrites, MemoryDisk};
 use crate::figures::{DEVICE_READS, Figures, PAGE_FAULTS};
 use crate::turn::Turn;
 
@@ -19,12 +20,13 @@ const GENERATOR_START: Duration = Duration::from_millis(100);
 pub(crate) struct Counters {
     page_faults: u64,
     device_read_bytes: u64,
+    written: Option<DeviceWrites>,
 }
 
 impl Counters {
     /// Cumulative since broker startup; `None` if a node has exited.
-    fn read(broker: &Broker) -> Option<Self> {
-        let mut sum = Self::default();
+    fn read(broker: &Broker, disks: &[MemoryDisk]) -> Option<Self> {
+        let mut sum = Self { written: disk::written(disks), ..Self::default() };
         for pid in broker.pids() {
             sum.page_faults += page_faults(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
             let io = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
@@ -40,7 +42,10 @@ impl Counters {
             (DEVICE_READS, self.device_read_bytes as f64 / 1e6 / part.seconds),
         ];
         let finite = figures.into_iter().filter(|(_, value)| value.is_finite());
-        finite.map(|(name, value)| (name.to_owned(), value)).collect()
+        let bytes = part.acknowledged.bytes as f64;
+        let written =
+            self.written.into_iter().flat_map(|it| disk::figures(it, bytes, part.seconds));
+        finite.map(|(name, value)| (name.to_owned(), value)).chain(written).collect()
     }
 }
 
@@ -57,20 +62,23 @@ fn page_faults(stat: &str) -> Option<u64> {
 /// topics.
 pub(crate) fn watch<T>(
     broker: &Broker,
+    disks: &[MemoryDisk],
     turn: &Turn,
     work: impl FnOnce() -> T,
 ) -> (T, Option<Counters>) {
     let (end, ended) = channel::<()>();
     let count = move || {
+        // A generator that ends early cuts the wait short.
         let read_after = |time| {
-            let is_running = ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
-            Counters::read(broker).filter(|_| is_running)
+            let _ = ended.recv_timeout(time);
+            Counters::read(broker, disks)
         };
         let before = read_after(GENERATOR_START + Duration::from_secs(turn.warm_up))?;
         let after = read_after(Duration::from_secs(turn.seconds))?;
         Some(Counters {
             page_faults: after.page_faults.saturating_sub(before.page_faults),
             device_read_bytes: after.device_read_bytes.saturating_sub(before.device_read_bytes),
+            written: after.written.zip(before.written).map(|(after, before)| after.since(before)),
         })
     };
     thread::scope(|scope| {

@@ -12,11 +12,13 @@ use crate::Result;
 pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// All figure names, in display order.
-pub(crate) const NAMES: [&str; 42] = [
+pub(crate) const NAMES: [&str; 48] = [
     "topics made ms",
     "start ms",
     "all partitions served ms",
-    "produced MB/s",
+    PRODUCED,
+    "healthy produced MB/s",
+    DISK_SHARE,
     "consumed MB/s",
     "transactions a second",
     "commit p50 ms",
@@ -26,6 +28,7 @@ pub(crate) const NAMES: [&str; 42] = [
     "EndTxn p99 ms",
     "ack p50 ms",
     "ack p99 ms",
+    "healthy ack p99 ms",
     "ack p99.9 ms",
     ACK_MAX,
     "end to end p50 ms",
@@ -44,8 +47,9 @@ pub(crate) const NAMES: [&str; 42] = [
     "memory KiB each",
     "context switches per MiB",
     PAGE_FAULTS,
-    "device bytes per byte",
+    DEVICE_BYTES,
     DEVICE_WRITES,
+    DEVICE_OPERATIONS,
     DEVICE_READS,
     "generator CPU s/GiB",
     GENERATOR_LATE,
@@ -53,9 +57,21 @@ pub(crate) const NAMES: [&str; 42] = [
     "ack p99, last quarter by first",
     "CPU, last quarter by first",
     MEMORY_GROWTH,
+    DISK_WARNINGS,
+    RETRIED,
     ERRORS,
     FAILURES,
 ];
+pub(crate) const PRODUCED: &str = "produced MB/s";
+/// The produced bytes by the limit of one disk.
+pub(crate) const DISK_SHARE: &str = "share of the disk's rate";
+pub(crate) const DEVICE_BYTES: &str = "device bytes per byte";
+pub(crate) const DEVICE_OPERATIONS: &str = "device writes a second";
+pub(crate) const DISK_WARNINGS: &str = "warnings that name the disk";
+pub(crate) const RETRIED: &str = "errors that a retry hid";
+pub(crate) const SECONDS: &str = "measured seconds";
+/// Suffix of a latency in the better half of its turn, by which a single turn can show an outlier.
+pub(crate) const BETTER_HALF: &str = ", better half";
 pub(crate) const ACK_MAX: &str = "ack max ms";
 pub(crate) const PAGE_FAULTS: &str = "page faults per MiB";
 pub(crate) const DEVICE_WRITES: &str = "device writes MB/s";
@@ -76,7 +92,7 @@ const DRIFT_SECONDS: f64 = 300.0;
 /// The figures of the generator's report, plus the broker's peak memory.
 pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     let mut figures = vec![
-        ("produced MB/s", part.acknowledged.mb_per_second),
+        (PRODUCED, part.acknowledged.mb_per_second),
         ("consumed MB/s", part.consumed.mb_per_second),
         ("peak memory MiB", mib(resident_bytes_max as f64)),
         ("generator CPU s/GiB", part.generator_cpu_seconds / part.gib()),
@@ -94,7 +110,7 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
             ("records per CPU s", records / used.cpu_seconds),
             ("cores busy", used.cpu_seconds / part.seconds),
             ("context switches per MiB", used.context_switches as f64 / mib(bytes)),
-            ("device bytes per byte", used.device_bytes as f64 / bytes),
+            (DEVICE_BYTES, used.device_bytes as f64 / bytes),
             (DEVICE_WRITES, used.device_bytes as f64 / 1e6 / part.seconds),
         ]);
     }
@@ -104,6 +120,8 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
         figures.extend(latencies(name, of));
     }
     figures.extend(part.ack.quantiles_ms.get("max").map(|ms| (ACK_MAX.to_owned(), *ms)));
+    let (middle, end) = (part.seconds as i64 / 2, part.seconds as i64);
+    figures.extend(better_half(&[0..middle, middle..end].map(|it| ack_tails(part, it))));
     if let Some(transactions) = &part.transactions {
         figures.insert("transactions a second".to_owned(), transactions.per_second);
         figures.extend(latencies("commit", &transactions.commit));
@@ -121,6 +139,25 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     }
     figures.retain(|_, value| value.is_finite());
     figures
+}
+
+/// The tails of some seconds of a run. They come from its heat map, and are up to a fifth too long.
+fn ack_tails(part: &Part, seconds: std::ops::Range<i64>) -> Figures {
+    let moments = part.timeline.iter().filter(|moment| seconds.contains(&moment.second));
+    let mut buckets: Vec<(f64, u64)> = moments.flat_map(|it| &it.ack_cells).copied().collect();
+    buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let count = buckets.iter().map(|(_, count)| count).sum();
+    let all = Distribution { count, buckets, ..Distribution::default() };
+    let tails = [("ack p99 ms", 0.99), ("ack p99.9 ms", 0.999)].into_iter().filter(|_| count > 0);
+    tails.map(|(name, share)| (name.to_owned(), all.quantile_ms(share))).collect()
+}
+
+/// The lower value of each latency that both halves of a turn have.
+pub(crate) fn better_half([first, second]: &[Figures; 2]) -> Figures {
+    let lower = |(name, ms): (&String, &f64)| {
+        Some((format!("{name}{BETTER_HALF}"), ms.min(*second.get(name)?)))
+    };
+    first.iter().filter_map(lower).collect()
 }
 
 /// Ratio of a per-second figure's median in the last quarter of a run to that in the first.
@@ -143,7 +180,7 @@ fn latencies(name: &str, of: &Distribution) -> Figures {
 pub(crate) fn of_processes(used: BrokerUse, bytes: f64, resident_bytes_max: u64) -> Figures {
     let figures = [
         ("CPU s/GiB", used.cpu_seconds / bytes * f64::from(1 << 30)),
-        ("device bytes per byte", used.device_bytes as f64 / bytes),
+        (DEVICE_BYTES, used.device_bytes as f64 / bytes),
         ("context switches per MiB", used.context_switches as f64 / mib(bytes)),
         ("peak memory MiB", mib(resident_bytes_max as f64)),
     ];

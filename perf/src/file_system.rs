@@ -12,7 +12,8 @@ use crate::Result;
 /// The image is sparse: only written blocks take space.
 const IMAGE_BYTES_MAX: u64 = 32 << 30;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum JournaledFileSystem {
     Ext4,
     Xfs,
@@ -54,9 +55,17 @@ impl LoopMount {
     /// Mounts a new file system over `directory`. The image is stored in the underlying file
     /// system.
     pub(crate) fn over(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
-        let space = rustix::fs::statvfs(directory)?;
+        Self::with_image_in(directory, directory, kind)
+    }
+
+    pub(crate) fn in_memory(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
+        Self::with_image_in(Path::new("/dev/shm"), directory, kind)
+    }
+
+    fn with_image_in(store: &Path, directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
+        let space = rustix::fs::statvfs(store)?;
         let bytes = IMAGE_BYTES_MAX.min(space.f_bavail * space.f_frsize / 2);
-        let image = directory.join("image");
+        let image = store.join(format!("millstream-perf-{}.image", std::process::id()));
         File::create(&image)?.set_len(bytes.next_multiple_of(1 << 20))?;
         let attach = |direct: &str| {
             output_of(Command::new("losetup").args(["--find", "--show", direct]).arg(&image))

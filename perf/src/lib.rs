@@ -4,11 +4,14 @@ mod background;
 mod broker;
 mod chart;
 mod counters;
+mod disk;
+mod fault;
 mod figures;
 mod file_system;
 mod foreign_load;
 mod groups;
 mod kafka;
+mod kept;
 mod limit;
 mod lines;
 mod load;
@@ -19,12 +22,12 @@ mod run;
 mod settle;
 mod site;
 mod table;
-mod throttle;
 mod tls;
 mod turn;
 mod workload;
 
 use std::error::Error;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -54,6 +57,21 @@ enum Command {
     Consumers(groups::consumers::ConsumersArgs),
     #[command(hide = true)]
     Members(groups::members::MembersArgs),
+    #[command(hide = true)]
+    WriteOnce(limit::once::WriteOnceArgs),
+}
+
+/// The directory of the workloads, peers and lines. A copy of this program finds them in the
+/// repository from whose root it is run.
+fn definitions() -> &'static Path {
+    let is_at_root = Path::new("perf/lines.toml").is_file();
+    Path::new(if is_at_root { "perf" } else { env!("CARGO_MANIFEST_DIR") })
+}
+
+fn read_definitions<T: serde::de::DeserializeOwned>(name: &str) -> Result<T> {
+    let path = definitions().join(name);
+    let read = || -> Result<T> { Ok(toml::from_str(&std::fs::read_to_string(&path)?)?) };
+    Ok(read().map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
 /// Parses the command line and runs the command.
@@ -65,6 +83,7 @@ pub fn run() -> ExitCode {
         Command::Bench(args) => bench::run(&args).map_err(Into::into),
         Command::Consumers(args) => groups::consumers::run(&args),
         Command::Members(args) => groups::members::run(&args),
+        Command::WriteOnce(args) => limit::once::run(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,5 +1,6 @@
 //! Load generators, each run as a child process.
 
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use millstream::load::report::{Manifest, Part, Report};
@@ -22,10 +23,16 @@ pub(crate) enum Seen {
 
 impl Load {
     /// Starts a load. `load` is either options of `millstream bench`, or the name of one of this
-    /// crate's programs with its options.
-    pub(crate) fn begin(address: &str, load: &str, cpus: &[usize]) -> Result<Self> {
+    /// crate's programs with its options. `bench` is a binary that runs the former instead of this one.
+    pub(crate) fn begin(
+        address: &str,
+        load: &str,
+        cpus: &[usize],
+        bench: Option<&Path>,
+    ) -> Result<Self> {
         let is_bench = load.starts_with("--");
-        let mut command = Command::new(std::env::current_exe()?);
+        let this = std::env::current_exe()?;
+        let mut command = Command::new(bench.filter(|_| is_bench).unwrap_or(&this));
         if is_bench {
             command.args(["bench", "--json"]);
         }
@@ -61,6 +68,9 @@ impl Load {
     /// Stops the generator. Only group loads return figures.
     pub(crate) fn end(mut self) -> Result<Figures> {
         if self.is_bench {
+            if self.child.try_wait()?.is_some_and(|status| !status.success()) {
+                return Err("the load beside the measured one failed".into());
+            }
             self.child.kill()?;
             self.child.wait()?;
             return Ok(Figures::new());

@@ -17,12 +17,12 @@ pub(crate) struct Peer {
     program: Program,
     /// A Millstream binary to run instead of this build.
     #[serde(skip)]
-    binary: Option<PathBuf>,
+    pub(crate) binary: Option<PathBuf>,
     #[serde(default)]
     settings: Vec<String>,
     #[serde(default)]
     cpus: Vec<usize>,
-    /// For Millstream only.
+    /// Not for NATS.
     #[serde(default)]
     pub(crate) layout: Layout,
 }
@@ -43,7 +43,7 @@ pub(crate) fn cache() -> PathBuf {
 impl Peer {
     /// Finds NAME, or NAME@BINARY, in `peers.toml`.
     pub(crate) fn find(text: &str) -> Result<Self> {
-        let peers: BTreeMap<String, Self> = toml::from_str(include_str!("../peers.toml"))?;
+        let peers: BTreeMap<String, Self> = crate::read_definitions("peers.toml")?;
         let (name, binary) =
             text.split_once('@').map_or((text, None), |(name, path)| (name, Some(path.into())));
         let known = || peers.keys().cloned().collect::<Vec<_>>().join(", ");
@@ -67,7 +67,7 @@ impl Peer {
         let mut nodes = site.nodes.iter().map(|node| -> Result<Broker> {
             let Node { directory, address, .. } = node;
             let command = match self.program {
-                Program::Kafka => kafka::serve(&directory.join("kafka"), address, &settings)?,
+                Program::Kafka => kafka::serve(site, node, &settings)?,
                 Program::Nats => nats::serve(&directory.join("nats"), address, &settings)?,
                 Program::Millstream => self.serve(site, node, &settings)?,
             };
@@ -77,7 +77,6 @@ impl Peer {
         for node in nodes {
             broker.add_node(node?);
         }
-        site.throttle(&broker)?;
         Ok(broker)
     }
 

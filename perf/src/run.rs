@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use clap::Args;
 use millstream::load::report::Manifest;
@@ -11,11 +12,13 @@ use crate::Result;
 use crate::chart::chart;
 use crate::figures::{self, Figures};
 use crate::file_system::{JournaledFileSystem, isolate_mounts};
+use crate::kept::PeerTurns;
 use crate::table::table;
 use crate::turn::{Contender, Generator, Turn};
 use crate::workload::{self, Workload};
 
 const SECONDS: u64 = 10;
+const WARM_UP: WarmUp = WarmUp { usual: 10, kafka_min: 0 };
 
 /// Measure workloads with peers in turn, and print medians
 #[derive(Debug, Args)]
@@ -27,9 +30,6 @@ pub(crate) struct RunArgs {
     /// system calls do. Ratios are to the first [default: the workload's, mostly millstream,kafka]
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Seconds of the same load before the measured ones: Kafka's first ones go into compiling itself
-    #[arg(long, default_value_t = 10)]
-    warm_up: u64,
     #[command(flatten)]
     options: RoundOptions,
 }
@@ -43,6 +43,15 @@ pub(crate) struct RoundOptions {
     /// Seconds that are measured in each turn [default: the workload's, or 10]
     #[arg(long)]
     seconds: Option<u64>,
+    /// Seconds of the same load before the measured ones [default: the workload's, or 10 for `run` and 2 for `lines`]
+    #[arg(long)]
+    warm_up: Option<u64>,
+    /// Measure this binary instead of the broker of this source
+    #[arg(long, value_name = "PATH")]
+    pub(crate) millstream: Option<PathBuf>,
+    /// Run `bench` of this binary [default: that of --millstream, or of this source]
+    #[arg(long, value_name = "PATH")]
+    bench: Option<PathBuf>,
     /// Who generates the load: `millstream bench`, or kafka-producer-perf-test for workloads that it can do
     #[arg(long, value_enum, default_value = "millstream")]
     pub(crate) generator: Generator,
@@ -55,6 +64,9 @@ pub(crate) struct RoundOptions {
     /// Keep the results in this directory, as JSON, as a table and as a picture
     #[arg(long)]
     pub(crate) results: Option<PathBuf>,
+    /// Count the turns that --results already has of the same binaries, and take only the missing ones
+    #[arg(long, requires = "results")]
+    pub(crate) resume: bool,
 }
 
 impl RoundOptions {
@@ -71,8 +83,9 @@ impl RoundOptions {
 /// Seconds of load before the measured ones.
 #[derive(Clone, Copy)]
 pub(crate) struct WarmUp {
-    pub(crate) kafka: u64,
-    pub(crate) others: u64,
+    /// Applies if neither the command line nor the workload has a warm-up.
+    pub(crate) usual: u64,
+    pub(crate) kafka_min: u64,
 }
 
 /// The saved results of a workload.
@@ -99,12 +112,15 @@ pub(crate) struct Measured {
     /// The workload's name, followed by that of the file system if one was chosen.
     title: String,
     pub(crate) file_system: Option<JournaledFileSystem>,
-    peers: Vec<Contender>,
-    rounds: Vec<(String, Vec<Figures>)>,
-    /// The manifest of each peer's last turn.
-    manifests: Vec<Manifest>,
-    /// The errors of each peer's failed turns.
-    failures: Vec<Vec<String>>,
+    entrants: Vec<Entrant>,
+}
+
+struct Entrant {
+    name: String,
+    contender: Contender,
+    /// If not set, the peer has only its resumed turns.
+    takes_turns: bool,
+    turns: PeerTurns,
 }
 
 /// Runs the given workloads with the given peers.
@@ -121,12 +137,13 @@ pub(crate) fn run(args: &RunArgs) -> Result<()> {
         for file_system in &file_systems {
             let mut measured = Measured::new(workload.clone(), *file_system);
             for name in if args.peers.is_empty() { &workload.peers } else { &args.peers } {
-                measured.add_peer(name, Contender::find(name)?);
+                let contender = Contender::find(name, args.options.millstream.as_deref())?;
+                measured.add_peer(name, contender, true, &args.options)?;
             }
             all.push(measured);
         }
     }
-    take_rounds(&mut all, &args.options, WarmUp { kafka: args.warm_up, others: args.warm_up })?;
+    take_rounds(&mut all, &args.options, WARM_UP)?;
     check_turns(&all)
 }
 
@@ -143,14 +160,10 @@ pub(crate) fn take_rounds(
 ) -> Result<()> {
     for round in 1..=options.rounds {
         for measured in &mut *all {
-            eprintln!("{}: {round} of {}", measured.title, options.rounds);
-            measured.take_turns(options, warm_up);
-            if let Some(directory) = &options.results {
-                measured.keep(directory)?;
-            }
+            measured.take_turns(round, options, warm_up)?;
         }
     }
-    for measured in all {
+    for measured in all.iter().filter(|it| !it.rounds().is_empty()) {
         println!("{}\n\n{}", measured.workload.asks, measured.table());
     }
     Ok(())
@@ -159,7 +172,7 @@ pub(crate) fn take_rounds(
 /// # Errors
 /// A turn failed.
 pub(crate) fn check_turns(all: &[Measured]) -> Result<()> {
-    match all.iter().flat_map(|measured| &measured.failures).flatten().count() {
+    match all.iter().flat_map(|it| &it.entrants).flat_map(|it| &it.turns.failures).count() {
         0 => Ok(()),
         failed => Err(format!("{failed} turns failed").into()),
     }
@@ -176,15 +189,23 @@ impl Measured {
     pub(crate) fn new(workload: Workload, file_system: Option<JournaledFileSystem>) -> Self {
         let name = &workload.name;
         let title = file_system.map_or(name.clone(), |kind| format!("{name}-{}", kind.name()));
-        let (peers, rounds, manifests, failures) = Default::default();
-        Self { workload, title, file_system, peers, rounds, manifests, failures }
+        Self { workload, title, file_system, entrants: Vec::new() }
     }
 
-    pub(crate) fn add_peer(&mut self, name: &str, peer: Contender) {
-        self.peers.push(peer);
-        self.rounds.push((name.to_owned(), Vec::new()));
-        self.manifests.push(Manifest::new());
-        self.failures.push(Vec::new());
+    pub(crate) fn add_peer(
+        &mut self,
+        name: &str,
+        contender: Contender,
+        takes_turns: bool,
+        options: &RoundOptions,
+    ) -> Result<()> {
+        let setup = format!("{:?} {:?} {}", self.workload, options.generator, contender.setup()?);
+        let mut turns = PeerTurns { setup, ..PeerTurns::default() };
+        if let Some(results) = options.results.as_ref().filter(|_| options.resume) {
+            turns.resume(&PeerTurns::path(results, &self.title, name))?;
+        }
+        self.entrants.push(Entrant { name: name.to_owned(), contender, takes_turns, turns });
+        Ok(())
     }
 
     pub(crate) fn workload_name(&self) -> &str {
@@ -193,41 +214,73 @@ impl Measured {
 
     /// Each peer's name, the figures of its good turns, and the errors of its failed ones.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = (&str, &[Figures], &[String])> {
-        let peers = self.rounds.iter().zip(&self.failures);
-        peers.map(|((name, rounds), failures)| (name.as_str(), &rounds[..], &failures[..]))
+        self.entrants
+            .iter()
+            .map(|it| (it.name.as_str(), &it.turns.rounds[..], &it.turns.failures[..]))
     }
 
-    /// Runs one turn of each peer.
-    fn take_turns(&mut self, options: &RoundOptions, warm_up: WarmUp) {
-        for (at, peer) in self.peers.iter().enumerate() {
+    /// Runs a turn of each peer that has none for this round yet.
+    fn take_turns(&mut self, round: usize, options: &RoundOptions, warm_up: WarmUp) -> Result<()> {
+        let workload = &self.workload;
+        for at in 0..self.entrants.len() {
+            let Entrant { name, contender, takes_turns, turns } = &mut self.entrants[at];
+            if !*takes_turns || turns.rounds.len() + turns.failures.len() >= round {
+                continue;
+            }
+            let warm_up_min = if contender.is_kafka() { warm_up.kafka_min } else { 0 };
             let turn = Turn {
-                seconds: options.seconds.or(self.workload.seconds).unwrap_or(SECONDS),
-                warm_up: if peer.is_kafka() { warm_up.kafka } else { warm_up.others },
-                generator: options.generator,
+                seconds: options.seconds.or(workload.seconds).unwrap_or(SECONDS),
+                warm_up: options
+                    .warm_up
+                    .or(workload.warm_up)
+                    .unwrap_or(warm_up.usual)
+                    .max(warm_up_min),
+                generator: workload.generator.unwrap_or(options.generator),
+                bench: options.bench.clone().or(options.millstream.clone()),
                 directory: options.data.join("turn"),
                 file_system: self.file_system,
             };
-            match peer.take_turn(&self.workload, &turn) {
+            let begun = Instant::now();
+            match contender.take_turn(workload, &turn) {
                 Ok((figures, manifest)) => {
-                    self.rounds[at].1.push(figures);
-                    self.manifests[at] = without_paths(manifest);
+                    turns.rounds.push(figures);
+                    turns.manifest = without_paths(manifest);
                 }
                 // Continue: the other turns may take hours, and their figures are valid.
                 Err(error) => {
-                    eprintln!("perf: {}: {error}", self.rounds[at].0);
-                    self.failures[at].push(error.to_string());
+                    eprintln!("perf: {name}: {error}");
+                    turns.failures.push(error.to_string());
                 }
             }
+            let (title, seconds) = (&self.title, begun.elapsed().as_secs_f64());
+            eprintln!("{title}, {name}: turn {round} of {} took {seconds:.0} s", options.rounds);
+            if let Some(results) = &options.results {
+                turns.keep(&PeerTurns::path(results, title, name))?;
+                self.keep(results)?;
+            }
         }
+        Ok(())
+    }
+
+    /// The peers that have a column in the results.
+    fn shown(&self) -> impl Iterator<Item = &Entrant> {
+        self.entrants
+            .iter()
+            .filter(|it| !it.turns.rounds.is_empty() || !it.turns.failures.is_empty())
+    }
+
+    fn rounds(&self) -> Vec<(String, Vec<Figures>)> {
+        self.shown().map(|it| (it.name.clone(), it.turns.rounds.clone())).collect()
     }
 
     fn table(&self) -> String {
-        table(&self.title, &self.rounds)
+        table(&self.title, &self.rounds())
     }
 
     fn keep(&self, directory: &Path) -> Result<()> {
         let command = std::env::args().skip(1).collect::<Vec<_>>().join(" ");
-        let peers = self.rounds.iter().zip(&self.manifests).map(|((name, rounds), manifest)| {
+        let peers = self.shown().map(|Entrant { name, turns, .. }| {
+            let PeerTurns { rounds, manifest, .. } = turns;
             PeerResults { name, medians: figures::medians(rounds), rounds, manifest }
         });
         let peers = peers.collect();
@@ -238,7 +291,7 @@ impl Measured {
         let json = serde_json::to_string_pretty(&results)? + "\n";
         fs::write(directory.join(format!("{name}.json")), json)?;
         fs::write(directory.join(format!("{name}.md")), text)?;
-        fs::write(directory.join(format!("{name}.svg")), chart(asks, &self.rounds))?;
+        fs::write(directory.join(format!("{name}.svg")), chart(asks, &self.rounds()))?;
         Ok(())
     }
 }

@@ -7,8 +7,7 @@ use serde::Deserialize;
 
 use crate::Result;
 use crate::broker::{Broker, free_address};
-use crate::file_system::{JournaledFileSystem, LoopMount, isolate_mounts};
-use crate::throttle::Throttle;
+use crate::disk::{DiskModel, MemoryDisk};
 use crate::turn::Turn;
 
 /// How many nodes and log directories a peer has.
@@ -19,8 +18,6 @@ pub(crate) struct Layout {
     nodes: Option<usize>,
     /// Log directories per node; `None` means one.
     log_dirs: Option<usize>,
-    /// If set, each log directory is a loop device of its own that takes writes at this rate.
-    pub(crate) disk_bytes_per_second: Option<u64>,
 }
 
 pub(crate) struct Node {
@@ -33,33 +30,35 @@ pub(crate) struct Node {
     pub(crate) log_dirs: Vec<String>,
 }
 
+impl Node {
+    /// The log directory with this number, counted from 1.
+    pub(crate) fn log_dir(&self, number: usize) -> Result<&str> {
+        let found = number.checked_sub(1).and_then(|index| self.log_dirs.get(index));
+        Ok(found.ok_or_else(|| format!("the peer has no log directory {number}"))?)
+    }
+}
+
 /// The resources of a peer for one turn. Must be dropped after the broker.
 pub(crate) struct Site {
     /// The turn's directory, as an absolute path.
     pub(crate) directory: PathBuf,
     pub(crate) nodes: Vec<Node>,
-    throttle: Option<Throttle>,
-    disks: Vec<LoopMount>,
+    /// One for each log directory in the order of the nodes, if the workload has a `disk`.
+    pub(crate) disks: Vec<MemoryDisk>,
 }
 
 impl Site {
-    pub(crate) fn new(turn: &Turn, layout: Layout) -> Result<Self> {
+    pub(crate) fn new(turn: &Turn, layout: Layout, model: Option<DiskModel>) -> Result<Self> {
         let directory = fs::canonicalize(&turn.directory)?;
-        let mut site = Self { directory, nodes: Vec::new(), throttle: None, disks: Vec::new() };
-        if let Some(rate) = layout.disk_bytes_per_second {
-            isolate_mounts()?;
-            site.throttle = Some(Throttle::new(rate)?);
-        }
+        let mut site = Self { directory, nodes: Vec::new(), disks: Vec::new() };
         for id in 1..=layout.nodes.unwrap_or(1) {
             let directory = site.directory.join(format!("node-{id}"));
             let mut log_dirs = Vec::new();
             for number in 1..=layout.log_dirs.unwrap_or(1) {
                 let disk = directory.join(format!("disk-{number}"));
                 fs::create_dir_all(&disk)?;
-                if let Some(throttle) = &site.throttle {
-                    let kind = turn.file_system.unwrap_or(JournaledFileSystem::Ext4);
-                    site.disks.push(LoopMount::over(&disk, kind)?);
-                    throttle.add_device_of(&disk)?;
+                if let Some(model) = model {
+                    site.disks.push(MemoryDisk::over(&disk, model, turn.file_system)?);
                 }
                 log_dirs.push(disk.join("data").display().to_string());
             }
@@ -69,9 +68,12 @@ impl Site {
         Ok(site)
     }
 
-    /// Subjects the broker to the write limit of the disks, if they have one.
-    pub(crate) fn throttle(&self, broker: &Broker) -> Result<()> {
-        let Some(throttle) = &self.throttle else { return Ok(()) };
-        broker.pids().try_for_each(|pid| throttle.add_process(pid))
+    /// Applies the limits of the disks. Until then, the preparation runs at full speed.
+    pub(crate) fn limit(&self, broker: &Broker) -> Result<()> {
+        for disk in &self.disks {
+            broker.pids().try_for_each(|pid| disk.device.admit(pid))?;
+            disk.apply_limits()?;
+        }
+        Ok(())
     }
 }

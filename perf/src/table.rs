@@ -40,6 +40,9 @@ fn cell(spread: Spread, first: Option<Spread>) -> String {
 
 /// Formats a number with three significant digits, or its whole integer part if that is longer.
 pub(crate) fn short(value: f64) -> String {
+    if value == 0.0 {
+        return "0".to_owned();
+    }
     let digits_before = value.max(0.001).log10().floor() as i32 + 1;
     let decimals = (3 - digits_before).max(0) as usize;
     format!("{value:.decimals$}")

@@ -1,7 +1,7 @@
 //! One measurement: starts a new broker, prepares its data, and runs the load.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,9 @@ use millstream::client::{Cluster, Patience};
 use millstream::load::report::Manifest;
 
 use crate::broker::Broker;
-use crate::figures::{self, Figures, PAGE_FAULTS};
-use crate::file_system::{JournaledFileSystem, LoopMount};
+use crate::disk::MemoryDisk;
+use crate::figures::{self, DISK_SHARE, Figures, PAGE_FAULTS, PRODUCED, SECONDS};
+use crate::file_system::{JournaledFileSystem, LoopMount, isolate_mounts};
 use crate::limit::{Limit, Trial};
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
@@ -24,17 +25,21 @@ use crate::{Result, background, counters, kafka, memory, nats};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Who generates the load that is measured.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Generator {
     Millstream,
     Kafka,
 }
 
 /// The duration, generator and location of a turn.
+#[derive(Clone)]
 pub(crate) struct Turn {
     pub(crate) seconds: u64,
     pub(crate) warm_up: u64,
     pub(crate) generator: Generator,
+    /// The binary that runs `millstream bench` instead of this one.
+    pub(crate) bench: Option<PathBuf>,
     /// Emptied before and after the turn.
     pub(crate) directory: PathBuf,
     /// Mounted over the directory for this turn.
@@ -48,10 +53,11 @@ pub(crate) enum Contender {
 }
 
 impl Contender {
-    pub(crate) fn find(text: &str) -> Result<Self> {
+    /// `binary` serves for a Millstream peer that names none.
+    pub(crate) fn find(text: &str, binary: Option<&Path>) -> Result<Self> {
         Ok(match text.strip_prefix("limit:") {
             Some(name) => Self::Limit(Limit::find(name)?),
-            None => Self::Broker(Peer::find(text)?),
+            None => Self::Broker(Peer::find(text)?.or_binary(binary)),
         })
     }
 
@@ -59,9 +65,18 @@ impl Contender {
         matches!(self, Self::Broker(peer) if peer.is_kafka())
     }
 
-    /// Whether the peer mounts its own throttled file systems.
-    pub(crate) fn has_disks(&self) -> bool {
-        matches!(self, Self::Broker(peer) if peer.layout.disk_bytes_per_second.is_some())
+    /// A text that changes with a broker's settings, and with each build of Millstream.
+    pub(crate) fn setup(&self) -> Result<String> {
+        Ok(match self {
+            Self::Limit(_) => String::new(),
+            Self::Broker(peer) if peer.is_kafka() || peer.is_nats() => format!("{peer:?}"),
+            Self::Broker(peer) => {
+                let binary = peer.binary.clone().map_or_else(std::env::current_exe, Ok)?;
+                let found = fs::metadata(&binary)
+                    .map_err(|error| format!("{}: {error}", binary.display()))?;
+                format!("{peer:?} {:?}", found.modified()?)
+            }
+        })
     }
 
     pub(crate) fn take_turn(
@@ -73,30 +88,48 @@ impl Contender {
             fs::remove_dir_all(&turn.directory)?;
         }
         fs::create_dir_all(&turn.directory)?;
-        let kind = turn.file_system.filter(|_| !self.has_disks());
+        let kind = turn.file_system.filter(|_| workload.disk.is_none());
         let mount = kind.map(|kind| LoopMount::over(&turn.directory, kind)).transpose()?;
-        // Flush the previous turn's writes, which would keep the device busy.
-        rustix::fs::sync();
-        await_quiet_disk(&turn.directory, turn.seconds)?;
+        if workload.disk.is_some() {
+            isolate_mounts()?;
+        } else {
+            // Flush the previous turn's writes, which would keep the device busy.
+            rustix::fs::sync();
+            await_quiet_disk(&turn.directory, turn.seconds)?;
+        }
         let figures = match self {
             Self::Broker(peer) if peer.is_nats() => {
                 nats::take_turn(peer, workload, turn).map(|figures| (figures, Manifest::new()))
             }
             Self::Broker(peer) => drive(peer, workload, turn),
             Self::Limit(limit) => {
-                let figures = limit.run(&Trial {
-                    directory: &turn.directory,
-                    warm_up: Duration::from_secs(turn.warm_up),
-                    time: Duration::from_secs(turn.seconds),
-                    load: &workload.load,
-                });
-                figures.map(|figures| (figures, Manifest::new()))
+                run_limit(*limit, workload, turn).map(|figures| (figures, Manifest::new()))
             }
         };
         drop(mount);
         fs::remove_dir_all(&turn.directory)?;
-        figures
+        let (mut figures, manifest) = figures?;
+        let limit = workload.disk.and_then(|disk| disk.bytes_per_second);
+        let share = figures.get(PRODUCED).zip(limit).map(|(mb, limit)| mb * 1e6 / limit as f64);
+        figures.extend(share.map(|share| (DISK_SHARE.to_owned(), share)));
+        figures.insert(SECONDS.to_owned(), turn.seconds as f64);
+        figures.retain(|_, value| value.is_finite());
+        Ok((figures, manifest))
     }
+}
+
+fn run_limit(limit: Limit, workload: &Workload, turn: &Turn) -> Result<Figures> {
+    let mount = |model| MemoryDisk::over(&turn.directory, model, turn.file_system);
+    let disk = workload.disk.map(mount).transpose()?;
+    disk.iter().try_for_each(MemoryDisk::apply_limits)?;
+    limit.run(&Trial {
+        directory: &turn.directory,
+        warm_up: Duration::from_secs(turn.warm_up),
+        time: Duration::from_secs(turn.seconds),
+        load: &workload.load,
+        bare_writer: workload.bare_writer.as_deref(),
+        disks: disk.as_slice(),
+    })
 }
 
 /// A broker that is ready to be measured.
@@ -104,7 +137,9 @@ struct Prepared {
     broker: Broker,
     /// The cores to pin generators to.
     cpus: Vec<usize>,
-    /// The options for the workload's topics and for TLS, if it has them.
+    /// The option that lists the workload's topics, if it has any.
+    topics: String,
+    /// The options for TLS, if the workload uses it.
     load_options: String,
     /// The broker's resident bytes before the topics were created.
     resident_before: u64,
@@ -112,8 +147,16 @@ struct Prepared {
     times: Vec<(&'static str, Duration)>,
 }
 
+impl Prepared {
+    fn begin(&self, load: &str, turn: &Turn) -> Result<Load> {
+        let topics = if load.contains("--topic ") { "" } else { &self.topics };
+        let load = format!("{load}{topics}{}", self.load_options);
+        Load::begin(&self.broker.address, &load, &self.cpus, turn.bench.as_deref())
+    }
+}
+
 /// Starts a broker, creates the topics, runs the `before` loads, and restarts it if required.
-fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
+fn prepare(peer: &Peer, workload: &Workload, site: &Site, turn: &Turn) -> Result<Prepared> {
     let Transport { broker_settings, load_options, connector } =
         Transport::new(workload.tls, &site.directory)?;
     let settings = [broker_settings, workload.settings.clone()].concat();
@@ -127,9 +170,11 @@ fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
     let begun = Instant::now();
     let topics = create(workload, Cluster::secured(&address, Arc::clone(&connector))?)?;
     let made = ("topics made ms", begun.elapsed());
+    background::place_topics(workload, site)?;
     for load in &workload.before {
         let load = format!("{load}{load_options}");
-        let Seen::Bench(part, _) = Load::begin(&address, &load, &cpus)?.outcome()? else {
+        let load = Load::begin(&address, &load, &cpus, turn.bench.as_deref())?;
+        let Seen::Bench(part, _) = load.outcome()? else {
             continue;
         };
         if part.acknowledged.records_per_second < 0.95 * part.offered_per_second.unwrap_or(0.0) {
@@ -147,7 +192,8 @@ fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
         times.push(("all partitions served ms", broker.await_topics(&connector)?));
     }
     times.extend((!topics.is_empty()).then_some(made));
-    Ok(Prepared { broker, cpus, load_options: topics + &load_options, resident_before, times })
+    site.limit(&broker)?;
+    Ok(Prepared { broker, cpus, topics, load_options, resident_before, times })
 }
 
 /// Creates the workload's topics. Returns the `--topic` option that lists them.
@@ -164,19 +210,19 @@ fn create(workload: &Workload, mut cluster: Cluster) -> Result<String> {
 
 fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Manifest)> {
     // Declared first, so that the broker is dropped before its disks.
-    let site = Site::new(turn, peer.layout)?;
-    let prepared = prepare(peer, workload, &site)?;
-    let Prepared { broker, cpus, load_options, .. } = &prepared;
-    let beside = workload.beside.as_ref();
-    let beside =
-        beside.map(|load| Load::begin(&broker.address, &format!("{load}{load_options}"), cpus));
-    let beside = beside.transpose()?;
-    let measured = background::during(workload, &site, || match turn.generator {
-        Generator::Millstream => measure(&prepared, workload, turn),
+    let site = Site::new(turn, peer.layout, workload.disk)?;
+    let prepared = prepare(peer, workload, &site, turn)?;
+    let beside = workload.beside.as_ref().map(|load| prepared.begin(load, turn)).transpose()?;
+    let generate = |turn: &Turn| match turn.generator {
+        Generator::Millstream => measure(&prepared, workload, &site, turn),
         Generator::Kafka => {
-            let figures = kafka::produce(broker, &workload.load, turn, (&site.directory, cpus));
+            let figures = kafka::produce(&prepared.broker, workload, turn, (&site, &prepared.cpus));
             figures.map(|figures| (figures, Manifest::new()))
         }
+    };
+    let measured = background::during(workload, &site, || match workload.fault {
+        Some(fault) => fault.compare(&site, turn, generate),
+        None => generate(turn),
     });
     let seen_beside = beside.map(Load::end).transpose()?;
     let (mut figures, manifest) = measured?;
@@ -196,12 +242,16 @@ fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Mani
     Ok((figures, manifest))
 }
 
-fn measure(prepared: &Prepared, workload: &Workload, turn: &Turn) -> Result<(Figures, Manifest)> {
-    let Prepared { broker, cpus, load_options, resident_before, .. } = prepared;
+fn measure(
+    prepared: &Prepared,
+    workload: &Workload,
+    site: &Site,
+    turn: &Turn,
+) -> Result<(Figures, Manifest)> {
+    let Prepared { broker, resident_before, .. } = prepared;
     let (load, Turn { seconds, warm_up, .. }) = (&workload.load, turn);
-    let load = format!("{load}{load_options} --duration {seconds} --warm-up {warm_up}");
-    let load = Load::begin(&broker.address, &load, cpus)?;
-    let outcome = || counters::watch(broker, turn, || load.outcome());
+    let load = prepared.begin(&format!("{load} --duration {seconds} --warm-up {warm_up}"), turn)?;
+    let outcome = || counters::watch(broker, &site.disks, turn, || load.outcome());
     let ((seen, counted), memory) = memory::watch(broker, *seconds, workload.steady, outcome);
     let (mut figures, manifest) = match seen? {
         Seen::Groups(figures) => (figures, Manifest::new()),

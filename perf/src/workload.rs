@@ -7,8 +7,12 @@ use std::path::Path;
 use millstream::client::Cluster;
 use millstream::client::admin::{NewTopic, create_topic};
 use serde::Deserialize;
+use toml::{Table, Value};
 
 use crate::Result;
+use crate::disk::DiskModel;
+use crate::fault::DiskFault;
+use crate::turn::Generator;
 
 /// A file of `perf/workloads/`. Loads are options of `millstream bench`, or a program of
 /// `src/groups/` with its options.
@@ -25,7 +29,7 @@ pub(crate) struct Workload {
     /// The brokers to compare unless the command line names others.
     #[serde(default = "brokers")]
     pub(crate) peers: Vec<String>,
-    /// Topics to create first. Both `load` and `beside` use all of them.
+    /// Topics to create first. Both `load` and `beside` use all of them, unless they name a topic.
     #[serde(default)]
     pub(crate) topics: Vec<Topics>,
     /// Loads that run to completion before the measured one.
@@ -58,9 +62,15 @@ pub(crate) struct Workload {
     /// If set, the turn fails when memory grows or clients give up on a request.
     #[serde(default)]
     pub(crate) steady: bool,
-    /// Extra load options, by variant name.
-    #[serde(default)]
-    variants: BTreeMap<String, String>,
+    /// Seconds of load before the measured ones, unless the command line overrides them.
+    pub(crate) warm_up: Option<u64>,
+    /// If set, each log directory is a disk of its own in memory.
+    pub(crate) disk: Option<DiskModel>,
+    pub(crate) fault: Option<DiskFault>,
+    /// Overrides `--generator`.
+    pub(crate) generator: Option<Generator>,
+    /// The options with which `limit:write-once` writes a like load.
+    pub(crate) bare_writer: Option<String>,
 }
 
 fn brokers() -> Vec<String> {
@@ -74,7 +84,9 @@ pub(crate) struct Topics {
     /// Prefix of the topic names.
     name: String,
     count: usize,
-    partitions: i32,
+    pub(crate) partitions: i32,
+    /// The number of the log directory that gets all partitions, from 1.
+    pub(crate) directory: Option<usize>,
     #[serde(default)]
     settings: BTreeMap<String, String>,
 }
@@ -83,15 +95,22 @@ impl Workload {
     /// Whether the workload is only a load on a new broker, without preparation or background work.
     pub(crate) fn is_plain(&self) -> bool {
         let is_alone = self.beside.is_none() && self.before.is_empty() && self.restart.is_none();
-        is_alone && self.moves.is_none() && self.topics.is_empty() && self.settings.is_empty()
+        is_alone
+            && self.disk.is_none()
+            && self.moves.is_none()
+            && self.topics.is_empty()
+            && self.settings.is_empty()
     }
 }
 
 impl Topics {
+    pub(crate) fn names(&self) -> Vec<String> {
+        (0..self.count).map(|number| format!("{}-{number}", self.name)).collect()
+    }
+
     /// Creates the topics and returns their names.
     pub(crate) fn create(&self, cluster: &mut Cluster) -> Result<Vec<String>> {
-        let names: Vec<String> =
-            (0..self.count).map(|number| format!("{}-{number}", self.name)).collect();
+        let names = self.names();
         let settings: Vec<(String, String)> = self.settings.clone().into_iter().collect();
         for name in &names {
             let (partitions, settings) = (Some(self.partitions), &settings[..]);
@@ -114,7 +133,7 @@ pub(crate) enum End {
 
 /// Finds workloads. A file's name or path selects all its variants; NAME-VARIANT selects one.
 pub(crate) fn find(text: &str) -> Result<Vec<Workload>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads");
+    let directory = crate::definitions().join("workloads");
     let file = |name: &str| directory.join(format!("{name}.toml"));
     if Path::new(text).is_file() {
         return read(Path::new(text));
@@ -141,19 +160,37 @@ pub(crate) fn find(text: &str) -> Result<Vec<Workload>> {
 }
 
 fn read(path: &Path) -> Result<Vec<Workload>> {
-    let text = fs::read_to_string(path)?;
-    let mut workload: Workload =
-        toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
-    workload.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    if workload.variants.is_empty() {
-        return Ok(vec![workload]);
-    }
-    let variant = |(name, options): (&String, &String)| Workload {
-        name: format!("{}-{name}", workload.name),
-        load: format!("{} {options}", workload.load),
-        ..workload.clone()
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    Ok(parse(&stem, &fs::read_to_string(path)?)
+        .map_err(|error| format!("{}: {error}", path.display()))?)
+}
+
+/// A variant is a text that is added to the load, or a table that overrides keys.
+fn parse(stem: &str, text: &str) -> Result<Vec<Workload>> {
+    let mut keys: Table = toml::from_str(text)?;
+    let Some(variants) = keys.remove("variants") else {
+        return Ok(vec![Workload { name: stem.to_owned(), ..keys.try_into()? }]);
     };
-    Ok(workload.variants.iter().map(variant).collect())
+    let variant = |(name, change): (String, Value)| {
+        let (mut keys, mut options) = (keys.clone(), String::new());
+        match change {
+            Value::String(added) => options = added,
+            other => merge(&mut keys, other.try_into()?),
+        }
+        let workload: Workload = keys.try_into()?;
+        let load = format!("{} {options}", workload.load);
+        Ok(Workload { name: format!("{stem}-{name}"), load, ..workload })
+    };
+    variants.try_into::<Table>()?.into_iter().map(variant).collect()
+}
+
+fn merge(keys: &mut Table, overrides: Table) {
+    for (key, value) in overrides {
+        match (keys.get_mut(&key), value) {
+            (Some(Value::Table(inner)), Value::Table(overrides)) => merge(inner, overrides),
+            (_, value) => drop(keys.insert(key, value)),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -162,7 +199,7 @@ mod tests {
 
     #[test]
     fn each_variant_is_found_by_its_name() {
-        let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads")).unwrap();
+        let files = fs::read_dir(crate::definitions().join("workloads")).unwrap();
         let all: Vec<Workload> =
             files.flat_map(|file| read(&file.unwrap().path()).unwrap()).collect();
         assert!(all.len() > 30);

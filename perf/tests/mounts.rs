@@ -30,3 +30,16 @@ fn a_turn_runs_on_the_file_system_that_was_asked_for() {
     }
     assert!(!directory.join("data/turn").exists());
 }
+
+#[test]
+fn a_limited_disk_bounds_the_bare_writer_and_counts_its_writes() {
+    let directory = scratch("limited");
+    let text = "asks = 'Is it limited?'\nload = ''\nbare_writer = '--segment-bytes 512KiB --kept-segments 1'\n\
+                disk = { file_system = 'xfs', bytes_per_second = 20_000_000 }\n";
+    let options = ["--peers", "limit:write-once", "--seconds", "2", "--resume"];
+    let said = run(&directory, "bare", text, &options);
+    let figure = |name| round(&directory, "bare")[name].as_f64().unwrap();
+    assert!(figure("share of the disk's rate") < 1.3, "{said}");
+    assert!(figure("device writes a second") > 0.0, "{said}");
+    assert_eq!(run(&directory, "bare", text, &options), said, "the turn was taken again");
+}

@@ -84,7 +84,7 @@ fn the_figures_of_a_cluster_are_sums_over_its_nodes() {
 
 #[test]
 fn goals_that_cannot_be_measured_are_reported_and_are_not_an_error() {
-    let options = ["lines", "1", "--generator", "kafka"];
+    let options = ["lines", "tail", "--generator", "kafka"];
     let output = Command::new(program()).args(options).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{said}");

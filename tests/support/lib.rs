@@ -11,6 +11,7 @@ pub mod admin;
 pub mod broker;
 pub mod client;
 pub mod command;
+pub mod device;
 pub mod folder;
 pub mod node;
 pub mod ports;

@@ -1,33 +1,38 @@
 //! Runs Kafka's own load generator instead of ours, as a cross-check.
 
+use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command};
 use std::str::FromStr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use millstream::client::Cluster;
 use millstream::client::admin::{NewTopic, create_topic};
 use millstream::client::load::BrokerProcesses;
+use millstream::client::{Cluster, OffsetAt, Patience, offsets};
+use millstream::load::report::BrokerUse;
 use millstream::prng::Prng;
 
 use super::java;
 use crate::Result;
 use crate::broker::{Broker, end_with_this_process};
-use crate::figures::{self, ACK_MAX, DEVICE_WRITES, ERRORS, Figures};
+use crate::disk::{self, DeviceWrites};
+use crate::figures::{self, ACK_MAX, DEVICE_WRITES, ERRORS, Figures, PRODUCED};
 use crate::foreign_load::ForeignLoad;
+use crate::site::Site;
 use crate::turn::Turn;
+use crate::workload::Workload;
 
+/// The topic for a workload that has none.
 const TOPIC: &str = "second-opinion";
-/// Records in one warm-up run. Its throughput determines the size of the measured run.
-const WARM_UP_RECORDS: u64 = 300_000;
+/// Records of a trial run, whose throughput determines the size of a run without a known rate.
+const TRIAL_RECORDS: u64 = 300_000;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const PATIENCE: Duration = Duration::from_secs(120);
 const PAYLOADS: usize = 1_000;
 
 /// The summary line of `kafka-producer-perf-test`.
 #[derive(PartialEq, Debug)]
 struct Summary {
-    /// Excludes records whose send failed.
-    records: f64,
     records_per_second: f64,
     /// p50, p99, p99.9 and the maximum
     latencies_ms: [f64; 4],
@@ -43,7 +48,6 @@ impl FromStr for Summary {
         };
         let found = || {
             Some(Self {
-                records: number("records sent")?,
                 records_per_second: number("records/sec")?,
                 latencies_ms: [
                     number("ms 50th")?,
@@ -68,66 +72,124 @@ pub(crate) fn parse_load(load: &str) -> Result<ForeignLoad> {
     Ok(load)
 }
 
-/// Produces for approximately `turn.seconds`.
+/// Cumulative counts at one moment of a run.
+#[derive(Clone, Copy)]
+struct Progress {
+    at: Instant,
+    /// The sum of the topic's high watermarks.
+    records: u64,
+    used: BrokerUse,
+    written: Option<DeviceWrites>,
+}
+
+/// Produces for approximately `turn.seconds`. One process warms up and is measured, since the producer
+/// has to compile itself too. Its own throughput counts the wait for the warm-up's last records, so
+/// rates come from the topic's offsets.
 pub(crate) fn produce(
     broker: &Broker,
-    load: &str,
+    workload: &Workload,
     turn: &Turn,
-    (directory, cpus): (&Path, &[usize]),
+    (site, cpus): (&Site, &[usize]),
 ) -> Result<Figures> {
-    let load = parse_load(load)?;
-    let (partitions, replication_factor) = (Some(load.partitions), None);
-    let topic = NewTopic { name: TOPIC, partitions, replication_factor, settings: &[] };
-    create_topic(&mut Cluster::new(&broker.address)?, &topic)?;
-    let payload = directory.join("payload");
-    std::fs::write(&payload, payloads(load.record_size))?;
-    let rate = load.rate();
-    let run = |records: u64| -> Result<Summary> {
-        let mut command = command(&broker.address, &load, rate, cpus)?;
-        command.arg("--payload-file").arg(&payload).args(["--num-records", &records.to_string()]);
-        let output = command.output()?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        Ok(text.lines().last().unwrap_or_default().parse()?)
-    };
-    let warm_up_records = WARM_UP_RECORDS.min(rate.map_or(u64::MAX, |rate| rate as u64 * 3));
-    let begun = Instant::now();
-    let mut warm_up = run(warm_up_records)?;
-    while begun.elapsed().as_secs() < turn.warm_up {
-        warm_up = run(warm_up_records)?;
+    let load = parse_load(&workload.load)?;
+    let topic = workload.topics.iter().flat_map(|it| it.names()).next().unwrap_or(TOPIC.to_owned());
+    if workload.topics.is_empty() {
+        let (partitions, replication_factor) = (Some(load.partitions), None);
+        let topic = NewTopic { name: TOPIC, partitions, replication_factor, settings: &[] };
+        create_topic(&mut Cluster::new(&broker.address)?, &topic)?;
     }
-    let records = (rate.unwrap_or(warm_up.records_per_second) * turn.seconds as f64) as u64;
-    let addresses: Vec<SocketAddr> = broker.addresses().flat_map(str::parse).collect();
-    let processes = BrokerProcesses::find(&addresses);
-    let before = processes.used().ok_or("the broker ended")?;
-    let summary = run(records)?;
-    let used = processes.used().ok_or("the broker ended")?.since(before);
-    let bytes = (records * load.record_size as u64) as f64;
+    let (payload, output) = (site.directory.join("payload"), site.directory.join("producer"));
+    fs::write(&payload, payloads(load.record_size))?;
+    let run = |warm_up: u64, records: u64| -> Result<(Summary, Vec<Progress>)> {
+        let mut command = command(&broker.address, &load, &topic, cpus)?;
+        command.arg("--payload-file").arg(&payload).arg(format!("--warmup-records={warm_up}"));
+        command.arg(format!("--num-records={}", warm_up + records));
+        let log = File::create(&output)?;
+        let mut child = command.stderr(log.try_clone()?).stdout(log).spawn()?;
+        let samples = follow(&mut child, broker, site, &topic);
+        child.kill().and_then(|()| child.wait())?;
+        Ok((fs::read_to_string(&output)?.lines().last().unwrap_or_default().parse()?, samples?))
+    };
+    let disk_rate = workload.disk.and_then(|it| it.bytes_per_second);
+    let (rate, earlier) =
+        match load.rate().or(disk_rate.map(|it| it as f64 / load.record_size as f64)) {
+            Some(rate) => (rate, 0),
+            None => (run(0, TRIAL_RECORDS)?.0.records_per_second, TRIAL_RECORDS),
+        };
+    let [warm_up, records] = [turn.warm_up, turn.seconds].map(|it| (rate * it as f64) as u64);
+    let (summary, samples) = run(warm_up, records)?;
+    let end = earlier + warm_up + records;
+    let mut measured = samples.iter().filter(|it| it.records > end - records && it.records < end);
+    let (first, last) = measured.next().zip(measured.next_back()).ok_or("the turn is too short")?;
+    let (used, seconds) = (last.used.since(first.used), (last.at - first.at).as_secs_f64());
+    let bytes = (last.records - first.records) as f64 * load.record_size as f64;
     let [p50, p99, p999, max] = summary.latencies_ms;
     let mut figures = figures::of_processes(used, bytes, broker.resident_bytes_max()?);
-    let produced = summary.records_per_second * load.record_size as f64 / 1e6;
     let timed = [
-        ("produced MB/s", produced),
-        (DEVICE_WRITES, produced * used.device_bytes as f64 / bytes),
+        (PRODUCED, bytes / 1e6 / seconds),
+        (DEVICE_WRITES, used.device_bytes as f64 / 1e6 / seconds),
         ("ack p50 ms", p50),
         ("ack p99 ms", p99),
         ("ack p99.9 ms", p999),
         (ACK_MAX, max),
-        (ERRORS, records as f64 - summary.records),
+        (ERRORS, samples.last().map_or(end, |it| it.records.abs_diff(end)) as f64),
     ];
     figures.extend(timed.map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(better_half(&fs::read_to_string(&output)?, seconds as usize));
+    if let Some((before, after)) = first.written.zip(last.written) {
+        figures.extend(disk::figures(after.since(before), bytes, seconds));
+    }
     Ok(figures)
 }
 
-fn command(
-    address: &str,
-    load: &ForeignLoad,
-    rate: Option<f64>,
-    cpus: &[usize],
-) -> Result<Command> {
+/// Samples the progress until the producer has exited, and once more.
+fn follow(
+    producer: &mut Child,
+    broker: &Broker,
+    site: &Site,
+    topic: &str,
+) -> Result<Vec<Progress>> {
+    let addresses: Vec<SocketAddr> = broker.addresses().flat_map(str::parse).collect();
+    let processes = BrokerProcesses::find(&addresses);
+    let mut cluster = Cluster::new(&broker.address)?;
+    let mut topic = cluster.await_topic(topic, false, Patience::new(PATIENCE))?;
+    let partitions: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();
+    let (mut samples, mut has_exited) = (Vec::new(), false);
+    while !has_exited {
+        has_exited = producer.try_wait()?.is_some();
+        std::thread::sleep(SAMPLE_INTERVAL);
+        let ends =
+            offsets(&mut cluster, &mut topic, &partitions, OffsetAt::End, Patience::new(PATIENCE))?;
+        samples.push(Progress {
+            at: Instant::now(),
+            records: ends.values().map(|end| end.get() as u64).sum(),
+            written: disk::written(&site.disks),
+            used: processes.used().ok_or("the broker ended")?,
+        });
+    }
+    Ok(samples)
+}
+
+/// The producer prints only the longest latency of each second, which bounds the quantiles of a half.
+fn better_half(output: &str, seconds: usize) -> Figures {
+    let longest =
+        |line: &str| line.strip_suffix(" ms max latency.")?.rsplit(' ').next()?.parse().ok();
+    let longest: Vec<f64> = output.lines().rev().filter_map(longest).take(seconds).collect();
+    let halves: [&[f64]; 2] = longest.split_at(longest.len() / 2).into();
+    figures::better_half(&halves.map(|half| {
+        let ms = half.iter().copied().reduce(f64::max);
+        ["ack p99 ms", "ack p99.9 ms"]
+            .iter()
+            .filter_map(|name| Some(((*name).to_owned(), ms?)))
+            .collect()
+    }))
+}
+
+fn command(address: &str, load: &ForeignLoad, topic: &str, cpus: &[usize]) -> Result<Command> {
     let mut command = java("-Xmx512M", "org.apache.kafka.tools.ProducerPerformance")?;
-    let throughput = rate.map_or("-1".to_owned(), |rate| rate.to_string());
-    command.args(["--bootstrap-server", address, "--topic", TOPIC, "--throughput", &throughput]);
-    command.arg("--command-property").args([
+    let throughput = load.rate().map_or("-1".to_owned(), |rate| rate.to_string());
+    command.args(["--bootstrap-server", address, "--topic", topic, "--throughput", &throughput]);
+    command.args(["--reporting-interval=1000", "--command-property"]).args([
         format!("batch.size={}", load.batch_bytes),
         format!("linger.ms={}", load.linger),
         format!("acks={}", load.acks),
@@ -155,11 +217,8 @@ mod tests {
     fn a_summary_is_read() {
         let text = "300000 records sent, 51234.5 records/sec (50.03 MB/sec), 400.12 ms avg latency, \
             900.00 ms max latency, 390 ms 50th, 800 ms 95th, 850 ms 99th, 890 ms 99.9th.";
-        let summary = Summary {
-            records: 300_000.0,
-            records_per_second: 51234.5,
-            latencies_ms: [390.0, 850.0, 890.0, 900.0],
-        };
+        let summary =
+            Summary { records_per_second: 51234.5, latencies_ms: [390.0, 850.0, 890.0, 900.0] };
         assert_eq!(text.parse(), Ok(summary));
         assert!("org.apache.kafka.common.errors.TimeoutException".parse::<Summary>().is_err());
     }

@@ -1,15 +1,16 @@
-//! Apache Kafka as a peer: one node, installed from Maven Central, with its stock settings.
+//! Apache Kafka as a peer: installed from Maven Central, with its stock settings.
 
 mod generator;
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 pub(crate) use self::generator::{parse_load, produce};
 use crate::Result;
 use crate::broker::free_address;
 use crate::peer::cache;
+use crate::site::{Node, Site};
 
 /// The JVM options of `kafka-server-start.sh`.
 const SERVER_OPTIONS: &str = "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
@@ -56,17 +57,19 @@ fn java(options: &str, class: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// The command that runs a broker. Formats the storage if `directory` is new.
-pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Result<Command> {
+/// The command that runs a broker. Formats the storage if the node is new.
+pub(crate) fn serve(site: &Site, node: &Node, settings: &[String]) -> Result<Command> {
+    let directory = &node.directory.join("kafka");
     let (properties, logging) = (directory.join("properties"), directory.join("log4j2.properties"));
     if !directory.exists() {
         fs::create_dir_all(directory)?;
         fs::write(&logging, LOGGING)?;
-        fs::write(&properties, properties_text(directory, address, settings)?)?;
+        fs::write(&properties, properties_text(site, node, settings))?;
         let log = File::create(directory.join("format.log"))?;
-        let status = java("", "kafka.tools.StorageTool")?
-            .args(["format", "--standalone", "-t", CLUSTER_ID, "-c"])
+        let status = java("-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool")?
+            .args(["format", "-t", CLUSTER_ID, "-c"])
             .arg(&properties)
+            .args(node.controller.is_none().then_some("--standalone"))
             .stdout(log.try_clone()?)
             .stderr(log)
             .status()?;
@@ -80,13 +83,19 @@ pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Res
     Ok(command)
 }
 
-fn properties_text(directory: &Path, address: &str, settings: &[String]) -> Result<String> {
-    let controller = free_address();
-    Ok(format!(
+fn properties_text(site: &Site, node: &Node, settings: &[String]) -> String {
+    let Node { id, address, .. } = node;
+    let controller = node.controller.clone().unwrap_or_else(free_address);
+    let voter = |it: &Node| Some(format!("{}@{}", it.id, it.controller.as_ref()?));
+    let quorum = match site.nodes.iter().map(voter).collect::<Option<Vec<_>>>() {
+        Some(voters) => format!("voters={}", voters.join(",")),
+        None => format!("bootstrap.servers={controller}"),
+    };
+    format!(
         "\
 process.roles=broker,controller
-node.id=1
-controller.quorum.bootstrap.servers={controller}
+node.id={id}
+controller.quorum.{quorum}
 listeners=PLAINTEXT://{address},CONTROLLER://{controller}
 advertised.listeners=PLAINTEXT://{address}
 controller.listener.names=CONTROLLER
@@ -98,7 +107,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 {}
 ",
-        directory.join("data").display(),
+        node.log_dirs.join(","),
         settings.join("\n")
-    ))
+    )
 }

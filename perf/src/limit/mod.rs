@@ -4,6 +4,7 @@ mod copy;
 mod disk;
 mod echo;
 mod network;
+pub(crate) mod once;
 mod parallel;
 
 use std::fs;
@@ -16,21 +17,26 @@ use rustix::time::{ClockId, clock_gettime};
 use self::disk::DSYNC;
 use self::echo::Shape;
 use crate::Result;
+use crate::disk::MemoryDisk;
 use crate::figures::Figures;
 
 /// The conditions under which a limit runs.
 pub(crate) struct Trial<'a> {
     pub(crate) directory: &'a Path,
-    /// Used only by the fixed-rate and parallel writers; the other limits need no warm-up.
+    /// Ignored by the limits that need no warm-up.
     pub(crate) warm_up: Duration,
     pub(crate) time: Duration,
     /// The workload's load, from which some limits take their options.
     pub(crate) load: &'a str,
+    pub(crate) bare_writer: Option<&'a str>,
+    /// The disk of the directory, if the workload has one.
+    pub(crate) disks: &'a [MemoryDisk],
 }
 
 type Program = fn(&Trial<'_>) -> Result<Figures>;
 
-const PROGRAMS: [(&str, Program); 22] = [
+const PROGRAMS: [(&str, Program); 23] = [
+    ("write-once", once::measure),
     ("write-16k", |it| disk::write_durably(it.directory, it.time, 16 << 10)),
     ("write-1m", |it| disk::write_durably(it.directory, it.time, 1 << 20)),
     ("write-parallel", parallel::write),

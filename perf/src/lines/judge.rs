@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::goals::{Condition, Goal, Pairing, Reading};
-use crate::figures::{ERRORS, Figures, Spread};
+use super::goals::{Bound, Condition, Goal, Pairing, Reading};
+use crate::figures::{BETTER_HALF, ERRORS, Figures, Spread};
+
+/// A round of a reference is an outlier if it is this many times worse than the reference's best
+/// round or half of a turn.
+const OUTLIER_FACTOR: f64 = 3.0;
 
 /// For each pairing, the figures of each round, or the reason why it was not measured.
 pub(super) type Outcomes = BTreeMap<Pairing, Result<Vec<Figures>, String>>;
@@ -36,6 +40,8 @@ pub(super) struct JudgedCondition {
     pub(super) condition: Condition,
     pub(super) ours: Option<f64>,
     pub(super) reference: Option<f64>,
+    /// The rounds that were left out of `reference`.
+    pub(super) outliers: Vec<f64>,
     pub(super) verdict: Verdict,
 }
 
@@ -78,24 +84,64 @@ fn judge_condition(condition: Condition, outcomes: &Outcomes) -> JudgedCondition
     let ours = values(&condition.ours, outcomes);
     let reference = condition.reference.as_ref().map(|it| values(it, outcomes)).transpose();
     let unknown = ours.as_ref().err().or(reference.as_ref().err()).cloned();
-    let (ours, reference) = (ours.unwrap_or_default(), reference.ok().flatten());
+    let (ours, rounds) = (ours.unwrap_or_default(), reference.ok().flatten());
+    let usual = condition.reference.as_ref().and_then(|it| UsualRounds::of(it, outcomes));
+    let usual = usual.filter(|_| !condition.worst_round);
     let (ours, reference) = match &unknown {
-        None if condition.worst_round => worst_round(&condition, &ours, reference.as_deref()),
-        _ => (median(ours), reference.and_then(median)),
+        None if condition.worst_round => worst_round(&condition, &ours, rounds.as_deref()),
+        _ => (median(ours), usual.as_ref().map(|it| it.spread.median)),
     };
-    let judged = ours.map(|ours| ours / reference.unwrap_or(1.0)).filter(|it| it.is_finite());
+    let tolerant = usual.as_ref().filter(|_| condition.within_spread);
+    let tolerance =
+        tolerant.map_or(0.0, |it| condition.bound.badness(it.spread.most - it.spread.least));
+    let judged =
+        ours.map(|ours| (ours - tolerance) / reference.unwrap_or(1.0)).filter(|it| it.is_finite());
     let verdict = match (errors(&condition, outcomes), unknown, judged) {
         (Some(errors), ..) => Verdict::NotReached(Some(errors)),
         (_, Some(reason), _) => Verdict::NotMeasured(reason),
         (.., None) => Verdict::NotMeasured("the reference is 0".to_owned()),
         (.., Some(judged)) if condition.bound.holds(judged) => Verdict::Reached,
+        _ if tolerant.is_some_and(|it| it.count < 2) => {
+            Verdict::NotMeasured("worse, but the spread needs another round".to_owned())
+        }
         _ => Verdict::NotReached(None),
     };
-    JudgedCondition { condition, ours, reference, verdict }
+    let outliers = usual.map(|it| it.outliers).unwrap_or_default();
+    JudgedCondition { condition, ours, reference, outliers, verdict }
+}
+
+/// The rounds of a reference without its bad outliers, which would count as our win. The judged side
+/// keeps all of its rounds.
+pub(super) struct UsualRounds {
+    /// If all rounds are outliers, this is the best half of a turn.
+    pub(super) spread: Spread,
+    count: usize,
+    pub(super) outliers: Vec<f64>,
+}
+
+impl UsualRounds {
+    pub(super) fn of(reading: &Reading, outcomes: &Outcomes) -> Option<Self> {
+        let rounds = values(reading, outcomes).ok()?;
+        let half =
+            Reading { figure: format!("{}{BETTER_HALF}", reading.figure), ..reading.clone() };
+        let all =
+            Spread::over([rounds.clone(), values(&half, outcomes).unwrap_or_default()].concat())?;
+        let is_usual = |value: &f64| match Bound::no_worse(&reading.figure) {
+            Bound::AtLeast(_) => value * OUTLIER_FACTOR >= all.most,
+            Bound::AtMost(_) | Bound::Below(_) => *value <= all.least * OUTLIER_FACTOR,
+        };
+        let (usual, outliers): (Vec<f64>, _) = rounds.into_iter().partition(is_usual);
+        let count = usual.len();
+        Some(Self {
+            spread: Spread::over(usual).or(Spread::over(vec![all.least]))?,
+            count,
+            outliers,
+        })
+    }
 }
 
 /// The figure in each round. Fails unless every round has it.
-fn values(reading: &Reading, outcomes: &Outcomes) -> Result<Vec<f64>, String> {
+pub(super) fn values(reading: &Reading, outcomes: &Outcomes) -> Result<Vec<f64>, String> {
     let Reading { of, figure } = reading;
     let rounds = outcomes.get(of).map(Result::as_ref).transpose().map_err(Clone::clone)?;
     let rounds = rounds.filter(|rounds| !rounds.is_empty());
@@ -161,9 +207,36 @@ mod tests {
 
     #[test]
     fn the_ratio_of_the_medians_is_judged() {
-        let with = |ours| outcomes(&[("millstream", ours), ("kafka", &[1.0, 10.0, 11.0])]);
+        let with = |ours| outcomes(&[("millstream", ours), ("kafka", &[4.0, 10.0, 11.0])]);
         assert_eq!(verdict(HALF_OF_KAFKA, &with(&[90.0, 5.0, 4.0])), Verdict::Reached);
         assert_eq!(verdict(HALF_OF_KAFKA, &with(&[0.1, 5.1, 6.0])), MISSED);
+    }
+
+    #[test]
+    fn outliers_of_the_reference_are_not_a_win() {
+        let with = |kafka| outcomes(&[("millstream", &[8.0]), ("kafka", kafka)]);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[410.0, 13.0, 500.0])), MISSED);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[410.0, 17.0, 500.0])), Verdict::Reached);
+        for (half, expected) in [(13.0, MISSED), (300.0, Verdict::Reached)] {
+            let mut all = with(&[410.0]);
+            let rounds = all.get_mut(&pairing("kafka")).unwrap().as_mut().unwrap();
+            rounds[0].insert(format!("x{BETTER_HALF}"), half);
+            assert_eq!(verdict(HALF_OF_KAFKA, &all), expected);
+        }
+    }
+
+    #[test]
+    fn a_figure_may_be_worse_by_the_spread_of_its_reference() {
+        let with = |bound, ours, old| {
+            let goal =
+                format!("reference = {{ peer = 'old' }}\nbound = '{bound}'\nwithin_spread = true");
+            verdict(&goal, &outcomes(&[("millstream", &[ours]), ("old", old)]))
+        };
+        assert_eq!(with("<= 1", 11.9, &[9.0, 11.0]), Verdict::Reached);
+        assert_eq!(with("<= 1", 12.1, &[9.0, 11.0, 90.0]), MISSED);
+        assert_eq!(with(">= 1", 8.1, &[9.0, 11.0]), Verdict::Reached);
+        assert_eq!(with(">= 1", 7.9, &[9.0, 11.0]), MISSED);
+        assert!(matches!(with("<= 1", 10.1, &[10.0]), Verdict::NotMeasured(_)));
     }
 
     #[test]
@@ -194,7 +267,7 @@ mod tests {
 
     #[test]
     fn errors_of_the_reference_count_only_if_it_is_our_build() {
-        for (peer, counts) in [("millstream-1-disk", true), ("millstream@released", false)] {
+        for (peer, counts) in [("millstream-one-shard", true), ("millstream@released", false)] {
             let mut all = outcomes(&[("millstream", &[1.0]), (peer, &[1.0])]);
             add_error(&mut all, peer);
             let goal = format!("reference = {{ peer = '{peer}' }}\nbound = '<= 1'");

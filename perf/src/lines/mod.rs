@@ -9,29 +9,34 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use self::goals::{Pairing, RELEASED};
+use self::goals::{Line, Pairing, RELEASED};
 use self::judge::Outcomes;
 use crate::file_system::JournaledFileSystem;
 use crate::run::{Measured, RoundOptions, WarmUp, check_turns, take_rounds};
 use crate::turn::{Contender, Generator};
 use crate::workload::{self, Workload};
-use crate::{Result, kafka, throttle};
+use crate::{Result, disk, kafka};
+
+const WARM_UP_SECONDS: u64 = 2;
 
 /// Measure the goals of perf/lines.toml, and print which of them are reached
 #[derive(Debug, Args)]
 pub(crate) struct LinesArgs {
-    /// The numbers of the lines [default: all]
-    lines: Vec<u32>,
+    /// The names of the lines, or `processor` or `disk` for all with that limit [default: all]
+    lines: Vec<String>,
+    /// Only these peers take turns: `ours`, `released`, `kafka`, `limit`, or names of peers [default: all]
+    #[arg(long, value_delimiter = ',')]
+    peers: Vec<String>,
+    /// Only these workloads of the lines take turns [default: all]
+    #[arg(long, value_delimiter = ',')]
+    workloads: Vec<String>,
+    /// Leave out the turns that no goal needs, and that only fill the columns of Kafka and the bare writer
+    #[arg(long)]
+    goals_only: bool,
     /// An earlier binary of Millstream; the goals that compare with it are not measured without it
     #[arg(long, value_name = "PATH")]
     released: Option<PathBuf>,
-    /// Judge this binary instead of the broker of this source
-    #[arg(long, value_name = "PATH")]
-    millstream: Option<PathBuf>,
-    /// Seconds of the same load before the measured ones, for Millstream and the limits
-    #[arg(long, default_value_t = 2)]
-    warm_up: u64,
-    /// The same for Kafka, whose first seconds go into compiling itself
+    /// The least warm-up of Kafka, whose first seconds go into compiling itself
     #[arg(long, default_value_t = 20)]
     kafka_warm_up: u64,
     #[command(flatten)]
@@ -43,15 +48,7 @@ pub(crate) struct LinesArgs {
 /// Fails if a line or binary does not exist, or a turn failed. A missed goal is not an error.
 pub(crate) fn run(args: &LinesArgs) -> Result<()> {
     let lines = goals::select(&args.lines)?;
-    if let Some(path) = args.released.iter().chain(&args.millstream).find(|it| !it.is_file()) {
-        return Err(format!("{}: there is no such file", path.display()).into());
-    }
-    let mut pairings: Vec<Pairing> = Vec::new();
-    for reading in goals::readings(&lines) {
-        if !pairings.contains(&reading.of) {
-            pairings.push(reading.of);
-        }
-    }
+    let pairings = pairings(args, &lines)?;
     let file_systems = args.options.prepare_file_systems()?;
     let (mut all, mut skipped) = (Vec::new(), Outcomes::new());
     for file_system in &file_systems {
@@ -60,7 +57,7 @@ pub(crate) fn run(args: &LinesArgs) -> Result<()> {
     take_rounds(
         &mut all,
         &args.options,
-        WarmUp { kafka: args.kafka_warm_up, others: args.warm_up },
+        WarmUp { usual: WARM_UP_SECONDS, kafka_min: args.kafka_warm_up },
     )?;
     let mut reports = Vec::new();
     for file_system in file_systems {
@@ -76,25 +73,51 @@ pub(crate) fn run(args: &LinesArgs) -> Result<()> {
     if let Some(directory) = &args.options.results {
         let command = std::env::args().skip(1).collect::<Vec<_>>().join(" ");
         fs::create_dir_all(directory)?;
-        fs::write(directory.join("lines.md"), format!("    perf {command}\n\n{text}"))?;
+        let path = directory.join("lines.md");
+        let earlier =
+            fs::read_to_string(&path).ok().filter(|_| args.options.resume).unwrap_or_default();
+        let commands: String =
+            earlier.split_inclusive('\n').take_while(|line| *line != "\n").collect();
+        fs::write(path, format!("{commands}    perf {command}\n\n{text}"))?;
     }
     check_turns(&all)
+}
+
+/// The pairings of the report, each with whether the command line lets it take turns.
+fn pairings(args: &LinesArgs, lines: &[Line]) -> Result<Vec<(Pairing, bool)>> {
+    let needed = goals::readings(lines).into_iter().map(|it| (it.of, true));
+    let shown = lines.iter().flat_map(Line::shown).map(|it| (it, !args.goals_only));
+    let mut all: Vec<(Pairing, bool)> = Vec::new();
+    for (pairing, is_wanted) in needed.chain(shown) {
+        let has_peer = args.peers.is_empty() || args.peers.iter().any(|it| pairing.has_peer(it));
+        let has_workload = args.workloads.is_empty() || args.workloads.contains(&pairing.workload);
+        if all.iter().all(|(known, _)| *known != pairing) {
+            all.push((pairing, is_wanted && has_peer && has_workload));
+        }
+    }
+    let peer = args.peers.iter().find(|name| all.iter().all(|(it, _)| !it.has_peer(name)));
+    let workload =
+        args.workloads.iter().find(|name| all.iter().all(|(it, _)| it.workload != **name));
+    match peer.or(workload) {
+        Some(unused) => Err(format!("these lines do not use {unused}").into()),
+        None => Ok(all),
+    }
 }
 
 /// Groups the pairings by workload, so that compared peers run back to back. Pairings that cannot
 /// run are added to `skipped`, with the reason.
 fn plan(
     args: &LinesArgs,
-    pairings: &[Pairing],
+    pairings: &[(Pairing, bool)],
     file_system: Option<JournaledFileSystem>,
     skipped: &mut Outcomes,
 ) -> Result<Vec<Measured>> {
     let mut all: Vec<Measured> = Vec::new();
-    for pairing in pairings {
+    for (pairing, takes_turns) in pairings {
         let found = workload::find(&pairing.workload)?.pop();
         let workload = found.ok_or_else(|| format!("no workload {}", pairing.workload))?;
         let contender = find_contender(args, &pairing.peer)?;
-        if let Some(reason) = obstacle(args, pairing, &workload, &contender) {
+        if let Some(reason) = obstacle(args, pairing, &workload) {
             eprintln!("{}, {}: not measured: {reason}", pairing.workload, pairing.peer);
             skipped.insert(pairing.clone(), Err(reason));
             continue;
@@ -103,34 +126,27 @@ fn plan(
         if at == all.len() {
             all.push(Measured::new(workload, file_system));
         }
-        all[at].add_peer(&pairing.peer, contender);
+        all[at].add_peer(&pairing.peer, contender, *takes_turns, &args.options)?;
     }
     Ok(all)
 }
 
 fn find_contender(args: &LinesArgs, peer: &str) -> Result<Contender> {
-    let (name, binary) =
-        peer.strip_suffix(RELEASED).map_or((peer, &args.millstream), |name| (name, &args.released));
-    Ok(match Contender::find(name)? {
-        Contender::Broker(peer) => Contender::Broker(peer.or_binary(binary.as_deref())),
-        limit @ Contender::Limit(_) => limit,
-    })
+    let (name, binary) = peer
+        .strip_suffix(RELEASED)
+        .map_or((peer, &args.options.millstream), |name| (name, &args.released));
+    Contender::find(name, binary.as_deref())
 }
 
 /// The reason why a pairing cannot be measured with these options on this machine.
-fn obstacle(
-    args: &LinesArgs,
-    pairing: &Pairing,
-    workload: &Workload,
-    contender: &Contender,
-) -> Option<String> {
+fn obstacle(args: &LinesArgs, pairing: &Pairing, workload: &Workload) -> Option<String> {
     if pairing.peer.ends_with(RELEASED) && args.released.is_none() {
         return Some("needs --released".to_owned());
     }
     if args.options.generator == Generator::Kafka && kafka::parse_load(&workload.load).is_err() {
         return Some("Kafka's generator cannot make this load".to_owned());
     }
-    contender.has_disks().then(throttle::check_available)?.err().map(|error| error.to_string())
+    workload.disk.map(|_| disk::check_available())?.err().map(|error| error.to_string())
 }
 
 /// One failed turn invalidates a pairing: the remaining rounds would flatter a broker that crashes.

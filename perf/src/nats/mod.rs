@@ -69,7 +69,7 @@ pub(crate) fn take_turn(peer: &Peer, workload: &Workload, turn: &Turn) -> Result
         return Err("NATS takes workloads that are a load alone".into());
     }
     let load = ForeignLoad::parse(&workload.load)?;
-    let site = Site::new(turn, peer.layout)?;
+    let site = Site::new(turn, peer.layout, None)?;
     let broker = peer.start(&site, &[])?;
     let mut control = Connection::await_server(&broker.address)?;
     generator::run(&broker, &mut control, &load, turn)
