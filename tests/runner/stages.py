@@ -77,6 +77,9 @@ LONG = [
         tests/simulate --from 1000001 --seeds 10000
         tests/simulate --from 2000001 --seeds 3000
     """, ("build",), ("planted",)),
+    Stage("replay", FOREGROUND, 'tests/guest/replay "$MILLSTREAM"', ("release",), ("install", "build"),
+          programs=("qemu-system-x86_64", "busybox", "cc", "cpio", "depmod", "dmsetup", "package-index", *MKFS),
+          root_for="mount file systems"),
     # It runs alone, because it ends with a measurement.
     Stage("long_chaos", FOREGROUND, """
         # The last release without clusters, and the first one with them.
@@ -89,7 +92,7 @@ LONG = [
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"
         tests/chaos/figures "$MILLSTREAM" kill --rounds 200
-    """, (*INSTALLED, "build"), ("planted", "long_simulation"), root_for=NAMESPACES),
+    """, (*INSTALLED, "build"), ("planted", "long_simulation", "replay"), root_for=NAMESPACES),
 ]
 # Not part of CI, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
