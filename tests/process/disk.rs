@@ -1,7 +1,7 @@
 //! A disk with a volatile cache, served as one file of a FUSE file system. Writes become durable at
 //! the next flush; a power cut loses a random subset of the sectors written since the last one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -41,6 +41,8 @@ struct State {
     powered: bool,
     /// If set, the power fails at the next flush that has something to write.
     fails_at_flush: bool,
+    /// A power cut loses or keeps this many aligned sectors together.
+    atomic_sectors: u64,
     counts: Counts,
 }
 
@@ -66,10 +68,12 @@ impl State {
         // Sometimes nothing survives, sometimes nearly everything.
         let lost_percent = [100, 50, 50, 5][prng.below(4) as usize];
         let mut volatile = BTreeSet::new();
+        let mut fates = BTreeMap::new();
+        let mut is_lost = |unit| *fates.entry(unit).or_insert_with(|| prng.percent(lost_percent));
         for (first, previous) in std::mem::take(&mut self.overwritten) {
             for (sector, flushed) in (first..).zip(previous.chunks(SECTOR_BYTES as usize)) {
                 // Only the oldest write of a sector has replaced its flushed content.
-                if volatile.insert(sector) && prng.percent(lost_percent) {
+                if volatile.insert(sector) && is_lost(sector / self.atomic_sectors) {
                     self.present.write_all_at(flushed, sector * SECTOR_BYTES)?;
                     self.counts.lost_sectors += 1;
                 }
@@ -97,6 +101,7 @@ impl Disk {
             overwritten: Vec::new(),
             powered: true,
             fails_at_flush: false,
+            atomic_sectors: 1,
             counts: Counts::default(),
         };
         let state = Arc::new(Mutex::new(state));
@@ -106,6 +111,11 @@ impl Disk {
         let session = fuser::spawn_mount(service, &folder, &Config::default())
             .map_err(|error| format!("a FUSE file system cannot be mounted: {error}"))?;
         Ok(Self { state, session: Some(session), folder })
+    }
+
+    /// From now on, a power cut tears writes only at multiples of this size.
+    pub fn set_atomic_bytes(&self, bytes: u64) {
+        lock(&self.state).atomic_sectors = bytes / SECTOR_BYTES;
     }
 
     /// The path of the disk image.
@@ -120,7 +130,7 @@ impl Disk {
     }
 
     /// Cuts the power between a write and its flush. A cut at a random time rarely falls there.
-    fn tear(&self, prng: &mut Prng) -> Result<(), String> {
+    pub fn tear(&self, prng: &mut Prng) -> Result<(), String> {
         lock(&self.state).fails_at_flush = true;
         eventually(|| lock(&self.state).powered, |powered| !powered);
         self.cut(prng)

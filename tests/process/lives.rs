@@ -2,6 +2,7 @@
 //! restart, all acknowledged records must be there.
 
 use std::fs::{self, File};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,12 +24,30 @@ use crate::producer::{Producer, Shape};
 
 const KILLS: u32 = 50;
 const CUTS: u32 = 50;
-const PRODUCERS: u32 = 4;
+/// On each of two file systems.
+const LARGE_CUTS: u32 = 8;
 const PARTITIONS: i32 = 6;
 const TOPIC: &str = "lives";
 const CORES: [u16; 3] = [1, 2, 4];
 const DISK_BYTES: u64 = 1 << 30;
 const SHAPE: Shape = Shape { records_max: 5, filler_bytes_max: 1500 };
+/// Batches of 260 KB on average, five of them in flight: these go straight into their segments.
+const LARGE_SHAPE: Shape = Shape { records_max: 12, filler_bytes_max: 80_000 };
+
+/// The producers of a test. They all write to all partitions, and the last two compress.
+struct Traffic {
+    shapes: [Shape; 4],
+    /// A run ends after a number of `batches` from this many of the first producers.
+    counted_producers: usize,
+    batches: Range<u64>,
+}
+
+const SMALL: Traffic = Traffic { shapes: [SHAPE; 4], counted_producers: 4, batches: 50..750 };
+const MIXED: Traffic = Traffic {
+    shapes: [LARGE_SHAPE, LARGE_SHAPE, SHAPE, SHAPE],
+    counted_producers: 2,
+    batches: 12..36,
+};
 
 /// The clients, whose state persists across broker runs.
 struct Clients {
@@ -45,10 +64,10 @@ struct Running {
 }
 
 impl Clients {
-    fn new(seed: u64) -> Self {
-        let producer = |client| Producer::new(client, TOPIC, PARTITIONS, SHAPE, seed);
+    fn new(traffic: &Traffic, seed: u64) -> Self {
+        let producer = |(client, shape)| Producer::new(client, TOPIC, PARTITIONS, shape, seed);
         Self {
-            producers: (0..PRODUCERS).map(producer).collect(),
+            producers: (0..).zip(traffic.shapes).map(producer).collect(),
             consumer: Consumer::new(TOPIC, PARTITIONS),
         }
     }
@@ -99,9 +118,10 @@ fn watch(
 }
 
 impl Running {
-    /// Waits until `count` more batches are acknowledged, or a producer has failed.
-    fn await_batches(&self, count: u64) {
-        let batches = || self.progress.iter().map(|it| it.load(Ordering::Relaxed)).sum::<u64>();
+    /// Waits until `count` more batches of the first `producers` are acknowledged, or one has failed.
+    fn await_batches(&self, producers: usize, count: u64) {
+        let batches =
+            || self.progress[..producers].iter().map(|it| it.load(Ordering::Relaxed)).sum::<u64>();
         let goal = batches() + count;
         eventually(batches, |now| {
             *now >= goal || self.producers.iter().any(JoinHandle::is_finished)
@@ -129,6 +149,10 @@ pub trait End {
     fn directory(&self) -> PathBuf;
     /// Ends the run.
     fn end(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String>;
+    /// Ends a run in which producers are still writing.
+    fn end_under_load(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String> {
+        self.end(broker, prng)
+    }
 }
 
 /// Totals over all runs.
@@ -139,9 +163,15 @@ struct Sum {
     checked: u64,
 }
 
-fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<String, String> {
+fn live(
+    scratch: &Scratch,
+    end: &mut impl End,
+    ends: u32,
+    traffic: &Traffic,
+) -> Result<String, String> {
+    let seed = scratch.seed;
     let mut prng = Prng::new(seed);
-    let mut clients = Clients::new(seed);
+    let mut clients = Clients::new(traffic, seed);
     let mut sum = Sum::default();
     let log = scratch.path("broker.log");
     let broker = Broker::start(&end.directory(), 2, &log)?;
@@ -149,7 +179,7 @@ fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<S
     create_new_topic(broker.address, TOPIC, PARTITIONS, &settings)?;
     broker.stop()?;
     while sum.ends < ends {
-        clients = life(end, &log, clients, &mut sum, &mut prng)
+        clients = life(end, &log, traffic, clients, &mut sum, &mut prng)
             .map_err(|why| format!("life {} of seed {seed}: {why}", sum.ends + 1))?;
     }
     let broker = Broker::start(&end.directory(), 2, &log)?;
@@ -177,6 +207,7 @@ fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<S
 fn life(
     end: &mut impl End,
     log: &Path,
+    traffic: &Traffic,
     mut clients: Clients,
     sum: &mut Sum,
     prng: &mut Prng,
@@ -195,8 +226,10 @@ fn life(
         .check(broker.address, false)
         .map_err(|why| format!("{why}\nthe broker's last words: {}", broker.last_words()))?;
     let running = clients.start(broker.address);
-    running.await_batches(50 + prng.below(700));
-    end.end(broker, prng)?;
+    let Traffic { counted_producers, batches, .. } = traffic;
+    running
+        .await_batches(*counted_producers, batches.start + prng.below(batches.end - batches.start));
+    end.end_under_load(broker, prng)?;
     clients = running.end()?;
     Ok(clients)
 }
@@ -215,7 +248,7 @@ impl End for Kill {
 }
 
 pub fn kills_lose_nothing(scratch: &Scratch) -> Result<String, String> {
-    live(scratch, &mut Kill(scratch.path("data")), KILLS, scratch.seed)
+    live(scratch, &mut Kill(scratch.path("data")), KILLS, &SMALL)
 }
 
 /// The machine loses power, and the disk loses its unflushed writes.
@@ -258,7 +291,7 @@ impl End for PowerCut {
 
 pub fn power_cuts_lose_nothing(scratch: &Scratch) -> Result<String, String> {
     let mut end = PowerCut::new(&scratch.folder, Kind::Ext4)?;
-    let lived = live(scratch, &mut end, CUTS, scratch.seed);
+    let lived = live(scratch, &mut end, CUTS, &SMALL);
     let counts = end.disk.counts();
     end.unmount()?;
     let lived = lived?;
@@ -266,6 +299,57 @@ pub fn power_cuts_lose_nothing(scratch: &Scratch) -> Result<String, String> {
         return Err(format!("no sector was lost, nothing was tested: {counts:?}"));
     }
     Ok(format!("{lived}; {counts:?}"))
+}
+
+/// A power cut between a write and its flush. Also sums up how the runs wrote their batches.
+struct TornCut {
+    cut: PowerCut,
+    appended_bytes: f64,
+    logged_bytes: f64,
+}
+
+impl End for TornCut {
+    fn directory(&self) -> PathBuf {
+        self.cut.directory()
+    }
+
+    fn end(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String> {
+        self.cut.end(broker, prng)
+    }
+
+    fn end_under_load(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String> {
+        self.appended_bytes += broker.metric_sum("millstream_topic_appended_bytes_total")?;
+        self.logged_bytes += broker.metric_sum("millstream_wal_written_bytes_total")?;
+        self.cut.disk.tear(prng)?;
+        self.end(broker, prng)
+    }
+}
+
+/// Large batches have their only copy in a segment, between small ones that are logged.
+pub fn power_cuts_lose_no_large_batches(scratch: &Scratch) -> Result<String, String> {
+    let mut told = Vec::new();
+    for kind in [Kind::Xfs, Kind::Ext4] {
+        let folder = scratch.path(&format!("{kind:?}"));
+        fs::create_dir(&folder).map_err(text)?;
+        let mut end =
+            TornCut { cut: PowerCut::new(&folder, kind)?, appended_bytes: 0.0, logged_bytes: 0.0 };
+        if matches!(kind, Kind::Xfs) {
+            // XFS does not mount after one of its own directory blocks was torn.
+            end.cut.disk.set_atomic_bytes(4096);
+        }
+        let lived = live(scratch, &mut end, LARGE_CUTS, &MIXED);
+        end.cut.unmount()?;
+        let lived = lived.map_err(|why| format!("{kind:?}: {why}"))?;
+        let (lost, logged) =
+            (end.cut.disk.counts().lost_sectors, end.logged_bytes / end.appended_bytes);
+        told.push(format!(
+            "{kind:?}: {lived}, {lost} sectors lost, {logged:.2} of the bytes logged"
+        ));
+        if lost == 0 || !(f64::EPSILON..0.8).contains(&logged) {
+            return Err(format!("too little was tested: {}", told.join("; ")));
+        }
+    }
+    Ok(told.join("; "))
 }
 
 /// Under large commits, a new file of the write-ahead log is only allocated. A commit there is
@@ -295,7 +379,7 @@ fn cut_in_allocated_file(end: &mut PowerCut, log: &Path, seed: u64) -> Result<u6
     }
     let clients = Clients { producers: vec![producer], consumer: Consumer::new(TOPIC, PARTITIONS) };
     let running = clients.start(broker.address);
-    running.await_batches(1);
+    running.await_batches(1, 1);
     end.end(broker, &mut Prng::new(seed))?;
     let mut clients = running.end()?;
     let broker = Broker::start(&end.directory(), 1, log)?;

@@ -30,6 +30,7 @@ mod released;
 mod sandbox;
 mod sent;
 mod takeover;
+mod written;
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -66,6 +67,12 @@ const THREADS: usize = 4;
 const TESTS: &[(&str, Test)] = &[
     ("kills_lose_nothing", lives::kills_lose_nothing),
     ("power_cuts_lose_nothing", lives::power_cuts_lose_nothing),
+    ("power_cuts_lose_no_large_batches", lives::power_cuts_lose_no_large_batches),
+    ("a_limited_disk_gets_default_batches_once", written::a_limited_disk_gets_default_batches_once),
+    (
+        "batches_acknowledged_from_memory_are_written_once",
+        written::batches_acknowledged_from_memory_are_written_once,
+    ),
     ("every_released_format_is_opened", released::every_released_format_is_opened),
     ("commits_to_allocated_files_survive", lives::commits_to_allocated_files_survive),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),

@@ -98,8 +98,9 @@ impl Drop for Mount {
 
 /// Attaches a loop device to `image`, with direct I/O so that flushes reach the file.
 fn attach(image: &Path) -> Result<String, String> {
-    let arguments = ["--find", "--show", "--direct-io=on"];
-    run(Command::new("losetup").args(arguments).arg(image))
+    // tmpfs has no direct I/O before Linux 6.6.
+    let direct = if image.starts_with("/dev/shm") { "--direct-io=off" } else { "--direct-io=on" };
+    run(Command::new("losetup").args(["--find", "--show", direct]).arg(image))
 }
 
 /// Runs a tool to completion and returns its standard output.

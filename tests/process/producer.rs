@@ -295,7 +295,7 @@ impl Producer {
 
 /// The current time for record timestamps. Producers expire by the timestamps of their batches, as
 /// in Kafka, so old timestamps would expire this one early.
-fn now() -> Timestamp {
+pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is past 1970");
     Timestamp::new(i64::try_from(since.as_millis()).expect("a time of this age"))
 }

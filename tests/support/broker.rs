@@ -179,6 +179,13 @@ impl Broker {
         }
     }
 
+    /// The sum of a metric over all of its labels; 0 if it has no sample yet.
+    pub fn metric_sum(&self, name: &str) -> Result<f64, String> {
+        let page = self.metrics()?;
+        let samples = admin::samples(&page).into_iter();
+        Ok(samples.filter(|(key, _)| key.split('{').next() == Some(name)).map(|it| it.1).sum())
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
