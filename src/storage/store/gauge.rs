@@ -20,10 +20,10 @@ const WINDOWS_PER_PERIOD: u32 = 3;
 const FEW_OPERATIONS: u64 = 600;
 /// No disk is taken to be short of bytes while it carries fewer bytes of records a second.
 const FEW_BYTES: u64 = 4_000_000;
-/// The gain, in percent, from which a trial wins.
-const GAIN_PERCENT: u64 = 10;
+/// Rates that differ by less than this percentage count as equal.
+const NOISE_PERCENT: u64 = 20;
 /// The time until the next trial. It doubles with each trial.
-const PAUSE_MIN: Duration = Duration::from_secs(20);
+const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
 const GAP_MIN: Duration = Duration::from_micros(500);
 const GAP_MAX: Duration = Duration::from_millis(50);
@@ -78,8 +78,31 @@ impl DiskWork {
     }
 }
 
-fn per_second(count: u64, time: Duration) -> u64 {
-    (u128::from(count) * 1_000_000 / time.as_micros().max(1)) as u64
+/// A disk's work in each second.
+#[derive(Clone, Copy, Debug)]
+struct DiskRates {
+    operations: u64,
+    bytes: u64,
+    record_bytes: u64,
+}
+
+impl DiskRates {
+    fn of(work: &DiskWork, time: Duration) -> Self {
+        let rate = |count: u64| (u128::from(count) * 1_000_000 / time.as_micros().max(1)) as u64;
+        Self {
+            operations: rate(work.operations),
+            bytes: rate(work.log_bytes + work.segment_bytes),
+            record_bytes: rate(work.record_bytes()),
+        }
+    }
+}
+
+fn exceeds(one: u64, other: u64) -> bool {
+    one > other + other * NOISE_PERCENT / 100
+}
+
+fn differ(one: u64, other: u64) -> bool {
+    exceeds(one, other) || exceeds(other, one)
 }
 
 /// Consecutive strained windows.
@@ -98,8 +121,10 @@ pub struct DiskGauge {
     window_begun: Instant,
     period: StrainPeriod,
     calm_windows: u32,
-    /// During a trial: the previous shortage, and its bytes of records a second.
-    rival: Option<(DiskShortage, u64)>,
+    /// During a trial: the previous shortage, and the rates with it.
+    rival: Option<(DiskShortage, DiskRates)>,
+    /// The bytes a second that the disk took both in few and in many operations.
+    byte_limit: Option<u64>,
     /// The bytes of records a second with which the disk was last strained without a shortage.
     plain_rate: u64,
     next_trial: Instant,
@@ -157,7 +182,7 @@ impl DiskGauge {
             self.rival = None;
         }
         let would_strain = self.pace.shortage == DiskShortage::Bytes
-            && per_second(work.record_bytes(), time) >= self.plain_rate
+            && DiskRates::of(work, time).record_bytes >= self.plain_rate
             && self.calm_windows < CALM_WINDOWS_MAX;
         if self.pace.shortage != DiskShortage::Nothing && self.pace.gap < GAP_MIN && !would_strain {
             (self.pace, self.rival) = (DiskPace::default(), None);
@@ -167,38 +192,52 @@ impl DiskGauge {
 
     fn decide(&mut self, now: Instant, work: &DiskWork, time: Duration) -> DiskShortage {
         use DiskShortage::{Bytes, Nothing, Operations};
-        let (current, rate) = (self.pace.shortage, per_second(work.record_bytes(), time));
-        let has_few_operations = per_second(work.operations, time) < FEW_OPERATIONS;
-        let logs_much = work.log_bytes >= work.unlogged_bytes / 10;
+        let (current, rates, rival) =
+            (self.pace.shortage, DiskRates::of(work, time), self.rival.take());
+        let has_few_operations = rates.operations < FEW_OPERATIONS;
         if current == Nothing {
-            self.plain_rate = rate;
+            self.plain_rate = rates.record_bytes;
         }
-        let rival = self.rival.take();
-        if rate < FEW_BYTES {
+        if rates.record_bytes < FEW_BYTES {
             if current == Operations {
                 // The catching up after a stall must not pass for a heavy load.
                 self.next_trial = self.next_trial.max(now.after(10 * WINDOW));
             }
             return if has_few_operations { Operations } else { Nothing };
         }
-        // Writing once is kept unless it carries less, since it also spares the disk.
-        let loses = |before: u64| match current {
-            Bytes => rate < before - before / 100 * GAIN_PERCENT,
-            _ => rate < before + before / 100 * GAIN_PERCENT,
-        };
-        let tried = match (rival, current) {
-            (Some((Nothing, _)), Bytes) if has_few_operations => Operations,
-            (Some((previous, before)), _) => return if loses(before) { previous } else { current },
-            (None, _) if now < self.next_trial => return current,
-            (None, Nothing | Operations) if logs_much => Bytes,
-            (None, Nothing | Bytes) if has_few_operations => Operations,
-            (None, _) => Nothing,
-        };
-        if tried != current {
-            self.rival = Some((current, rate));
-            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-            self.next_trial = now.after(self.pause);
+        let wins =
+            rival.is_some_and(|(_, before)| exceeds(rates.record_bytes, before.record_bytes));
+        if let Some((previous, before)) = rival {
+            let is_limit = !differ(rates.bytes, before.bytes)
+                && differ(rates.operations, before.operations)
+                && (previous == Bytes || current == Bytes && wins);
+            self.byte_limit = is_limit.then_some(rates.bytes.min(before.bytes));
         }
+        if self.byte_limit.is_some_and(|limit| !differ(rates.bytes, limit)) {
+            return Bytes;
+        }
+        let logs_much = work.log_bytes >= work.unlogged_bytes / 10;
+        let (tried, best) = match (rival, current) {
+            (Some(plain @ (Nothing, _)), Bytes) if has_few_operations => {
+                (Operations, if wins { (current, rates) } else { plain })
+            }
+            // A load that was logged anyway gains later, from fewer cores and rarer checkpoints.
+            (Some((Nothing, before)), Operations)
+                if !exceeds(before.record_bytes, rates.record_bytes)
+                    && exceeds(before.bytes, before.record_bytes) =>
+            {
+                return Operations;
+            }
+            (Some((previous, _)), _) => return if wins { current } else { previous },
+            (None, _) if now < self.next_trial => return current,
+            (None, Nothing | Operations) if logs_much => (Bytes, (current, rates)),
+            (None, Nothing | Bytes) if has_few_operations => (Operations, (current, rates)),
+            (None, Nothing) => return Nothing,
+            (None, _) => (Nothing, (current, rates)),
+        };
+        self.rival = Some(best);
+        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.next_trial = now.after(self.pause);
         tried
     }
 }

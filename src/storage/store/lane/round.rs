@@ -34,6 +34,12 @@ pub(super) const fn light_load_bytes(sync_bytes: usize) -> usize {
     4 * sync_bytes
 }
 
+/// Whether a round's partial blocks and syncs are so small a part of it that more batches would save
+/// nothing.
+pub(super) fn is_ripe(bytes: usize, partitions: usize, sync_bytes: usize) -> bool {
+    bytes >= partitions.max(12) * sync_bytes
+}
+
 /// Moves the partitions that sync their segments to the front, and returns their number. Each item
 /// is a slot and its waiting bytes.
 pub(super) fn plan_round(terms: RoundTerms, waiting: &mut [(u32, usize)]) -> usize {

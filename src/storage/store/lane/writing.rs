@@ -8,7 +8,7 @@
 
 use super::cadence::SyncRound;
 use super::deferred::{DeferredPartition, RoundState, SyncGroup};
-use super::round::{RoundTerms, light_load_bytes, plan_round};
+use super::round::{RoundTerms, is_ripe, light_load_bytes, plan_round};
 use super::{Committer, Lack};
 use crate::io::BLOCK_BYTES;
 use crate::planted::{Bug, planted};
@@ -161,6 +161,11 @@ impl Committer {
             let is_syncing = queue.syncing.iter().any(|round| round.done < round.slots.len());
             if is_syncing || !queue.logging.is_empty() || !lane.has_settled(queue.last_lsn) {
                 return false;
+            }
+            if lane.disk_pace.shortage == DiskShortage::Bytes
+                && is_ripe(queue.bytes(), queue.slots().len(), config.sync_bytes)
+            {
+                return true;
             }
             commits_max = (commits_max * queue.slots().len()).min(QUEUE_COMMITS_MAX);
         } else if queue.is_awaited() {
