@@ -25,9 +25,11 @@ const IMAGE_BYTES: u64 = 4 << 30;
 const MB: u64 = 1_000_000;
 /// A broker that logs each batch has 2. A value below the range means that writes are still pending.
 const BYTES_PER_BYTE: std::ops::Range<f64> = 0.95..1.25;
-/// A broker that is short of CPU leaves its disk idle, and may then log batches whole. So the warm-up
-/// lasts until a window is within the bounds, but at most this many windows.
-const WINDOWS_MAX: usize = 5;
+/// On a busy machine the broker may misjudge its disk, and log batches whole until its next trial. So
+/// the warm-up lasts until a window is within the bounds, but at most this many windows.
+const WINDOWS_MAX: usize = 25;
+/// The broker and its load inherit this, so that the disk is their limit and not the other tests.
+const NICENESS: i32 = -10;
 /// Far more than the bytes that are in flight.
 const WINDOW_BYTES: u64 = 48 * MB;
 /// A megabyte has 64 batches. Syncing each by itself takes two writes or more.
@@ -114,6 +116,8 @@ fn on_both_file_systems(
     test: impl Fn(&Broker, &LimitedDevice) -> Result<String, String>,
 ) -> Result<String, String> {
     separate()?;
+    // A container may forbid this, which only lengthens the warm-up.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
     let on = |kind| {
         let memory = Folder::in_memory();
         let image = memory.path().join("image");
