@@ -15,19 +15,23 @@ const INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskGauges {
     gauges: Arc<Mutex<Map<u64, DiskGauge>>>,
-    next_report: Instant,
+    /// The time of the last report, and the total duration of the core's turns until then.
+    last: (Instant, u64),
 }
 
 impl DiskGauges {
     /// Reports a shard's work if that is due. It never waits for another core.
-    pub(super) fn exchange(&mut self, shard: &mut Shard, now: Instant) {
-        if now >= self.next_report
+    pub(super) fn exchange(&mut self, shard: &mut Shard, now: Instant, turn_nanos: u64) {
+        let elapsed = now.since(self.last.0);
+        if elapsed >= INTERVAL
             && let Ok(mut gauges) = self.gauges.try_lock()
         {
-            self.next_report = now.after(INTERVAL);
+            let is_busy = Duration::from_nanos(turn_nanos - self.last.1) > elapsed * 3 / 4;
+            self.last = (now, turn_nanos);
             let id = shard.id();
             shard.store_mut().pace_disks(now, &mut |device, work| {
-                gauges.entry(device).or_default().report(now, id, work)
+                let work = if is_busy { work.without_waits() } else { *work };
+                gauges.entry(device).or_default().report(now, id, &work)
             });
         }
     }

@@ -218,7 +218,7 @@ impl Pump {
             .publish(self.core.shard.store_figures());
         self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
-        self.core.gauges.exchange(&mut self.core.shard, now.instant);
+        self.core.gauges.exchange(&mut self.core.shard, now.instant, self.turns.sum_nanos());
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
             self.held = false;

@@ -290,8 +290,7 @@ impl Store {
     /// answer.
     pub fn pace_disks(&mut self, now: Instant, gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace) {
         if self.is_recovered {
-            let device = |index| self.directories.device(index).unwrap_or_default();
-            self.committer.pace_disks(now, |index, work| gauge(device(index), work));
+            self.committer.pace_disks(now, &self.directories, gauge);
         }
     }
 

@@ -60,6 +60,12 @@ pub struct DiskWork {
 }
 
 impl DiskWork {
+    /// The work of a shard that was too busy to collect its disk results in time.
+    #[must_use]
+    pub fn without_waits(self) -> Self {
+        Self { waited: [Duration::ZERO; 2], longest_wait: Duration::ZERO, ..self }
+    }
+
     fn add(&mut self, other: &Self) {
         self.operations += other.operations;
         self.log_bytes += other.log_bytes;

@@ -24,6 +24,8 @@ pub(super) struct SyncRound {
 pub(super) struct RoundQueue {
     pub(super) directory: usize,
     pub(super) lane: LaneIndex,
+    /// Set if the directory is not on the lane's disk, whose gauge must then not count its waits.
+    pub(super) is_on_other_disk: bool,
     /// The partitions of the next round, in their order of arrival, and their bytes.
     slots: Vec<u32>,
     bytes: usize,

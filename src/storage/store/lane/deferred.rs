@@ -13,7 +13,7 @@ use crate::partition::LogEnd;
 use crate::store::AppendError;
 use crate::store::append::PendingAnswer;
 use crate::store::output::Outputs;
-use crate::store::synced::BatchOutline;
+use crate::store::synced::{self, BatchOutline};
 use crate::store::table::{PartitionTable, StoredPartition};
 use crate::types::{Instant, Map, Offset, PartitionSequence};
 
@@ -42,6 +42,16 @@ pub(super) struct SyncGroup {
     /// For a checkpoint: the partition's encoded state after the batches. It is valid only while
     /// the partition has this sequence number.
     pub(super) state: Option<(PartitionSequence, Vec<u8>)>,
+    /// The length of the group's entry, once it has been encoded.
+    pub(super) payload_bytes: usize,
+}
+
+impl SyncGroup {
+    pub(super) fn encode(&mut self) -> Vec<u8> {
+        let payload = synced::encode(&self.progress, self.batches.iter().flat_map(|it| &it.1));
+        self.payload_bytes = payload.len();
+        payload
+    }
 }
 
 #[derive(Debug, Default)]
@@ -176,8 +186,11 @@ impl Deferred {
             && !it.wants_state
             && !self.states.contains_key(&slot)
         {
-            // The round may now use the log's reserve.
-            (it.wants_state, it.lacks_room) = (true, false);
+            it.wants_state = true;
+            if std::mem::take(&mut it.lacks_room) {
+                // The round may now use the log's reserve.
+                self.queues[it.queue].due = Some(Instant::new(0));
+            }
         }
     }
 

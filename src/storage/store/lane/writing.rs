@@ -16,7 +16,7 @@ use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
 use crate::store::table::{PartitionTable, StoredPartition};
-use crate::store::{AppendError, DiskPace, DiskShortage, DiskWork, Owner, StoreConfig, synced};
+use crate::store::{AppendError, DiskPace, DiskShortage, DiskWork, Owner, StoreConfig};
 use crate::types::{Instant, Offset};
 use crate::wal::EntryKind;
 
@@ -230,7 +230,7 @@ impl Committer {
             let state = it.wants_state.then(|| (sequence, table.next_record_of(slot, &progress)));
             let (batches, block) =
                 (std::mem::take(&mut it.waiting), table[slot].log.partial_block());
-            it.group = Some(SyncGroup { batches, progress, block, state });
+            it.group = Some(SyncGroup { batches, progress, block, state, payload_bytes: 0 });
             table[slot].log.write_whole_blocks(&mut out.queue(Owner::Log(slot)));
         }
         queue.syncing.push(SyncRound { slots, done: 0, is_written: false, begun: now });
@@ -278,7 +278,10 @@ impl Committer {
         if round.done == round.slots.len() || planted(Bug::LogUnsynced) {
             return true;
         }
-        self.lanes[table[round.slots[0]].lane()].meter.waited(round.begun, now);
+        let queue = &self.bypass.queues[self.bypass.partitions[&round.slots[0]].queue];
+        if !queue.is_on_other_disk {
+            self.lanes[queue.lane].meter.waited(round.begun, now);
+        }
         loop {
             let is_done = |slot: &&u32| {
                 let (log, goal) = (&table[**slot].log, goal(slot));
@@ -316,8 +319,9 @@ impl Committer {
         // The log start offset may have moved during the sync.
         group.state.take_if(|(sequence, _)| *sequence != partition.sequence);
         group.progress.start_offset = partition.log.start_offset();
-        let payload = synced::encode(&group.progress, group.batches.iter().flat_map(|it| &it.1));
-        let (lane, bytes) = (&mut self.lanes[partition.lane()], payload.len() + 2 * BLOCK_BYTES);
+        let payload = (group.payload_bytes == 0).then(|| group.encode());
+        let (lane, bytes) =
+            (&mut self.lanes[partition.lane()], group.payload_bytes + 2 * BLOCK_BYTES);
         if let Some(lack) = lane.lacks(bytes) {
             it.lacks_room = lack > Lack::Commit;
             lane.checkpointer.is_wanted |= it.lacks_room;
@@ -334,6 +338,7 @@ impl Committer {
         }
         // Otherwise a crash could keep the outlines but lose the records in the partial block.
         lane.keep_together(bytes);
+        let payload = payload.unwrap_or_else(|| group.encode());
         self.log_synced(slot, &payload, table, out);
         self.bypass.leave_round(slot);
         true
@@ -347,7 +352,11 @@ impl Committer {
         out: &mut Outputs,
     ) {
         let it = self.bypass.partitions.get_mut(&slot).expect("it syncs");
-        let SyncGroup { batches, progress, block, state } = it.group.take().expect("it syncs");
+        let SyncGroup { mut batches, progress, block, state, .. } =
+            it.group.take().expect("it syncs");
+        // A duplicate has no entry of its own, so no later commit would answer it.
+        batches
+            .extend(std::iter::from_fn(|| it.waiting.pop_front_if(|(batch, _)| batch.bytes == 0)));
         let (partition, queue) = (table.change(slot), &mut self.bypass.queues[it.queue]);
         let (index, lane) = (queue.lane, &mut self.lanes[queue.lane]);
         let entry = partition.next_entry(EntryKind::Synced, progress.synced);
@@ -472,17 +481,23 @@ impl Committer {
         }
     }
 
-    /// Passes each lane's log directory and its work to `gauge`, and follows the answer.
+    /// Passes each lane's device number and its work to `gauge`, and follows the answer.
     pub(crate) fn pace_disks(
         &mut self,
         now: Instant,
-        mut gauge: impl FnMut(usize, &DiskWork) -> DiskPace,
+        directories: &Directories,
+        gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace,
     ) {
+        for queue in &mut self.bypass.queues {
+            queue.is_on_other_disk =
+                !directories.share_device(queue.directory, self.lanes[queue.lane].directory());
+        }
         for lane in self.lanes.iter_mut() {
             if lane.awaits_commit() {
                 lane.meter.waited(lane.commit_begun(), now);
             }
-            let pace = gauge(lane.directory(), &lane.meter.take());
+            let device = directories.device(lane.directory()).unwrap_or_default();
+            let pace = gauge(device, &lane.meter.take());
             lane.disk_pace = pace;
             lane.scheduler_mut().saving_gap =
                 (pace.shortage == DiskShortage::Operations).then_some(pace.gap);

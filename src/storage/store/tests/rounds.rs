@@ -196,6 +196,17 @@ fn a_stream_that_is_acknowledged_from_memory_is_written_once() {
 }
 
 #[test]
+fn a_retry_during_the_sync_of_its_original_is_answered_with_it() {
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Bytes);
+    for _ in 0..2 {
+        assert_eq!(world.append_of(9, 0, 1, &[7; 64 * KIB]), Outcome::Pending);
+        world.turn();
+    }
+    world.look_at_the_device(TOTAL_BYTES);
+    assert_eq!(world.store.waiting_appends(), (0, 0));
+}
+
+#[test]
 fn a_client_with_one_request_in_flight_never_waits_for_the_gap() {
     let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
     for sequence in 1..20 {
