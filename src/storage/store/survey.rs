@@ -119,7 +119,9 @@ impl PartitionSource {
         let checkpoint = self.progress().unwrap_or_default();
         let is_unwritten =
             !was_truncated && checkpoint.end_offset == Offset::ZERO && entries().next().is_none();
-        let leftovers = if self.ends_with_truncation() || (self.generation > 0 && self.is_empty()) {
+        // Without its logs, a replica with records would pass for one that has just been added.
+        let is_new_replica = self.generation > 0 && self.is_empty() && !last_use.lacks_logs;
+        let leftovers = if self.ends_with_truncation() || is_new_replica {
             Leftovers::Anything
         } else if last_use.is_closed || last_use.has_kafka_run || is_unwritten {
             Leftovers::Nothing

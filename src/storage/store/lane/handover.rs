@@ -61,6 +61,8 @@ struct Arrival {
     is_covered: bool,
     /// How many of the two checkpoint files are durable and no longer need the source.
     covering_slots: usize,
+    /// Set if the arrival's own lane has closed. It then needs no file of `lane`.
+    is_inherited: bool,
     /// Checkpoints since the arrival.
     checkpoints: u32,
 }
@@ -102,6 +104,7 @@ impl Handovers {
             lane,
             is_covered: false,
             covering_slots: 0,
+            is_inherited: false,
             checkpoints: 0,
         });
     }
@@ -110,12 +113,17 @@ impl Handovers {
     pub(super) fn lane_closed(&mut self, lane: LaneIndex) {
         for it in self.arrivals.iter_mut().filter(|it| it.lane == lane) {
             (it.lane, it.is_covered, it.covering_slots) = (LaneIndex::FIRST, false, 0);
+            it.is_inherited = true;
         }
     }
 
     /// The oldest generation of a write-ahead log that a transfer still needs.
     pub(super) fn kept_generation(&self, lane: LaneIndex) -> Option<u64> {
-        self.awaits_checkpoint(lane).then_some(0).or(self.departed_generation(lane))
+        self.arrivals
+            .iter()
+            .any(|it| it.lane == lane && !it.is_inherited)
+            .then_some(0)
+            .or(self.departed_generation(lane))
     }
 
     /// The oldest generation of a log that departed partitions still need.
