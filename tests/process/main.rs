@@ -22,6 +22,7 @@ mod disk;
 mod file_systems;
 mod full;
 mod history;
+mod hung_disk;
 mod lives;
 mod mount;
 mod names;
@@ -75,6 +76,7 @@ const TESTS: &[(&str, Test)] = &[
     ),
     ("every_released_format_is_opened", released::every_released_format_is_opened),
     ("commits_to_allocated_files_survive", lives::commits_to_allocated_files_survive),
+    ("a_hung_disk_stops_no_other", hung_disk::a_hung_disk_stops_no_other),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),
     ("the_log_is_written_past_the_cache", descriptors::the_log_is_written_past_the_cache),
     ("a_full_disk_refuses_and_recovers", full::a_full_disk_refuses_and_recovers),

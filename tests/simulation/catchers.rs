@@ -165,8 +165,12 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         // "answers": a consumer sees a gap if the log starts before its first segment.
         Bug::RemoveBeforeLogStart => &["recovery", "acknowledged", "contents", "starts", "answers"],
         Bug::ForgetLogStart => &["starts", "recovery", "answers"],
+        Bug::LaneWaitsForOthers | Bug::StalledLaneTakesMemory => &["stands_alone"],
         // Partitions that were served before may also fail to come back.
-        Bug::ForgetOffline | Bug::ForgetOfflineLane | Bug::CheckpointBeforeLane => {
+        Bug::ForgetOffline
+        | Bug::ForgetOfflineLane
+        | Bug::CheckpointBeforeLane
+        | Bug::ForgetLeftPartition => {
             &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
         }
         Bug::MakeMissingDirectory => &["mounts"],

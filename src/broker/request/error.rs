@@ -137,6 +137,10 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::KafkaStorageError,
             "the broker's disk is full: appends go on when there is space again",
         ),
+        AppendError::Stalled => (
+            ErrorCode::KafkaStorageError,
+            "the disk of the partition does not respond: appends go on when it does",
+        ),
         AppendError::Stopping => (ErrorCode::NotLeaderOrFollower, "the broker is stopping"),
         AppendError::Barred(barrier) => (ErrorCode::KafkaStorageError, barrier_message(barrier)),
     };

@@ -235,7 +235,9 @@ impl Shard {
             }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
-            Destination::Compaction => unreachable!("a compaction asks no partition"),
+            Destination::Compaction | Destination::ProducerIds => {
+                unreachable!("a compaction asks no partition")
+            }
         }
     }
 
@@ -247,6 +249,11 @@ impl Shard {
         }
         if reply.to == Destination::Coordinators {
             return self.with_coordinators(now, move |host| host.commanded(now, reply.key, answer));
+        }
+        if let (Destination::ProducerIds, controller::Answer::ProducerIds(first)) =
+            (reply.to, &answer)
+        {
+            return self.producer_ids.ordered_arrived(*first);
         }
         if reply.to == Destination::DeadLetters {
             return self

@@ -16,7 +16,7 @@ use crate::node::{
 use crate::partitions::ShardView;
 use crate::peers::Lane;
 use crate::prng::Prng;
-use crate::store::{Owner, Reply, Store};
+use crate::store::{Destination, Owner, Reply, Store};
 use crate::types::{ClientFault, ConnectionId, Now, ShardId, Uuid};
 
 impl Shard {
@@ -45,6 +45,9 @@ impl Shard {
     /// Proposes the removal of expired tokens when it is due, and retries commands that found no
     /// room in the write-ahead log.
     pub(super) fn propose_waiting(&mut self, now: Now) {
+        if self.service.store().has_several_lanes() {
+            self.prefetch_producer_ids(now);
+        }
         let settings = &self.view.settings;
         if settings.security.is_used
             && let Some(sweep) = self.director.as_mut().and_then(|it| it.due_command(now, settings))
@@ -54,6 +57,18 @@ impl Shard {
         let Some(waiting) = self.director.as_mut().and_then(Director::take_waiting) else { return };
         for (reply, command) in waiting {
             self.propose(now, reply, command);
+        }
+    }
+
+    /// Keeps ids in stock on a standalone broker, so that producers can start while the journal's
+    /// disk hangs.
+    fn prefetch_producer_ids(&mut self, now: Now) {
+        if !self.view.cluster.is_member
+            && self.view.is_running()
+            && self.producer_ids.order(now.instant)
+        {
+            let reply = Reply::new(self.view.shard, Destination::ProducerIds, 0);
+            self.propose(now, Some(reply), Command::AllocateProducerIds);
         }
     }
 
