@@ -5,7 +5,10 @@ import os
 import re
 import signal
 import subprocess
+import threading
+import time
 import urllib.request
+from collections.abc import Iterator
 
 from broker import TARGET
 from clients import Failed
@@ -98,6 +101,25 @@ class VolatileDisk(Disk):
             yield
         finally:
             self.server.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def slowed(self) -> Iterator[None]:
+        """The disk works only for a moment, five times a second."""
+        healed = threading.Event()
+
+        def pulse() -> None:
+            while not healed.is_set():
+                with self.stalled():
+                    healed.wait(0.2)
+                time.sleep(0.003)
+
+        thread = threading.Thread(target=pulse)
+        thread.start()
+        try:
+            yield
+        finally:
+            healed.set()
+            thread.join()
 
     def power_on(self):
         self.unmount()

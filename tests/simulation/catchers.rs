@@ -51,6 +51,8 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
         Bug::LeadOnFullDisk => &["gives_way"],
+        Bug::HandOverBeforeSuccessor => &["handed_over"],
+        Bug::GiveWayBelowMinimum => &["enough_copies"],
         Bug::NeverRepair => &["repaired"],
         Bug::BalanceByCount => &["balanced"],
         Bug::ListOffsetsTooEarly => &["latest"],

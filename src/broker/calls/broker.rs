@@ -13,11 +13,13 @@ use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
 };
+use crate::protocol::messages::describe_node::DescribeNodeRequest;
 use crate::protocol::messages::fetch::FetchRequest;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use crate::protocol::{ApiKey, Array, Call, CallResponse, ErrorCode, Message as _};
+use crate::replication::DISK_REPORT_KIND;
 use crate::store::Marker;
 
 /// An operation to run on a partition of another broker.
@@ -184,6 +186,9 @@ pub(crate) fn is_from_broker(api: ApiKey, version: i16, body: &[u8]) -> bool {
     match api {
         ApiKey::Fetch => FetchRequest::decode(body, version)
             .is_ok_and(|it| it.replica_id >= 0 || it.replica_state.replica_id >= 0),
+        ApiKey::DescribeNode => {
+            DescribeNodeRequest::decode(body, version).is_ok_and(|it| it.kind == DISK_REPORT_KIND)
+        }
         ApiKey::AddPartitionsToTxn => version >= 4,
         ApiKey::WriteTxnMarkers
         | ApiKey::InitializeShareGroupState

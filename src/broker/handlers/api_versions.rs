@@ -7,7 +7,8 @@
 //!   for them before it compresses (KAFKA-18659).
 //! - Before version 4, supported features with minimum level 0 are omitted. Java clients 3.3 to 3.7
 //!   would reject the response and fail to connect (KAFKA-17492).
-//! - Our own APIs are listed only to our commands, since other clients may reject an unknown key.
+//! - Our own APIs are listed only to our commands and nodes, since other clients may reject an
+//!   unknown key.
 //! - A node that addresses this broker on a client listener gets the name of the inter-broker
 //!   listener, encoded as a supported feature. A secured broker does not redirect nodes.
 
@@ -70,8 +71,8 @@ pub(crate) fn list(
     };
     let is_from_node = request.node_id >= 0 && request.client_software_name == NODE_SOFTWARE;
     let hint = listener_hint(ctx, frame).filter(|_| is_from_node && error_code == 0);
-    let is_from_command = !is_from_node && request.client_software_name == NODE_SOFTWARE;
-    let apis = apis.filter(|(api, _)| is_from_command || !api.is_own());
+    let is_ours = request.client_software_name == NODE_SOFTWARE;
+    let apis = apis.filter(|(api, _)| is_ours || !api.is_own());
     respond(ctx, apis, error_code, hint.as_deref())
 }
 

@@ -1,12 +1,15 @@
 //! DescribeNode, by which the console and the commands read a broker's figures. It needs only the
-//! client's listener and credentials, so no admin port has to be reachable.
+//! client's listener and credentials, so no admin port has to be reachable. Brokers also send each
+//! other reports about slow disks by it.
 
 use super::refusals::Reason;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
+use crate::calls::broker::refuses_brokers;
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
 use crate::protocol::{ErrorCode, NodeQuery};
+use crate::replication::{DISK_REPORT_KIND, DiskReport};
 use crate::request::FigureOrder;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::{CallingApi, Respond};
@@ -42,7 +45,26 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         encode(ctx, NodeAnswer::Refused(reason));
         return Handled::Responded;
     }
+    if request.kind == DISK_REPORT_KIND && ctx.view.cluster.is_member {
+        let answer = take_disk_report(ctx, frame, request.name);
+        encode(ctx, answer);
+        return Handled::Responded;
+    }
     answer(ctx, frame, NodeQuery::of(&request), encode)
+}
+
+fn take_disk_report(ctx: &mut Context<'_>, frame: &Frame<'_>, text: &str) -> NodeAnswer<'static> {
+    if refuses_brokers(&ctx.view.settings, ctx.image, frame.listener)
+        || !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
+    {
+        let reason = "a report about disks needs the inter-broker listener and CLUSTER_ACTION";
+        return NodeAnswer::Refused((DENIED.0, reason));
+    }
+    let Some(report) = DiskReport::parse(text).filter(|_| ctx.view.is_running()) else {
+        return NodeAnswer::Refused(UNANSWERED);
+    };
+    ctx.service.leading_mut().disks.received.push(report);
+    NodeAnswer::Figures("{}")
 }
 
 /// `query` is `None` if this release does not know it.

@@ -9,10 +9,11 @@ use super::serving::{bounds, check_epoch, check_last_fetched};
 use super::{PartitionService, Partitions};
 use crate::log::{Part, ReadEnd, ReadLimits};
 use crate::metadata::METADATA_VERSION;
+use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::replication::{
-    FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, MoveThrottle, MovingReplica,
-    ReplicationThrottle, SpaceWatch,
+    AwaitedAppend, DiskWaits, DiskWatch, FollowerId, FollowerWatcher, HandoverMode, LeaderFacts,
+    Leadership, Leaderships, MoveThrottle, MovingReplica, ReplicationThrottle, SpaceWatch,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
 use crate::types::{Instant, Offset, TopicPartition, Uuid};
@@ -46,6 +47,7 @@ pub struct Leading {
     pub throttle: ReplicationThrottle,
     pub moves: MoveThrottle,
     pub space: SpaceWatch,
+    pub disks: DiskWatch,
     /// Wake-ups for the shard to deliver.
     pub wakes: Vec<FollowerWake>,
     pub answers: Vec<(Reply, Answer)>,
@@ -81,6 +83,15 @@ impl Leading {
         let deletions = self.deletions.remove(&id).into_iter().flatten();
         self.answers
             .extend(deletions.map(|it| (it.reply, Answer::Deleted(Err(AskError::NotHere)))));
+    }
+
+    #[inline]
+    fn time_appends(&mut self, now: Instant, partition: &Partition) {
+        let (id, end) = (partition.id, partition.end().offset);
+        if partition.durable_end().offset < end {
+            let directory = partition.log.log_directory().id;
+            self.disks.meter.awaits(now, directory, AwaitedAppend { id, end: Some(end) });
+        }
     }
 
     pub(super) fn read_ended(&mut self, now: Instant, reply: Reply, answer: &ReadAnswer) {
@@ -119,6 +130,26 @@ impl PartitionService {
         while let Some(id) = self.leading.space.next_recovered(now) {
             report(id, false);
         }
+    }
+
+    /// Checks whether the timed appends are durable. Returns the waits of a window that has ended.
+    #[inline]
+    pub(crate) fn check_waits(&mut self, now: Instant) -> Option<Vec<(Uuid, DiskWaits)>> {
+        let store = &self.store;
+        self.leading.disks.meter.check(now, |AwaitedAppend { id, end }| {
+            let Some(slot) = store.slot(id) else { return false };
+            let partition = store.partition(slot);
+            let is_pending = match end {
+                Some(end) => partition.durable_end().offset < end.min(partition.end().offset),
+                None => !store.is_settled(slot),
+            };
+            is_pending && !partition.replica.lacks_space
+        })
+    }
+
+    /// Times the appends that no follower has fetched. It visits all partitions.
+    pub(crate) fn time_all_appends(&mut self, now: Instant) {
+        self.store.partitions().for_each(|it| self.leading.time_appends(now, it));
     }
 
     /// Updates a replica's `lacks_space` flag from its log directory. Returns whether the flag
@@ -171,6 +202,28 @@ impl Partitions<'_> {
         Some(result)
     }
 
+    /// Applies the conditions of the disks to a led partition. Returns whether a handover has begun.
+    pub fn review_disks(&mut self, id: TopicPartition) -> bool {
+        let (Some(slot), Some(state)) = (self.store.slot(id), self.view.image.partition(id)) else {
+            return false;
+        };
+        let has_controller =
+            self.view.cluster.controller.is_some() && self.store.has_session(self.now.instant);
+        let partition = self.store.partition(slot);
+        let mode = match (has_controller, partition.settings.is_internal) {
+            (false, _) => HandoverMode::Never,
+            (true, true) => HandoverMode::AtOnce,
+            (true, false) => HandoverMode::Drained,
+        };
+        let (own, here) = (self.view.identity.node, partition.log.log_directory().id);
+        let conditions = std::mem::take(&mut self.leading.disks.conditions);
+        let disk_of =
+            |node| conditions.of(node, if node == own { here } else { state.directory_of(node) });
+        let has_begun = self.with_leadership(id, |it, facts| it.review_disks(facts, mode, disk_of));
+        self.leading.disks.conditions = conditions;
+        has_begun == Some(true)
+    }
+
     pub(super) fn await_deletion(&mut self, id: TopicPartition, deletion: PendingDeletion) {
         self.leading.deletions.entry(id).or_default().push(deletion);
         self.with_leadership(id, |_, _| ());
@@ -200,6 +253,7 @@ impl Partitions<'_> {
         let replica = (id, follower.node);
         let is_move_paused = if is_awaited { None } else { self.is_move_paused(slot, replica) };
         let partition = self.store.partition(slot);
+        self.leading.time_appends(self.now.instant, partition);
         let (offset, end) = (read.position.offset, partition.end());
         if offset == end.offset || read.bytes_max == 0 || is_paused || is_move_paused == Some(true)
         {

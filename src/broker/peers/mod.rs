@@ -46,6 +46,8 @@ pub enum Lane {
     Fetcher(NodeId),
     /// Fetches of intact copies of damaged batches.
     Repair,
+    /// Reports to other brokers about slow disks.
+    Disks,
     Markers(u8),
     Verification(u8),
     /// Produce requests with the dead letters of share groups.
@@ -67,6 +69,7 @@ impl Lane {
             self,
             Self::Fetcher(_)
                 | Self::Repair
+                | Self::Disks
                 | Self::Markers(_)
                 | Self::Verification(_)
                 | Self::ShareState(_)

@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::{FetchPosition, FollowerId};
+use super::{DiskCondition, FetchPosition, FollowerId};
 use crate::metadata::{Image, PartitionState};
-use crate::partition::LeaderTerms;
+use crate::partition::{HandoverBar, LeaderTerms};
 use crate::planted::{Bug, planted};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ShardId};
 
@@ -19,6 +19,12 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
 const HANDOVER_PAUSE: Duration = Duration::from_secs(60);
 /// A follower with a full disk counts as stuck after making no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
+/// How long a leader on a slow disk refuses all appends for a handover, and the delay before its
+/// next attempt.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
+const DRAIN_PAUSE: Duration = Duration::from_secs(10);
+/// A slow replica never leaves fewer in-sync replicas behind.
+const COPIES_MIN: usize = 2;
 const NO_LIMIT: Offset = Offset::new(i64::MAX);
 const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
 
@@ -44,6 +50,17 @@ pub struct LeaderPolicy {
     pub is_throttled: bool,
 }
 
+/// How a leader on a slow disk may hand over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HandoverMode {
+    /// No controller could decide.
+    Never,
+    /// The partition has only appends with `acks=all`, which all successors have once acknowledged.
+    AtOnce,
+    /// The leader refuses appends, and waits until its successors have the whole log.
+    Drained,
+}
+
 /// The shard and connection of a follower's fetch session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerWatcher {
@@ -67,6 +84,7 @@ struct FollowerProgress {
     lacks_space: bool,
     /// Since when the follower has refetched the same offset for lack of space.
     stuck_since: Option<Instant>,
+    disk: DiskCondition,
 }
 
 impl FollowerProgress {
@@ -118,6 +136,9 @@ pub struct Leadership {
     proposes_from: Instant,
     hands_over_from: Instant,
     is_stranded: bool,
+    disk: DiskCondition,
+    /// The appends that are refused for a handover from a slow disk, and when that began.
+    drain: Option<(HandoverBar, Instant)>,
 }
 
 impl Leadership {
@@ -137,6 +158,8 @@ impl Leadership {
             proposes_from: now,
             hands_over_from: now,
             is_stranded: false,
+            disk: DiskCondition::Sound,
+            drain: None,
         };
         leadership.update(now, state);
         if planted(Bug::AssumeFollowersCaughtUp) {
@@ -168,7 +191,7 @@ impl Leadership {
     }
 
     pub(super) fn commit(&mut self, now: Instant, partition_epoch: i32, in_sync: &[NodeId]) {
-        (self.partition_epoch, self.proposal) = (partition_epoch, None);
+        (self.partition_epoch, self.proposal, self.drain) = (partition_epoch, None, None);
         for follower in &mut self.followers {
             let is_in_sync = in_sync.contains(&follower.id.node);
             if std::mem::replace(&mut follower.is_in_sync, is_in_sync) != is_in_sync {
@@ -180,11 +203,13 @@ impl Leadership {
     /// Drops a proposal that the controller has rejected.
     pub(super) fn withdraw(&mut self, now: Instant) {
         (self.proposal, self.proposes_from) = (None, now.after(REFUSAL_PAUSE));
+        self.abandon_drain(now);
     }
 
     /// Drops a handover proposal that the controller does not support.
     pub(super) fn withdraw_handover(&mut self, now: Instant) {
         (self.proposal, self.hands_over_from) = (None, now.after(HANDOVER_PAUSE));
+        self.drain = None;
     }
 
     pub fn has_proposal(&self) -> bool {
@@ -216,6 +241,7 @@ impl Leadership {
             (false, true) => !planted(Bug::HighWatermarkIgnoresJoiner),
             (false, false) => {
                 !follower.lacks_space
+                    && !self.keeps_out(follower.disk)
                     && follower.is_caught_up(facts)
                     && follower.is_eligible(facts.image)
             }
@@ -243,6 +269,7 @@ impl Leadership {
             lacks_in_sync: count < self.in_sync_min() && !planted(Bug::AdvanceBelowMinInSync),
             needs_session: count == 1 && has_followers && self.policy.allows_unclean_election,
             is_stranded: self.is_stranded,
+            handover: self.drain.map(|(bar, _)| bar),
         }
     }
 
@@ -301,6 +328,8 @@ impl Leadership {
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
+        let disk = follower.disk;
+        let may_join = may_join && !self.keeps_out(disk);
         // A full follower in the ISR would block acks=all writes. Admit it only if it has the whole
         // log and those writes fail anyway, because the leader is full or the ISR is too small.
         let is_welcome = !position.lacks_space
@@ -312,6 +341,110 @@ impl Leadership {
             self.propose(facts.image, |it| it.is_in_sync || it.id == id);
         }
         self.drop_full_followers(facts);
+        if self.drain.is_some() {
+            self.propose_successors(facts, facts.log_end);
+        }
+    }
+
+    /// The number of in-sync replicas that must remain if a replica on `disk` gives way. A hung
+    /// replica stores nothing, so it leaves as a fenced one does.
+    fn copies_needed(&self, disk: DiskCondition) -> usize {
+        match disk == DiskCondition::Hung || planted(Bug::GiveWayBelowMinimum) {
+            true => 1,
+            false => self.policy.in_sync_min.max(COPIES_MIN),
+        }
+    }
+
+    /// Whether a follower on `disk` may not join the ISR, since enough better replicas are in it.
+    fn keeps_out(&self, disk: DiskCondition) -> bool {
+        let in_sync = self.followers.iter().filter(|it| it.is_in_sync && !it.lacks_space);
+        let better = in_sync.map(|it| it.disk).chain([self.disk]).filter(|it| !it.gives_way());
+        disk == DiskCondition::Hung
+            || disk.gives_way() && better.count() >= self.copies_needed(disk)
+    }
+
+    /// The in-sync followers to which a replica on `disk` may give way.
+    fn successors(
+        &self,
+        image: &Image,
+        disk: DiskCondition,
+    ) -> impl Iterator<Item = &FollowerProgress> + Clone {
+        self.followers.iter().filter(move |it| {
+            it.is_in_sync && !it.lacks_space && it.disk.may_replace(disk) && it.is_eligible(image)
+        })
+    }
+
+    /// Sets the conditions of the replicas' disks, and lets the slow ones give way. Call repeatedly
+    /// while a disk is slow. Returns whether a handover has begun.
+    pub fn review_disks(
+        &mut self,
+        facts: &LeaderFacts<'_>,
+        mode: HandoverMode,
+        disk_of: impl Fn(NodeId) -> DiskCondition,
+    ) -> bool {
+        self.disk = disk_of(self.node);
+        self.followers.iter_mut().for_each(|it| it.disk = disk_of(it.id.node));
+        self.review_drain(facts.now);
+        if self.proposal.is_some() || self.drain.is_some() || facts.now < self.proposes_from {
+            return false;
+        }
+        let hands_over = self.disk.gives_way()
+            && mode != HandoverMode::Never
+            && facts.now >= self.hands_over_from
+            && self.successors(facts.image, self.disk).count() >= self.copies_needed(self.disk);
+        if !hands_over {
+            self.drop_slow_followers(facts);
+        } else if mode == HandoverMode::AtOnce || planted(Bug::HandOverBeforeSuccessor) {
+            self.propose_successors(facts, facts.high_watermark);
+        } else {
+            self.drain = Some((HandoverBar::AllAppends, facts.now));
+            self.propose_successors(facts, facts.log_end);
+        }
+        hands_over
+    }
+
+    fn review_drain(&mut self, now: Instant) {
+        let Some((bar, since)) = &mut self.drain else { return };
+        if now.since(*since) < DRAIN_TIME_MAX && self.disk.gives_way() {
+            return;
+        }
+        match self.proposal.as_ref().filter(|it| it.is_handover).map(|it| it.stage) {
+            None => self.abandon_drain(now),
+            Some(ProposalStage::AwaitsImage) => *bar = HandoverBar::AllAppends,
+            // The controller is silent, and may have elected a successor. Appends with `acks=all`
+            // are safe in any election.
+            Some(_) => *bar = HandoverBar::LeaderOnlyAppends,
+        }
+    }
+
+    fn abandon_drain(&mut self, now: Instant) {
+        if self.drain.take().is_some() {
+            self.hands_over_from = now.after(DRAIN_PAUSE);
+        }
+    }
+
+    /// Proposes a handover from a slow disk, if all successors have reached `end`.
+    #[cold]
+    fn propose_successors(&mut self, facts: &LeaderFacts<'_>, end: Offset) {
+        let successors = || self.successors(facts.image, self.disk);
+        if self.proposal.is_none()
+            && successors().count() >= self.copies_needed(self.disk)
+            && successors().all(|it| it.log_end >= Some(end))
+        {
+            let (members, stage) = (successors().map(|it| it.id).collect(), ProposalStage::Unsent);
+            self.proposal = Some(InSyncProposal { members, is_handover: true, stage });
+        }
+    }
+
+    fn drop_slow_followers(&mut self, facts: &LeaderFacts<'_>) {
+        let in_sync = self.followers.iter().filter(|it| it.is_in_sync);
+        let Some(worst) = in_sync.map(|it| it.disk).max().filter(|it| it.gives_way()) else {
+            return;
+        };
+        let own = usize::from(self.disk.may_replace(worst) && !facts.lacks_space);
+        if own + self.successors(facts.image, worst).count() >= self.copies_needed(worst) {
+            self.propose(facts.image, |it| it.is_in_sync && it.disk < worst);
+        }
     }
 
     /// Proposes to remove followers with full disks from the ISR, if enough replicas remain. If the

@@ -1,6 +1,7 @@
 //! Replication of partitions by Kafka's protocol, as state machines without I/O: the leader's view of its
 //! followers, changes of in-sync replicas, and the follower's fetcher. See `docs/replication.md`.
 
+mod disks;
 mod fetcher;
 mod follower;
 mod in_sync;
@@ -16,10 +17,14 @@ use core::time::Duration;
 
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
+pub use self::disks::{
+    AwaitedAppend, DISK_REPORT_KIND, DiskCondition, DiskConditions, DiskJudge, DiskReport,
+    DiskWaits, DiskWatch, JudgeFacts, JudgeOutput, WaitMeter,
+};
 pub use self::fetcher::{FetcherCall, FetcherContext, FollowerStep, OffsetLookup, ReplicaFetcher};
 pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
 pub use self::in_sync::Leaderships;
-pub use self::leader::{FollowerWatcher, LeaderFacts, LeaderPolicy, Leadership};
+pub use self::leader::{FollowerWatcher, HandoverMode, LeaderFacts, LeaderPolicy, Leadership};
 pub use self::move_throttle::{MoveThrottle, MovingReplica};
 pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;

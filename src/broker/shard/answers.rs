@@ -3,6 +3,7 @@
 use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
+use super::replica_host::PROBE_DISK;
 use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves};
 use crate::controller::{self, Command};
@@ -384,6 +385,7 @@ impl Shard {
             Message::DiskStalled(is_stalled) => {
                 self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
             }
+            Message::Disks(news) => self.disk_host().take_news(now, *news),
             Message::DirectoryFull { id, is_full } => {
                 self.service.leading_mut().space.count(id, is_full)
             }
@@ -432,6 +434,7 @@ impl Shard {
             Owner::Outside(LETTERS_DISK) => {
                 self.with_delivery(now, move |host| host.letter_file_read(token, result))
             }
+            Owner::Outside(PROBE_DISK) => self.disk_host().probe_answered(now, token, result),
             Owner::Outside(_) => {
                 self.with_coordinators(now, move |host| host.loading_part_read(now, token, result))
             }

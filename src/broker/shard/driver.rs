@@ -16,7 +16,7 @@ use crate::metrics::Metrics;
 use crate::node::ClusterNode;
 use crate::protocol::ApiKey;
 use crate::quota::Limits;
-use crate::replication::ReplicationFigures;
+use crate::replication::{DiskConditions, ReplicationFigures};
 use crate::store::{Store, StoreFigures};
 use crate::types::{ConnectionId, Now, ShardId};
 
@@ -225,6 +225,10 @@ impl Shard {
     /// The committed cluster image. `None` except on the first shard of a cluster node.
     pub fn cluster_image(&self) -> Option<&Arc<Image>> {
         self.node.as_deref().map(ClusterNode::image)
+    }
+
+    pub fn disk_conditions(&self) -> &DiskConditions {
+        &self.service.leading().disks.conditions
     }
 
     pub fn quorum(&self) -> Option<&Quorum> {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::balancing::BalanceMessage;
+use super::replica_host::DiskNews;
 use crate::controller;
 use crate::io::DiskError;
 use crate::metadata::Image;
@@ -91,6 +92,7 @@ pub enum Message {
     Balance(Box<BalanceMessage>),
     /// The sender's disk has stalled (true) or recovered (false).
     DiskStalled(bool),
+    Disks(Box<DiskNews>),
     /// A log directory has started or stopped rejecting the sender's appends for lack of space.
     DirectoryFull {
         id: Uuid,

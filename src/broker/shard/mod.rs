@@ -94,7 +94,7 @@ pub use self::logins::LoginCheck;
 pub use self::message::Message;
 pub use self::objectives::ObjectiveTally;
 pub use self::pulse::{Pulse, TopicClient};
-pub use self::replica_host::ReplicationInput;
+pub use self::replica_host::{DiskNews, ReplicationInput};
 pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
     Report, ReportScope, SharePartitionReport, ShareReport, Stage, TierReport, UnstablePartition,
@@ -368,7 +368,8 @@ impl Shard {
             self.tick_cluster(now);
             self.settle(now);
             self.service.store_mut().end_turn(now);
-            self.health.watch_disk(now, &self.view, self.service.store(), &mut self.effects);
+            let Self { health, view, service, node, effects, .. } = self;
+            health.watch_disk(now, view, service, node.as_deref(), effects);
         } else {
             self.service.store_mut().end_turn(now);
         }

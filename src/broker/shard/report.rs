@@ -204,6 +204,8 @@ pub struct DeviceReport {
     pub free_bytes: Option<u64>,
     /// Appends are rejected because the device is full.
     pub is_full: bool,
+    /// The replicas give way because the device is slow or hung.
+    pub is_slow: bool,
     /// The directory is missing or has failed.
     pub is_offline: bool,
 }
@@ -368,10 +370,12 @@ impl Reporter<'_> {
     }
 
     fn device_reports(&self) -> Vec<DeviceReport> {
+        let conditions = &self.service.leading().disks.conditions;
         let devices = self.service.store().directories().map(|it| DeviceReport {
             log_directory: it.directory.path.clone(),
             free_bytes: it.space.map(|space| space.free_bytes),
             is_full: it.is_full,
+            is_slow: conditions.of(self.view.identity.node, it.directory.id).gives_way(),
             is_offline: false,
         });
         let brokers = self.view.image.brokers.values();
@@ -380,6 +384,7 @@ impl Reporter<'_> {
             log_directory: FileName::new(&it.path),
             free_bytes: None,
             is_full: false,
+            is_slow: false,
             is_offline: true,
         });
         devices.chain(offline).collect()

@@ -373,6 +373,27 @@ impl Quorum {
         }
     }
 
+    /// Since when a write of the metadata log has been in flight.
+    pub fn awaits_disk_since(&self) -> Option<Instant> {
+        self.storage.in_flight_since()
+    }
+
+    /// Resigns because this node's disk is slow, if a majority of the voters are other nodes that
+    /// are sound and keep up. Returns whether it has resigned.
+    pub fn give_way(&mut self, now: Now, is_sound: impl Fn(NodeId) -> bool) -> bool {
+        let Some(leadership) = self.leadership().filter(|it| it.is_announced) else { return false };
+        let is_recent = |at| now.instant.since(at) < self.own.settings.fetch_timeout / 2;
+        let has_successors = self.voters().has_majority(|key| {
+            let replica = leadership.replicas.get(&key).filter(|it| it.knows_high_watermark);
+            is_sound(key.node) && replica.is_some_and(|it| it.caught_up_at.is_some_and(is_recent))
+        });
+        if has_successors {
+            self.clock.begin_input(now);
+            self.resign("its disk is slow");
+        }
+        has_successors
+    }
+
     /// Resigns, finishes pending writes, and then emits [`QuorumEvent::Stopped`].
     pub fn stop(&mut self, now: Now) {
         self.clock.begin_input(now);

@@ -85,7 +85,8 @@ pub(super) struct QuorumStorage {
     /// The job in progress, and the index of its next step.
     current: Option<(StorageJob, usize)>,
     begun_at: Instant,
-    is_in_flight: bool,
+    /// When the request in flight was made.
+    in_flight_since: Option<Instant>,
     retry_at: Option<Instant>,
     segment: Option<FileHandle>,
     mark: Option<FileHandle>,
@@ -115,7 +116,7 @@ impl QuorumStorage {
             queue: VecDeque::new(),
             current: None,
             begun_at: Instant::default(),
-            is_in_flight: false,
+            in_flight_since: None,
             retry_at: None,
             segment: None,
             mark: None,
@@ -145,7 +146,11 @@ impl QuorumStorage {
     }
 
     pub(super) fn is_in_flight(&self) -> bool {
-        self.is_in_flight
+        self.in_flight_since.is_some()
+    }
+
+    pub(super) fn in_flight_since(&self) -> Option<Instant> {
+        self.in_flight_since
     }
 
     pub(super) fn busy_since(&self) -> Option<Instant> {
@@ -293,14 +298,14 @@ impl QuorumStorage {
     }
 
     pub(super) fn next_request(&mut self, now: Instant) -> Option<DiskOp> {
-        if self.is_in_flight || self.retry_at.is_some_and(|at| now < at) {
+        if self.is_in_flight() || self.retry_at.is_some_and(|at| now < at) {
             return None;
         }
         if self.current.is_none() {
             self.current = Some((self.queue.pop_front()?, 0));
             self.begun_at = now;
         }
-        (self.is_in_flight, self.retry_at) = (true, None);
+        (self.in_flight_since, self.retry_at) = (Some(now), None);
         self.current.as_ref().map(|(job, step)| self.request_for(&job.steps[*step]))
     }
 
@@ -350,7 +355,7 @@ impl QuorumStorage {
     }
 
     pub(super) fn answered(&mut self, now: Instant, result: DiskResult) -> Option<StorageOutcome> {
-        self.is_in_flight = false;
+        self.in_flight_since = None;
         if core::mem::take(&mut self.is_making_room) {
             return None;
         }

@@ -22,6 +22,7 @@ use super::client_metrics::{Families, Family};
 use super::figures::{BrokerPulse, ObjectiveFigures};
 use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
+use super::status::slow_directories;
 use crate::metrics::{Histogram, Metrics, Times};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::shard::Report;
@@ -201,6 +202,10 @@ fn write_devices(page: &mut Page, reports: &[Arc<CoreReport>]) {
     let offline = all().map(|(path, (.., offline))| (path, u8::from(offline)));
     let help = "Whether a log directory is missing or has failed.";
     page.labeled("millstream_log_directory_offline", help, "log_directory", offline);
+    let slow = slow_directories(reports);
+    let slow = devices.keys().map(|path| (escape(path), u8::from(slow.contains(*path))));
+    let help = "Whether the replicas there give way, because the device is slow or hung.";
+    page.labeled("millstream_device_slow", help, "log_directory", slow);
 }
 
 fn write_placement(page: &mut Page, reports: &[Arc<CoreReport>]) {

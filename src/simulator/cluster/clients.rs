@@ -357,6 +357,9 @@ impl ClusterWorld<'_> {
                 let result =
                     self.seen.duties.check((awaited.node, id), &frame[4..], (version, sent));
                 self.model.judge("session", result);
+                let tenures = &mut self.slow_disks.tenures;
+                let result = tenures.responded((awaited.node, id), &frame[4..], (version, sent));
+                self.model.judge("handed_over", result);
             }
             let sent = self.network.sockets[awaited.socket ^ 1].sent_at / CLUSTER_PACE;
             self.model.access.iter_mut().for_each(|history| history.response_sent = sent);

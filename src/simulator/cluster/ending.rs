@@ -30,6 +30,8 @@ pub(super) enum Expectation {
     OutOfSync(usize, Obstacle),
     /// The full disk of this node blocks no partition that other nodes could serve.
     GivenWay(usize),
+    /// The replicas of a slow disk have given way, and no others.
+    DiskEpisode,
     /// The cluster is healthy, all clients are done, and all replicas have caught up.
     End,
 }
@@ -44,6 +46,7 @@ impl ClusterWorld<'_> {
         let within = match expectation {
             Expectation::OutOfSync(..) => healed::OUT_OF_SYNC_WITHIN_NANOS,
             Expectation::GivenWay(_) => gives_way::WITHIN_NANOS,
+            Expectation::DiskEpisode => super::slow_disks::WITHIN_NANOS,
             _ => healed::WITHIN_NANOS,
         };
         self.expected = Some((expectation, self.now + nanos + within));
@@ -56,7 +59,7 @@ impl ClusterWorld<'_> {
         let (expectation, mut deadline) = self.expected.expect("a check is planned only for one");
         let result = match expectation {
             Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
-            Expectation::GivenWay(_) => Ok(()),
+            Expectation::GivenWay(_) | Expectation::DiskEpisode => Ok(()),
             _ => self.check_health(),
         };
         if result.is_ok() && std::mem::take(&mut self.model.has_read) {
@@ -72,6 +75,9 @@ impl ClusterWorld<'_> {
             Expectation::End => self.check_end(),
             Expectation::GivenWay(node) => {
                 self.check_given_way(node).map_err(Violation::of("gives_way"))
+            }
+            Expectation::DiskEpisode => {
+                self.check_disk_episode().map_err(Violation::of("gives_way"))
             }
             _ => self.check_repaired().map_err(Violation::of("repaired")),
         });
@@ -94,6 +100,7 @@ impl ClusterWorld<'_> {
                 self.repair(Repair::Disks(node));
                 self.plan_next_fault();
             }
+            Expectation::DiskEpisode => self.end_disk_episode(),
             Expectation::End => self.is_finished = true,
         }
     }
@@ -121,7 +128,7 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
-    fn in_sync_min(&self, image: &Image, id: TopicPartition) -> usize {
+    pub(super) fn in_sync_min(&self, image: &Image, id: TopicPartition) -> usize {
         let topic = image.topic(id.topic).expect("it has the partition");
         let own = topic.settings.get(IN_SYNC_MIN_SETTING).and_then(|it| it.parse().ok());
         own.unwrap_or(self.layout.min_in_sync)

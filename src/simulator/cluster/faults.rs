@@ -63,12 +63,19 @@ pub enum ClusterFaultKind {
     RottenSegment,
     /// A sector of a file that startup reads is corrupted while the node is down.
     RottenFile,
+    /// One disk of a healthy cluster stays slow.
+    CrawlingDisk,
+    /// One disk of a healthy cluster completes no request.
+    HungDisk,
+    AllDisksCrawl,
+    /// The packets of one node of a healthy cluster stay delayed.
+    DistantNode,
 }
 
 impl ClusterFaultKind {
     /// All kinds in declaration order, with their weights. Kinds of weight 0 occur only in runs
-    /// with [`Feature::WornDisks`].
-    pub(super) const ALL: [(Self, usize); 21] = [
+    /// with [`Feature::WornDisks`] or [`Feature::SlowReplicas`].
+    pub(super) const ALL: [(Self, usize); 25] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
         (Self::PowerCutInStart, 2),
@@ -90,7 +97,14 @@ impl ClusterFaultKind {
         (Self::StalledDisk, 0),
         (Self::RottenSegment, 0),
         (Self::RottenFile, 0),
+        (Self::CrawlingDisk, 0),
+        (Self::HungDisk, 0),
+        (Self::AllDisksCrawl, 0),
+        (Self::DistantNode, 0),
     ];
+    /// A run has at most one of these, since each lasts as long as all other faults together.
+    const EPISODES: [Self; 4] =
+        [Self::CrawlingDisk, Self::HungDisk, Self::AllDisksCrawl, Self::DistantNode];
 
     fn loses_data(self) -> bool {
         matches!(
@@ -117,6 +131,11 @@ impl ClusterFault {
         self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
     }
 
+    /// Whether the next faults come while the replicas of this slow disk give way.
+    pub(super) fn is_overlapped(self) -> bool {
+        self.kind == ClusterFaultKind::CrawlingDisk && self.seed.is_multiple_of(2)
+    }
+
     /// Whether this is a crash that is timed to lose records under `ack.durability=memory`. Such a
     /// crash waits until its node has committed records that are only in memory. A crash at a
     /// random time would rarely hit those few milliseconds.
@@ -130,6 +149,7 @@ impl ClusterFault {
 pub(super) enum Repair {
     Network(Obstacle),
     Disks(usize),
+    SlowDisks,
     Names,
 }
 
@@ -165,7 +185,13 @@ pub fn cluster_faults(plan: Plan) -> Vec<ClusterFault> {
     } else {
         FAULTS
     };
-    (0..count).map(fault).collect()
+    let mut faults: Vec<_> = (0..count).map(fault).collect();
+    if plan.has(Feature::SlowReplicas) {
+        let kind = ClusterFaultKind::EPISODES[prng.below(7).saturating_sub(3) as usize];
+        faults.truncate(count * 2 / 3);
+        faults[prng.below(4) as usize].kind = kind;
+    }
+    faults
 }
 
 impl ClusterWorld<'_> {
@@ -184,6 +210,7 @@ impl ClusterWorld<'_> {
             kind if kind.loses_data() && self.layout.changes_voters => self.plan_next_fault(),
             kind if kind.loses_data()
                 || kind == ClusterFaultKind::LostLeaders
+                || ClusterFaultKind::EPISODES.contains(&kind)
                 || fault.stays_full() =>
             {
                 self.expect(Expectation::HealthBefore(fault), 0);
@@ -268,6 +295,9 @@ impl ClusterWorld<'_> {
                 let lasts_millis = 1000 + lasts_millis;
                 self.nodes[node].stalled_until = self.now + lasts_millis * MILLISECOND;
                 self.plan_repair(ClusterFault { lasts_millis, ..fault }, Repair::Disks(node));
+            }
+            Kind::CrawlingDisk | Kind::HungDisk | Kind::AllDisksCrawl | Kind::DistantNode => {
+                return self.begin_disk_episode(fault, node, prng);
             }
             Kind::RottenSegment => return self.rot_segment(node, prng),
             Kind::RottenFile => return self.rot_file(node, crash, prng),
@@ -388,6 +418,10 @@ impl ClusterWorld<'_> {
                 self.tell(|_| format!("REPAIRED {obstacle}"));
                 self.network.obstacles.retain(|other| *other != obstacle);
                 self.retransmit();
+            }
+            Repair::SlowDisks => {
+                self.tell(|_| "REPAIRED slow disks".to_owned());
+                self.slow_disks.heal();
             }
             Repair::Names => {
                 let trouble = self.names.end_trouble();

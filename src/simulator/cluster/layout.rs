@@ -54,6 +54,8 @@ pub(super) struct ClusterLayout {
     pub(super) balance: Option<BalanceConfig>,
     pub(super) balances_replicas: bool,
     pub(super) is_tiered: bool,
+    /// If set, healthy disks are alike, and a slow follower rarely leaves for its lag.
+    pub(super) has_slow_replicas: bool,
     has_broker_listener: bool,
     /// If set, every second broker still uses the client listener for inter-broker traffic, as in
     /// the middle of a rolling change.
@@ -157,6 +159,7 @@ impl ClusterLayout {
             balance: balancing::config(plan),
             balances_replicas: plan.has(Feature::ReplicaBalancing),
             is_tiered: plan.has(Feature::Tiering),
+            has_slow_replicas: plan.has(Feature::SlowReplicas),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
@@ -187,6 +190,7 @@ impl ClusterLayout {
             true => format!("{id}@node{id}:{CONTROLLER_PORT}"),
             false => format!("node{id}:{CONTROLLER_PORT}"),
         });
+        let lag_millis = if self.has_slow_replicas { 1000 } else { 300 };
         let key = if names_ids { "voters" } else { "bootstrap.servers" };
         let controllers = match self.has_shared_name && !names_ids {
             true => format!("{SHARED_NAME}:{CONTROLLER_PORT}"),
@@ -206,7 +210,7 @@ impl ClusterLayout {
             format!("unclean.leader.election.enable={}", self.elects_uncleanly),
             format!("controlled.shutdown.enable={}", prng.percent(85)),
             format!("leader.imbalance.check.interval.seconds={}", 1 << prng.below(6)),
-            format!("replica.lag.time.max.ms={}", 300 << prng.below(3)),
+            format!("replica.lag.time.max.ms={}", lag_millis << prng.below(3)),
             "replica.fetch.wait.max.ms=200".to_owned(),
             format!("replica.fetch.backoff.ms={}", 20 << prng.below(3)),
             format!("replica.fetch.max.bytes={}", 4000 << prng.below(5)),

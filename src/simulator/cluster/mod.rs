@@ -11,6 +11,7 @@ mod nodes;
 mod old_manifests;
 mod rot;
 mod routes;
+mod slow_disks;
 mod story;
 mod strangers;
 mod tiering;
@@ -26,6 +27,7 @@ use self::names::SimNames;
 use self::network::{SimNetwork, SocketId};
 use self::nodes::SimNode;
 use self::old_manifests::OldManifests;
+use self::slow_disks::SlowDiskFaults;
 use self::strangers::Strangers;
 use self::tiering::{BucketEvent, FaultyBucket};
 use self::watch::Observations;
@@ -92,6 +94,7 @@ struct ClusterWorld<'a> {
     nodes: Vec<SimNode>,
     network: SimNetwork,
     names: SimNames,
+    slow_disks: SlowDiskFaults,
     bucket: FaultyBucket,
     old_manifests: OldManifests,
     strangers: Strangers<'a>,
@@ -141,6 +144,7 @@ impl<'a> ClusterWorld<'a> {
             nodes: (0..layout.nodes()).map(|node| SimNode::new(&layout, node, &mut prng)).collect(),
             network: SimNetwork::new(&mut prng),
             names: SimNames::new(plan, layout.nodes()),
+            slow_disks: SlowDiskFaults::default(),
             bucket: FaultyBucket::default(),
             old_manifests: OldManifests::new(plan),
             strangers: Strangers::new(plan),
@@ -222,6 +226,11 @@ impl<'a> ClusterWorld<'a> {
     fn happen(&mut self, event: ClusterEvent) {
         match event {
             ClusterEvent::Turn(place) => self.turn(place),
+            ClusterEvent::Disk { place: ShardPlace { node, .. }, number, .. }
+                if self.slow_disks.hangs(node, self.nodes[node].disks.holder_of(number)) =>
+            {
+                self.after(200 * MILLISECOND, event)
+            }
             ClusterEvent::Disk { place, owner, token, number } => {
                 let Some(process) = self.process_at(place) else { return };
                 process.disk_requests -= 1;

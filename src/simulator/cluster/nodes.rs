@@ -96,7 +96,7 @@ impl SimNode {
             doom: None,
             clock_ahead_millis: 0,
             stalled_until: 0,
-            disk_slowness: 1 << prng.below(5),
+            disk_slowness: 1 << prng.below(if layout.has_slow_replicas { 2 } else { 5 }),
         }
     }
 
@@ -343,6 +343,8 @@ impl ClusterWorld<'_> {
                 process.disk_requests += 1;
                 let nanos = if nanos < MILLISECOND { nanos * slowness } else { nanos };
                 let nanos = nanos + self.nodes[place.node].stalled_until.saturating_sub(self.now);
+                let disk = self.nodes[place.node].disks.holder_of(number);
+                let nanos = nanos + self.slow_disks.delay_nanos(place.node, disk);
                 self.after(nanos, ClusterEvent::Disk { place, owner, token, number });
             }
             Wish::Message { from, to, message } => {

@@ -64,6 +64,7 @@ impl ClusterWorld<'_> {
         let broker = self.nodes[place.node].process.as_mut().map(|process| &mut process.broker);
         self.model.judge("memory", memory::check(broker));
         if place.shard == 0 {
+            self.note_hung_disks(place.node);
             self.watch_metadata(place.node);
         } else {
             self.watch_standalone_image(place);
@@ -201,6 +202,7 @@ impl ClusterWorld<'_> {
             let Some(old) = before.partition(id) else { continue };
             let is_elected = state.leader_epoch != old.leader_epoch && state.leader != NO_LEADER;
             self.report.cluster.count_change(old, state);
+            self.watch_election(image, id, old);
             if state.replicas != old.replicas {
                 self.seen.last_move_at = self.now;
                 let leaves_fenced =

@@ -1,11 +1,15 @@
-"""A broker with a full disk gives way."""
+"""A broker with a full, slow or hung disk gives way."""
+
+import re
+import urllib.request
 
 import admin
 import codes
 from cases import case
-from cluster import PATIENT, expect
-from disks import Disk
-from judge import compare_replicas
+from cluster import PATIENT, Cluster, expect
+from disks import Disk, VolatileDisk
+from judge import Traffic, compare_replicas
+from nodes import Node
 
 
 def roles(cluster, topic):
@@ -63,6 +67,66 @@ def full_directory_gives_way(cluster):
     admin.elect_preferred(cluster)
     cluster.wait("usable bytes", lambda: all(usable_bytes(full)))
     admin.write(cluster, "events", "after")
+    return compare_replicas(cluster)
+
+
+def slow_directories(node: Node) -> list[str]:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{node.host}:9644/metrics", timeout=60) as page:
+        return re.findall(r'^millstream_device_slow\{log_directory="(.*)"\} 1$', page.read().decode(), re.M)
+
+
+@case("chaos")
+def slow_disk_gives_way(cluster: Cluster) -> str:
+    """The active controller's disk slows down under load: the node gives up its roles, and returns when idle."""
+    # No lag and no lost session can explain a change.
+    cluster.settings |= PATIENT | {"replica.lag.time.max.ms": 3_600_000}
+    nodes = slow, second, _ = [cluster.add(number) for number in (1, 2, 3)]
+    disk = VolatileDisk(cluster, slow)
+    cluster.start(*nodes)
+    expect("the founder", cluster.controller(), slow)
+    admin.create(cluster, "pair", [[1, 2]], {"min.insync.replicas": 1})
+    admin.create(cluster, "strict", [[2, 1, 3]], {"min.insync.replicas": 3})
+    traffic = Traffic(cluster)
+    with disk.slowed():
+        slow.is_apart = True
+        cluster.wait("the handover", lambda: roles(cluster, "verified") == [(2, [2, 3]), (2, [2, 3]), (3, [2, 3])])
+        cluster.wait("another controller", cluster.quorum)
+        expect("the metric", [slow_directories(it) for it in (slow, second)], [[str(slow.data)], []])
+        expect("the log", f"{slow.data} is slow" in slow.log.read_text(), True)
+        expect("the doctor", f"{slow.data} of node 1 is on a slow" in cluster.refusal("cluster", "doctor"), True)
+        kept = roles(cluster, "pair") + roles(cluster, "strict")
+        expect("the partitions that need the replica", kept, [(1, [1, 2]), (2, [1, 2, 3])])
+        verdict = traffic.verdict()
+    slow.is_apart = False
+    cluster.settle()
+    expect("the metric afterwards", slow_directories(slow), [])
+    return f"{verdict}, {compare_replicas(cluster)}"
+
+
+@case("long")
+def hung_directory_gives_way(cluster: Cluster) -> str:
+    """The second of two disks hangs: its replicas give way, and the broker serves those of the first."""
+    cluster.settings |= {"broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 3_600_000}
+    nodes = sick, second, _ = [cluster.add(number) for number in (1, 2, 3)]
+    disk = VolatileDisk(cluster, sick)
+    hung, sound = sick.data, sick.folder / "sound"
+    sick.settings["log.dirs"] = f"{sound},{hung}"
+    cluster.start(*nodes)
+    for topic in ("hit", "spared"):
+        admin.create(cluster, topic, [[1, 2], [2, 1]], {"min.insync.replicas": 1})
+    move(cluster, sick, {hung: {"hit": [0, 1]}, sound: {"spared": [0, 1]}})
+    cluster.settle()
+    with disk.stalled():
+        code = code_of(second, "hit", "waits", index=1, timeout_ms=500)
+        expect("a write that needs the disk", code, codes.REQUEST_TIMED_OUT)
+        cluster.wait("the handover", lambda: roles(cluster, "hit") == [(2, [2]), (2, [2])])
+        expect("the metric", slow_directories(sick), [str(hung)])
+        for index, leader in enumerate((sick, second)):
+            expect("a write to the other disk", code_of(leader, "spared", "x", index=index), 0)
+            cluster.wait("a write", lambda it=index: code_of(second, "hit", "x", index=it) == 0)
+        expect("the other disk's partitions", roles(cluster, "spared"), [(1, [1, 2]), (2, [1, 2])])
+    cluster.settle()
     return compare_replicas(cluster)
 
 

@@ -1,7 +1,9 @@
 //! Tests of the high watermark and the in-sync replicas.
 
+use super::DiskCondition::{Hung, Slow, Sound, Suspect};
 use super::*;
 use crate::metadata::PartitionState;
+use crate::partition::HandoverBar;
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionResult, TopicResult,
 };
@@ -324,4 +326,90 @@ fn a_handover_that_the_controller_does_not_know_blocks_no_other_change() {
     led.answer(ErrorCode::None, &[1, 2, 3]);
     led.millis = 60_000;
     assert_eq!(led.hand_over(false), Some(vec![2, 3]));
+}
+
+impl Led {
+    /// All three replicas are in sync and have the whole log.
+    fn caught_up() -> Self {
+        let mut led = Self::new(&[1, 2, 3]);
+        assert_eq!([led.fetch(2, 10), led.fetch(3, 10)], [0, 10]);
+        led
+    }
+
+    fn review(&mut self, disks: [DiskCondition; 3]) -> Option<Vec<i32>> {
+        let disk_of = |node: NodeId| disks[node.get() as usize - 1];
+        self.with(|it, facts| _ = it.review_disks(facts, HandoverMode::Drained, disk_of));
+        self.proposed()
+    }
+
+    fn bar(&self) -> Option<HandoverBar> {
+        self.leaderships.by_partition[&partition(0)].terms().handover
+    }
+}
+
+#[test]
+fn a_slow_replica_leaves_enough_sound_copies_and_a_hung_one_leaves_any() {
+    for (disks, in_sync_min, expected) in [
+        ([Sound, Sound, Slow], 1, Some(vec![1, 2])),
+        ([Slow, Sound, Sound], 2, Some(vec![2, 3])),
+        ([Sound, Sound, Slow], 3, None),
+        ([Slow, Sound, Sound], 3, None),
+        ([Sound, Slow, Slow], 1, None),
+        ([Slow, Slow, Sound], 1, None),
+        ([Sound, Suspect, Slow], 1, None),
+        ([Suspect, Sound, Sound], 1, None),
+        ([Slow, Slow, Hung], 3, Some(vec![1, 2])),
+        ([Hung, Hung, Slow], 1, Some(vec![3])),
+        ([Hung, Hung, Hung], 1, None),
+    ] {
+        let proposed = Led::caught_up().needing(in_sync_min).review(disks);
+        assert_eq!(proposed, expected, "{disks:?}, {in_sync_min}");
+    }
+}
+
+#[test]
+fn a_slow_follower_is_awaited_until_it_has_left_and_returns_when_healed_or_needed() {
+    for is_needed in [false, true] {
+        let mut led = Led::caught_up();
+        led.review([Sound, Sound, Slow]);
+        led.log_end = 20;
+        assert_eq!([led.fetch(2, 20), led.answer(ErrorCode::None, &[1, 2])], [10, 20]);
+        led.fetch(3, 20);
+        led.log_end = 30;
+        assert_eq!((led.fetch(2, 30), led.proposed()), (30, None), "although it had caught up");
+        match is_needed {
+            true => _ = led.leaderships.update(at(0), partition(0), &state(2, &[1])),
+            false => _ = led.review([Sound; 3]),
+        }
+        led.fetch(3, 30);
+        assert!(led.proposed().unwrap().contains(&3));
+    }
+}
+
+#[test]
+fn a_slow_leader_refuses_appends_until_its_handover_is_decided() {
+    for refusal in [ErrorCode::IneligibleReplica, ErrorCode::InvalidRequest] {
+        let (mut led, disks) = (Led::caught_up(), [Slow, Sound, Sound]);
+        led.log_end = 20;
+        assert_eq!((led.review(disks), led.bar()), (None, Some(HandoverBar::AllAppends)));
+        led.fetch(2, 20);
+        assert_eq!(led.proposed(), None, "the controller may elect either follower");
+        led.fetch(3, 20);
+        assert_eq!(led.proposed(), Some(vec![2, 3]));
+        led.millis = 2000;
+        assert_eq!((led.review(disks), led.bar()), (None, Some(HandoverBar::LeaderOnlyAppends)));
+        led.answer(refusal, &[]);
+        led.millis = 11_000;
+        assert_eq!((led.review(disks), led.bar()), (None, None));
+    }
+}
+
+#[test]
+fn a_slow_leader_resumes_if_its_successors_do_not_catch_up() {
+    let mut led = Led::caught_up();
+    led.log_end = 20;
+    for (millis, refuses) in [(0, true), (1999, true), (2000, false), (12_000, true)] {
+        led.millis = millis;
+        assert_eq!((led.review([Slow, Sound, Sound]), led.bar().is_some()), (None, refuses));
+    }
 }

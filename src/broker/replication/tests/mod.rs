@@ -8,15 +8,15 @@ use crate::metadata::{Broker, Image};
 use crate::protocol::Message as _;
 use crate::types::{Instant, PartitionIndex, TopicPartition, Uuid};
 
-fn at(millis: u64) -> Instant {
+pub(super) fn at(millis: u64) -> Instant {
     Instant::new(millis * 1_000_000)
 }
 
-fn partition(index: i32) -> TopicPartition {
+pub(super) fn partition(index: i32) -> TopicPartition {
     TopicPartition { topic: Uuid::from_halves(1, 1), partition: PartitionIndex::new(index) }
 }
 
-fn broker(node: i32) -> FollowerId {
+pub(super) fn broker(node: i32) -> FollowerId {
     FollowerId { node: NodeId::new(node), broker_epoch: BrokerEpoch::new(10 * i64::from(node)) }
 }
 
@@ -25,7 +25,7 @@ fn position(offset: i64) -> FetchPosition {
 }
 
 /// Brokers 1 to 3, each in the rack of its number.
-fn image() -> Image {
+pub(super) fn image() -> Image {
     let mut image = Image::new(Uuid::ZERO);
     for FollowerId { node: id, broker_epoch: epoch } in (1..=3).map(broker) {
         image

@@ -13,7 +13,7 @@ pub(super) use self::calls::Caller;
 pub(super) use self::forwarding::Errands;
 use self::forwarding::{ErrandHost, ErrandResult};
 pub(super) use self::listener::ControllerListener;
-use super::replica_host::{self, ReplicaHost, Roles};
+use super::replica_host::{self, DiskHost, ReplicaHost, Roles};
 use super::{ReplicationInput, Shard};
 use crate::gate::Asked;
 use crate::peers::{Lane, NameLookup};
@@ -30,6 +30,11 @@ impl Shard {
     pub(super) fn replica_host(&mut self) -> ReplicaHost<'_> {
         let Self { following, view, service, peers, node, effects, .. } = self;
         ReplicaHost { following, view, service, peers, node: node.as_deref(), effects }
+    }
+
+    pub(super) fn disk_host(&mut self) -> DiskHost<'_> {
+        let Self { health, view, service, peers, node, effects, .. } = self;
+        DiskHost { health, view, service, peers, node: node.as_deref_mut(), effects }
     }
 
     pub(super) fn roles(&mut self) -> Roles<'_> {
@@ -131,6 +136,7 @@ impl Shard {
             let Self { following, view, service, effects, .. } = self;
             Roles { following, view, service }.review_space(now, effects);
         }
+        self.disk_host().tick(now);
         if self.service.leading().next_check <= now.instant {
             replica_host::check_followers(now, &self.view, &mut self.service, &self.connections);
         }
@@ -238,7 +244,7 @@ impl Shard {
                     }
                 }
                 // The next report makes up for one that has failed.
-                Lane::Usage => {}
+                Lane::Usage | Lane::Disks => {}
                 Lane::Letters(_) => {
                     self.with_delivery(now, |host| host.letters_produced(token, result))
                 }

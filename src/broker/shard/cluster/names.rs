@@ -46,6 +46,7 @@ impl Caller<'_> {
             }
             Lane::Probe(_)
             | Lane::Repair
+            | Lane::Disks
             | Lane::Markers(_)
             | Lane::Verification(_)
             | Lane::Letters(_)

@@ -16,7 +16,7 @@ impl ReplicaHost<'_> {
         if self.peers.pending(Lane::Usage, &address) >= PENDING_MAX {
             return;
         }
-        let (own, expected) = (self.own_follower_id(), swap.expected.as_deref());
+        let (own, expected) = (super::own_follower_id(self.view), swap.expected.as_deref());
         let swaps = [SettingSwap { name: &swap.name, expected, value: &swap.value }];
         let request = AlterPartitionRequest {
             broker_id: own.node.get(),

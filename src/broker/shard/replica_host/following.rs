@@ -14,8 +14,8 @@ use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
 use crate::protocol::messages::list_offsets::ListOffsetsResponse;
 use crate::protocol::{CallResponse, CallResult, ErrorCode, Records};
 use crate::replication::{
-    FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, MoveThrottle, OffsetLookup,
-    ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
+    AwaitedAppend, FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, MoveThrottle,
+    OffsetLookup, ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
 };
 use crate::shard::Effects;
 use crate::store::Store;
@@ -29,6 +29,11 @@ use crate::types::{
 const MEMORY_SHARE: usize = 4;
 /// Longest pause of a throttled partition, so that it notices a changed rate.
 const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// A partition that has waited this long for its disk lets those of other disks be fetched. It is
+/// checked again after a quarter of its wait, within these limits.
+const STEP_ASIDE_AFTER: Duration = Duration::from_millis(200);
+const ASIDE_PAUSE_MIN: Duration = Duration::from_millis(10);
+const ASIDE_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Following {
@@ -169,7 +174,7 @@ impl ReplicaHost<'_> {
     }
 
     fn call_leader(&mut self, now: Now, leader: NodeId) {
-        let (own, token) = (self.own_follower_id(), self.following.last_token + 1);
+        let (own, token) = (super::own_follower_id(self.view), self.following.last_token + 1);
         let memory_bytes =
             self.service.store().tail_bytes_max() / (MEMORY_SHARE * self.following.fetchers.len());
         let Some(mut host) = self.fetcher_host(now, leader) else { return };
@@ -209,7 +214,7 @@ fn error_name(code: i16) -> &'static str {
 
 impl FetcherHost<'_> {
     /// Tells the fetcher the new fetch positions of the partitions that received records. Stops at
-    /// the first partition whose records are not durable yet.
+    /// the first partition whose records are not durable yet, unless its disk is slow.
     fn settle(&mut self) {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
@@ -219,7 +224,9 @@ impl FetcherHost<'_> {
                 continue;
             }
             if !self.service.store().is_settled(slot) {
-                return;
+                let Some(pause) = self.await_disk(id, slot) else { return };
+                self.fetcher.set_step(id, FollowerStep::PauseUntil(now.after(pause)));
+                continue;
             }
             let position = self.log(slot).position(committed.start);
             let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
@@ -229,6 +236,19 @@ impl FetcherHost<'_> {
             };
             self.fetcher.set_step(id, step);
         }
+    }
+
+    /// Times a partition's wait for its disk. Returns a pause if the fetcher should go on without it.
+    fn await_disk(&mut self, id: TopicPartition, slot: u32) -> Option<Duration> {
+        let directory = self.service.partition(slot).log.log_directory().id;
+        let append = AwaitedAppend { id, end: None };
+        self.service.leading_mut().disks.meter.awaits(self.now.instant, directory, append);
+        self.service.store().directories().nth(1)?;
+        let disks = &self.service.leading().disks;
+        let waited = disks.meter.pending(directory)?;
+        let is_slow = disks.conditions.of(self.view.identity.node, directory).gives_way();
+        (is_slow || waited >= STEP_ASIDE_AFTER)
+            .then(|| (waited / 4).clamp(ASIDE_PAUSE_MIN, ASIDE_PAUSE_MAX))
     }
 
     /// Returns the partition's index in the store. If the store no longer has the partition, as

@@ -1,12 +1,15 @@
 //! Detects when this broker cannot act as a leader. If it has lost contact with the cluster, it
-//! sends its clients to other brokers. If its disk has stalled, it asks the controller to fence it.
+//! sends its clients to other brokers. If a stalled disk keeps it from storing metadata, it asks
+//! the controller to fence it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use crate::node::ClusterNode;
 use crate::partitions::{PartitionService, ShardView};
+use crate::replication::{DiskCondition, DiskJudge};
 use crate::shard::{Effects, Message};
-use crate::store::{DirectorySpace, Store};
+use crate::store::DirectorySpace;
 use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, ShardId, TopicPartition, Uuid};
 
@@ -14,26 +17,42 @@ use crate::types::{Instant, Lsn, Now, ShardId, TopicPartition, Uuid};
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
 /// A disk counts as stalled if it commits nothing for this multiple of `broker.session.timeout.ms`.
 const STALL_SESSIONS: u32 = 3;
+/// The disks are checked this often within that time.
+const STALL_CHECKS: u32 = 32;
+
+/// `None` unless the shard serves in a cluster.
+pub(super) fn stall_limit(view: &ShardView) -> Option<Duration> {
+    let settings = view.settings.cluster.as_ref().filter(|_| view.serving)?;
+    Some(settings.session_timeout * STALL_SESSIONS)
+}
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ShardHealth {
     /// While the broker has no controller session: when the session lapsed, and when the next check
     /// of the followers is due.
     lapse: Option<(Instant, Instant)>,
-    /// While appends wait for the disk: the slowest write-ahead log with its last durable entry,
-    /// and the time at which the disk counts as stalled if no later entry has become durable.
-    awaited: Option<((u64, Lsn), Instant)>,
+    /// Needs no timer, since the renewals of the session and the checks of followers wake the shard.
+    next_disk_check: Instant,
+    /// The store's commit progress at the last check, if appends waited then.
+    progress: Option<(u64, Lsn)>,
+    /// While appends wait for the first disk: the last durable entry of its write-ahead log, and
+    /// since when that is so.
+    awaited: Option<(Lsn, Instant)>,
+    /// Since when the removal of a replica, and so the next image, waits beside a hung disk.
+    removing_since: Option<Instant>,
     is_stalled: bool,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
+    /// Idle except on the first shard.
+    pub(super) judge: DiskJudge,
+    /// The controller does not resign for a slow disk before this time.
+    pub(super) resigns_from: Instant,
 }
 
 impl ShardHealth {
     pub(super) fn deadline(&self, view: &ShardView) -> Instant {
-        let Self { lapse, awaited, is_stalled, .. } = *self;
         let session_until = view.cluster.session_until.unwrap_or_default();
-        let contact = lapse.map_or(session_until, |(_, next_check)| next_check);
-        awaited.filter(|_| !is_stalled).map_or(contact, |(_, overdue)| overdue.min(contact))
+        self.lapse.map_or(session_until, |(_, next_check)| next_check)
     }
 
     /// While the broker has no controller session, periodically checks that its followers still
@@ -67,30 +86,59 @@ impl ShardHealth {
 
     /// Detects a stalled disk. Runs at the end of an event loop iteration, after its commit has
     /// begun.
+    #[inline]
     pub(in crate::shard) fn watch_disk(
         &mut self,
         now: Now,
         view: &ShardView,
-        store: &Store,
+        service: &mut PartitionService,
+        node: Option<&ClusterNode>,
         effects: &mut Effects,
     ) {
-        let Some(settings) = view.settings.cluster.as_ref().filter(|_| view.serving) else {
-            return;
-        };
-        let limit = settings.session_timeout * STALL_SESSIONS;
-        let durable = store.commit_progress();
+        if self.next_disk_check <= now.instant
+            && let Some(limit) = stall_limit(view)
+        {
+            self.next_disk_check = now.instant.after(limit / STALL_CHECKS);
+            let of_store = self.stalled_since(now.instant, view, service);
+            let of_quorum = node.and_then(|it| it.quorum.awaits_disk_since());
+            let mut stalls = of_store.into_iter().chain(of_quorum);
+            self.set_stalled(stalls.any(|it| now.instant.since(it) >= limit), limit, effects);
+        }
+    }
+
+    /// Since when the store has kept the node from storing or applying metadata.
+    #[cold]
+    fn stalled_since(
+        &mut self,
+        now: Instant,
+        view: &ShardView,
+        service: &mut PartitionService,
+    ) -> Option<Instant> {
+        let progress = service.store().awaits_disk().then(|| service.store().commit_progress());
+        if std::mem::replace(&mut self.progress, progress) == progress && progress.is_some() {
+            service.time_all_appends(now);
+        }
+        let (store, leading) = (service.store(), service.leading());
+        let (first, durable) =
+            (store.directories().next()?.directory.id, store.wal().durable_lsn());
+        let waits = store.wal().is_committing() || leading.disks.meter.pending(first).is_some();
         let unchanged = self.awaited.filter(|(before, _)| *before == durable);
-        self.awaited = store
-            .awaits_disk()
-            .then(|| unchanged.unwrap_or_else(|| (durable, now.instant.after(limit))));
-        let is_stalled = self.awaited.is_some_and(|(_, overdue)| overdue <= now.instant);
+        self.awaited =
+            (waits && !leading.space.is_full(first)).then(|| unchanged.unwrap_or((durable, now)));
+        let is_hung = leading.disks.conditions.worst_of(view.identity.node) == DiskCondition::Hung;
+        self.removing_since =
+            (is_hung && store.is_removing()).then(|| self.removing_since.unwrap_or(now));
+        self.awaited.map(|(_, since)| since).into_iter().chain(self.removing_since).min()
+    }
+
+    fn set_stalled(&mut self, is_stalled: bool, limit: Duration, effects: &mut Effects) {
         if std::mem::replace(&mut self.is_stalled, is_stalled) == is_stalled {
             return;
         }
         effects.log(match is_stalled {
             true => Event::ClusterProblem(format!(
-                "the disk has stalled: no write completed for {limit:?}. Other brokers, if there \
-                 are any, take over until it responds"
+                "the disk has stalled: no write completed for {limit:?}, and this node cannot store \
+                 metadata. Other brokers, if there are any, take over until it responds"
             )),
             false => Event::Cluster("the stalled disk responds again".to_owned()),
         });

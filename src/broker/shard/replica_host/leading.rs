@@ -69,7 +69,7 @@ impl ReplicaHost<'_> {
         if self.service.leading().leaderships.deadline().is_none() {
             return;
         }
-        let own = self.own_follower_id();
+        let own = super::own_follower_id(self.view);
         if let Some((_, address)) = self.view.cluster.controller.clone()
             && let Some(call) = self.service.leading_mut().leaderships.next_call(now.instant, own)
         {
@@ -84,8 +84,9 @@ impl ReplicaHost<'_> {
             self.service.leading_mut().wake_followers(id);
         }
         if self.service.leading_mut().leaderships.take_handover_refusal() {
-            let problem = "the controller does not move leaderships off a full disk, as it is Apache \
-                           Kafka or an older release: free space, or reassign the partitions";
+            let problem = "the controller does not move leaderships off a full disk or a slow one, \
+                           as it is Apache Kafka or an older release: free space, repair the \
+                           disk, or reassign the partitions";
             self.effects.log(Event::ClusterProblem(problem.to_owned()));
         }
     }

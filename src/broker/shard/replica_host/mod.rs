@@ -1,6 +1,7 @@
 //! Runs replication on a shard: leading, following, health checks and repair.
 
 mod bucket_swap;
+mod disks;
 mod following;
 mod health;
 mod leading;
@@ -9,6 +10,8 @@ mod roles;
 mod space;
 mod usage;
 
+pub use self::disks::DiskNews;
+pub(super) use self::disks::{DiskHost, PROBE_DISK};
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
 pub(super) use self::leading::{check_followers, wake_followers};
@@ -52,6 +55,9 @@ pub(super) fn deadline(
         following.deadline(),
         service.store().scrubbing_deadline(),
         usage::deadline(view, service.leading()),
+        service.leading().disks.meter.deadline(),
+        service.leading().disks.review_at,
+        health.judge.deadline(),
     ];
     let due = leading::deadline(view, service).min(health.deadline(view));
     view.is_running().then(|| others.into_iter().flatten().fold(due, Instant::min))
@@ -82,10 +88,10 @@ impl ReplicaHost<'_> {
             _ => self.in_sync_answered(now, result),
         }
     }
+}
 
-    fn own_follower_id(&self) -> FollowerId {
-        let node = self.view.identity.node;
-        let registered = self.view.image.brokers.get(&node);
-        FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
-    }
+fn own_follower_id(view: &ShardView) -> FollowerId {
+    let node = view.identity.node;
+    let registered = view.image.brokers.get(&node);
+    FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
 }

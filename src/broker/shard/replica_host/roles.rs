@@ -103,6 +103,7 @@ impl Roles<'_> {
             leadership.policy = policy;
             leadership.report_recovery(facts.image, state);
         });
+        self.service.at(now, self.view).review_disks(id);
     }
 
     fn follow(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {

@@ -21,7 +21,7 @@ impl ReplicaHost<'_> {
     #[cold]
     pub(super) fn report_usage(&mut self, now: Now) {
         self.service.leading_mut().usage_reported_at = now.instant;
-        let own = self.own_follower_id();
+        let own = super::own_follower_id(self.view);
         let controller = self.view.cluster.controller.clone();
         let Some((_, address)) = controller.filter(|_| own.broker_epoch.get() >= 0) else { return };
         let (store, bytes) =

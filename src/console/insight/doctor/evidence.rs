@@ -31,6 +31,8 @@ pub struct Evidence {
     pub settings: BTreeMap<i32, Vec<Setting>>,
     /// The directories of all running brokers, with their replicas.
     pub directories: Vec<LogDirectory>,
+    /// The node and the path of each log directory whose disk is slow or hung.
+    pub(super) slow_directories: Vec<(i32, String)>,
     /// The topics that name throttled replicas.
     pub(super) throttled_topics: BTreeSet<String>,
     pub(super) hanging: Vec<PartitionTransaction>,
@@ -119,6 +121,7 @@ impl Evidence {
         };
         self.add_certificates(node.0, &status);
         self.tiering.add(node.0, status.tiering);
+        self.slow_directories.extend(status.slow_directories.into_iter().map(|it| (node.0, it)));
         let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;
         self.core_loads.extend(history.map(|it| (node.0, it.core_loads)));
         self.objectives.add(

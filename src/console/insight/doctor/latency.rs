@@ -1,4 +1,4 @@
-//! Findings about latency objectives.
+//! Findings about slow disks and latency objectives.
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence};
@@ -6,7 +6,17 @@ use crate::insight::objectives::{DelayShare, is_burning, subject};
 use crate::runtime::ObjectiveStanding;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
-    evidence.objectives.standings().filter_map(objective).collect()
+    let disks = evidence.slow_directories.iter().map(|(node, path)| slow_disk(*node, path));
+    disks.chain(evidence.objectives.standings().filter_map(objective)).collect()
+}
+
+fn slow_disk(node: i32, path: &str) -> Diagnosis {
+    let finding = format!(
+        "log directory {path} of node {node} is on a slow or hung disk, so its replicas give way"
+    );
+    let remedy = "check the device, its limits and its other users: the replicas return by \
+                  themselves once it is as fast as the others";
+    Problem.of("disks", finding, remedy)
 }
 
 fn objective(standing: &ObjectiveStanding) -> Option<Diagnosis> {

@@ -92,6 +92,14 @@ fn a_healthy_cluster_has_no_findings() {
 }
 
 #[test]
+fn a_slow_disk_is_named() {
+    finds(
+        |it| it.slow_directories.push((2, "/data".into())),
+        "problem: log directory /data of node 2 is on a slow or hung disk",
+    );
+}
+
+#[test]
 fn differences_between_brokers_are_found() {
     finds(
         |it| set(it, 2, "num.partitions", "4\x1b"),
