@@ -40,6 +40,14 @@ pub struct Status {
     /// Left out if tiered storage is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiering: Option<TieringStatus>,
+    /// The paths of the log directories whose disks are slow or hung.
+    #[serde(default)]
+    pub slow_directories: BTreeSet<String>,
+}
+
+pub(super) fn slow_directories(reports: &[Arc<CoreReport>]) -> BTreeSet<String> {
+    let devices = reports.iter().flat_map(|report| &report.shard.devices);
+    devices.filter(|it| it.is_slow).map(|it| it.log_directory.to_string()).collect()
 }
 
 /// How well a broker's bucket keeps up.
@@ -279,6 +287,7 @@ impl Status {
                 })
                 .collect(),
             tiering: TieringStatus::of(reports),
+            slow_directories: slow_directories(reports),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),
             apis: sum

@@ -156,6 +156,11 @@ impl Disks {
         (self.next_elsewhere * count + count - 1, ELSEWHERE_NANOS)
     }
 
+    /// The index of the disk that has the request with this number.
+    pub(super) fn holder_of(&self, number: u64) -> usize {
+        (number % (self.disks.len() as u64 + 1)) as usize
+    }
+
     /// Performs a submitted request.
     ///
     /// # Errors

@@ -21,7 +21,7 @@ mod transactions;
 mod world;
 
 use millstream_base::{acl, config, io, planted, record, trace};
-use millstream_broker::{balance, connection, partitions, peers, request, shard};
+use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, metadata};
 use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, protocol, types};

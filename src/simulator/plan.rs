@@ -79,6 +79,8 @@ features! {
     Growth "growth" [0, 0, 15],
     /// Stalling disks, corrupt sectors and frequent scrubbing.
     WornDisks "worn-disks" [0, 0, 35],
+    /// A disk stays slow or hung until its replicas have given way.
+    SlowReplicas "slow-replicas" [0, 0, 15],
     Racks "racks" [0, 0, 20],
     /// `replica.balancing=bytes`.
     ReplicaBalancing "replica-balancing" [0, 0, 15],

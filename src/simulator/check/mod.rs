@@ -16,6 +16,7 @@ pub(super) mod duplicates;
 pub(super) mod ends;
 pub(super) mod equal;
 pub(super) mod gives_way;
+pub(super) mod handed_over;
 pub(super) mod healed;
 pub(super) mod index;
 pub(super) mod isolated;

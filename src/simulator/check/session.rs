@@ -30,6 +30,7 @@ impl LeaderDuties {
     pub(crate) fn note(&mut self, node: usize, partition: &Partition, has_session: bool, now: u64) {
         let duty = match partition.replica.role {
             ReplicaRole::Leader(it) if it.is_stranded => Duty::Refuse,
+            ReplicaRole::Leader(it) if it.handover.is_some() => Duty::Refuse,
             ReplicaRole::Leader(it) if !it.needs_session && !it.lacks_in_sync => {
                 Duty::Accept(partition.leader_epoch)
             }

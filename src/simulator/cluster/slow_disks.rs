@@ -165,8 +165,10 @@ impl ClusterWorld<'_> {
         if self.now - *episode.given_way_at.get_or_insert(self.now) < ABSENCE_NANOS {
             return Err(format!("the replicas of node {own} keep returning"));
         }
-        let mut shards = self.nodes[episode.node].shards();
-        if episode.disk > 0 && !image.is_active(own) && !shards.any(|it| it.store().is_removing()) {
+        // Without a lane of its own, a disk holds up the first log, and the journal in it.
+        let mut stores = self.nodes[episode.node].shards().map(|it| it.store());
+        let is_apart = stores.all(|it| it.wals().count() > 1 && !it.is_removing());
+        if episode.disk > 0 && is_apart && !image.is_active(own) {
             return Err(format!("node {own} is fenced for a disk without metadata"));
         }
         self.report.cluster.absent_disks += 1;

@@ -18,7 +18,7 @@ pub use self::producers::{
     EndedTransaction, Marker, MarkerFenced, ProducerBatch, ProducerEntry, Producers, SequenceCheck,
     TooMany, VerificationGuard,
 };
-pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
+pub use self::replica::{HandoverBar, LeaderTerms, Replica, ReplicaRole};
 pub use self::tier::{ReplicaTier, TierExtent};
 pub use self::waiting::{Waiter, Waiting};
 

@@ -31,6 +31,15 @@ pub struct LeaderTerms {
     /// Set if the broker has lost its controller session and cannot commit records. Another leader
     /// has probably been elected.
     pub is_stranded: bool,
+    pub handover: Option<HandoverBar>,
+}
+
+/// The appends that a leader refuses while it hands the partition over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HandoverBar {
+    AllAppends,
+    /// Those with `acks=0` or `acks=1`.
+    LeaderOnlyAppends,
 }
 
 #[derive(Debug, Default)]

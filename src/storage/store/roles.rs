@@ -7,7 +7,7 @@ use super::append::AppendClass;
 use super::output::Outputs;
 use super::{AppendError, Reply};
 use crate::config::TierMode;
-use crate::partition::{Partition, ReplicaRole};
+use crate::partition::{HandoverBar, LeaderTerms, Partition, ReplicaRole};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Instant, Now, TopicPartition};
@@ -181,6 +181,11 @@ impl Roles {
                 return Ok(());
             }
             ReplicaRole::Leader(it) if it.is_stranded || !has_session && it.needs_session => {
+                AppendError::NotHere
+            }
+            ReplicaRole::Leader(LeaderTerms { handover: Some(bar), .. })
+                if is_leader_only || bar == HandoverBar::AllAppends =>
+            {
                 AppendError::NotHere
             }
             ReplicaRole::Leader(it) if it.lacks_in_sync && !is_leader_only => {

@@ -2,13 +2,13 @@
 //!
 //! A disk whose appends wait much longer than those of most peers is a *suspect*. That alone proves
 //! little: of several saturated disks, one has the whole queue. In a *trial* all brokers therefore
-//! probe their disks, and the suspect is slow only if the probes differ as much.
+//! probe their disks, and the suspect is slow only if the probes differ too.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::probe::DiskProbe;
-use super::record::{DiskRecord, is_slow};
+use super::record::DiskRecord;
 use super::{DiskCondition, DiskConditions, DiskReport, DiskWaits, WINDOW, window_end};
 use crate::io::{DiskOp, DiskResult, FileName};
 use crate::metadata::Image;
@@ -130,6 +130,7 @@ impl DiskJudge {
             });
             self.review_disks(facts);
             self.continue_trial(now);
+            self.begin_trial(now);
             self.report(facts);
             if now < self.reports_until || !self.peers.is_empty() {
                 self.review_at = Some(window_end(now).after(DELIVERY_TIME));
@@ -169,8 +170,7 @@ impl DiskJudge {
             if !(is_enabled && disk.is_judged) && disk.end_spell() {
                 self.outputs.push_back(news(disk, "no longer counts as slow"));
             }
-            disk.is_suspect = !disk.condition().gives_way()
-                && of_peers.is_some_and(|it| is_slow(disk.wait(), it));
+            disk.compare_appends(of_peers);
         }
         // A wait also ends when its partition is deleted, so only a probe clears a hung disk.
         self.probe(now, |it| !waiting.contains(&it.id) && (it.is_hung || it.is_probe_due(now)));
@@ -202,41 +202,44 @@ impl DiskJudge {
         waits.get(waits.len() / 2).copied()
     }
 
-    fn continue_trial(&mut self, now: Instant) {
-        let Some(begun) = self.trial else {
-            if self.next_trial_at <= now && self.disks.iter().any(|it| it.is_suspect) {
-                if now.since(self.next_trial_at) > TRIAL_PAUSE_MAX {
-                    self.trial_pause = Duration::ZERO;
-                }
-                self.trial = Some(now);
-                self.disks.iter_mut().for_each(|it| it.is_on_trial = it.is_suspect);
-                self.probe(now, |it| it.is_suspect);
+    fn begin_trial(&mut self, now: Instant) {
+        let is_due = self.trial.is_none() && self.next_trial_at <= now;
+        if is_due && self.disks.iter().any(|it| it.is_suspect) {
+            if now.since(self.next_trial_at) > TRIAL_PAUSE_MAX {
+                self.trial_pause = Duration::ZERO;
             }
-            return;
-        };
+            self.trial = Some(now);
+            self.disks.iter_mut().for_each(|it| it.is_on_trial = it.is_suspect);
+            self.probe(now, |it| it.is_suspect);
+        }
+    }
+
+    fn continue_trial(&mut self, now: Instant) {
+        let Some(begun) = self.trial else { return };
         let of_peers = self.wait_of_peers(now, |it| {
             let probed = it.probed.filter(|(trial, _)| *trial == begun.get());
             Some(it.wait?.max(probed.map_or(Duration::MAX, |(_, wait)| wait)))
         });
         let of_peers = of_peers.filter(|it| *it < Duration::MAX);
         let mut is_open = false;
-        for disk in self.disks.iter_mut().filter(|it| it.is_suspect && it.is_on_trial) {
+        for disk in self.disks.iter_mut().filter(|it| it.is_on_trial) {
             let Some((probed, of_peers)) = disk.probe_result(now).zip(of_peers) else {
                 is_open = true;
                 continue;
             };
-            if is_slow(disk.wait().min(probed.at_least()), of_peers) {
-                disk.begin_spell(now, of_peers);
+            if disk.compare_probes(now, probed.at_least(), of_peers) {
                 self.outputs.push_back(JudgeOutput::Log(Event::ClusterProblem(format!(
-                    "the disk of log directory {} is slow: appends wait {:.1?}, and {of_peers:.1?} \
+                    "the disk of log directory {} is slow: writes wait {:.1?}, and {of_peers:.1?} \
                      on other brokers. Its replicas give way where enough others are in sync \
                      (replica.slow.give.way.enable). Check the device and its other users",
                     disk.path,
-                    disk.wait(),
+                    disk.wait().max(probed.at_least()),
                 ))));
             }
         }
-        if !is_open || now.since(begun) >= TRIAL_TIME_MAX {
+        if !is_open && self.disks.iter().any(|it| it.lost_trials > 0) {
+            self.trial = None;
+        } else if !is_open || now.since(begun) >= TRIAL_TIME_MAX {
             (self.trial, self.next_trial_at) = (None, now.after(self.trial_pause));
             self.trial_pause = (self.trial_pause * 2).clamp(WINDOW / 2, TRIAL_PAUSE_MAX);
         }

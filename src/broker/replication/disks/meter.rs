@@ -67,7 +67,7 @@ impl DiskWaits {
 pub(super) struct WaitTimer {
     begun: Instant,
     checked: Instant,
-    proven: Duration,
+    pub(super) proven: Duration,
 }
 
 impl WaitTimer {

@@ -8,11 +8,17 @@ use super::{DiskCondition, DiskWaits};
 use crate::io::FileName;
 use crate::types::{Instant, Uuid};
 
-/// A disk with shorter waits is never slow.
+/// The least wait of a suspect's appends, and its least multiple of the peers' wait. They are low
+/// because the store adapts to a slow disk, which shortens most waits but not the longest.
+const SUSPECT_WAIT: Duration = Duration::from_millis(4);
+const SUSPECT_FACTOR: u32 = 2;
+/// The least wait of a slow disk's probe.
 const WAIT_MIN: Duration = Duration::from_millis(8);
-/// A disk is slow from this multiple of its peers' waits, and has recovered below the second.
+/// A probe is slow from this multiple of the peers' waits, and shows a recovery below the second.
 const SLOW_FACTOR: u32 = 4;
 const RECOVERED_FACTOR: u32 = 2;
+/// A suspect is slow once it has lost this many trials in a row. One may be chance.
+const LOST_TRIALS: u32 = 2;
 /// The number of windows with waits that are kept, and their greatest age.
 const WINDOWS: usize = 8;
 const WINDOW_AGE_MAX: Duration = Duration::from_secs(30);
@@ -31,10 +37,6 @@ const PROBE_PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 const ABSENCE_MIN: Duration = Duration::from_secs(10);
 const ABSENCE_MAX: Duration = Duration::from_secs(600);
-
-pub(super) fn is_slow(wait: Duration, of_peers: Duration) -> bool {
-    wait >= WAIT_MIN.max(of_peers.saturating_mul(SLOW_FACTOR))
-}
 
 #[derive(Debug)]
 struct SlowSpell {
@@ -57,8 +59,11 @@ pub(super) struct DiskRecord {
     /// The result of the last probe.
     pub(super) probed: DiskWaits,
     pub(super) is_suspect: bool,
-    /// Set if the disk was a suspect when the last trial began.
+    /// Set from the beginning of a trial until this suspect's probe has been compared.
     pub(super) is_on_trial: bool,
+    pub(super) lost_trials: u32,
+    /// Set if the suspect's last probe was quick, so that its appends wait for another reason.
+    is_acquitted: bool,
     pub(super) is_hung: bool,
     spell: Option<SlowSpell>,
     returned_at: Option<Instant>,
@@ -77,6 +82,8 @@ impl DiskRecord {
             probed: DiskWaits::default(),
             is_suspect: false,
             is_on_trial: false,
+            lost_trials: 0,
+            is_acquitted: false,
             is_hung: false,
             spell: None,
             returned_at: None,
@@ -88,7 +95,7 @@ impl DiskRecord {
         match self {
             Self { is_hung: true, .. } => DiskCondition::Hung,
             Self { spell: Some(_), .. } => DiskCondition::Slow,
-            Self { is_suspect: true, .. } => DiskCondition::Suspect,
+            Self { is_suspect: true, is_acquitted: false, .. } => DiskCondition::Suspect,
             _ => DiskCondition::Sound,
         }
     }
@@ -99,7 +106,8 @@ impl DiskRecord {
         self.windows.extend(arrived.map(|it| (now, it)));
         self.windows.drain(..self.windows.len().saturating_sub(WINDOWS));
         self.windows.retain(|(at, _)| self.is_judged && now.since(*at) < WINDOW_AGE_MAX);
-        arrived.map_or(Duration::ZERO, |it| it.pending)
+        let of_probe = self.probe.as_ref().filter(|_| self.is_judged).map(|it| it.timer.proven);
+        arrived.map(|it| it.pending).max(of_probe).unwrap_or_default()
     }
 
     /// The longest wait that `count` windows have reached.
@@ -121,7 +129,7 @@ impl DiskRecord {
 
     /// Whether the disk may soon be a suspect, so that the waits of its peers are needed.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.reached(PEER_WINDOWS, DiskWaits::at_least) >= Some(WAIT_MIN)
+        self.reached(PEER_WINDOWS, DiskWaits::at_least) >= Some(SUSPECT_WAIT)
     }
 
     /// The result of the latest probe; `None` if it is too early for that.
@@ -129,14 +137,39 @@ impl DiskRecord {
         self.probe.as_ref().map_or(Some(self.probed), |it| it.overdue_waits(now))
     }
 
-    pub(super) fn begin_spell(&mut self, now: Instant, of_peers: Duration) {
+    pub(super) fn compare_appends(&mut self, of_peers: Option<Duration>) {
+        let limit = of_peers.map(|it| SUSPECT_WAIT.max(it.saturating_mul(SUSPECT_FACTOR)));
+        self.is_suspect =
+            !self.condition().gives_way() && limit.is_some_and(|it| self.wait() >= it);
+        if !self.is_suspect {
+            (self.lost_trials, self.is_acquitted, self.is_on_trial) = (0, false, false);
+        }
+    }
+
+    /// Ends the disk's trial. Returns whether it is slow from now on.
+    pub(super) fn compare_probes(
+        &mut self,
+        now: Instant,
+        own: Duration,
+        of_peers: Duration,
+    ) -> bool {
+        (self.is_on_trial, self.is_acquitted) = (false, own < WAIT_MIN);
+        let is_lost = !self.is_acquitted && own >= of_peers.saturating_mul(SLOW_FACTOR);
+        self.lost_trials = if is_lost { self.lost_trials + 1 } else { 0 };
+        if self.lost_trials == LOST_TRIALS {
+            self.begin_spell(now, of_peers);
+        }
+        self.spell.is_some()
+    }
+
+    fn begin_spell(&mut self, now: Instant, of_peers: Duration) {
         self.absence = match self.returned_at.is_some_and(|at| now.since(at) < RELAPSE_WITHIN) {
             true => (self.absence * 2).clamp(ABSENCE_MIN, ABSENCE_MAX),
             false => Duration::ZERO,
         };
         let probe_at = now.after(self.absence.max(PROBE_PAUSES[1]));
         self.spell = Some(SlowSpell { of_peers, good_probes: 0, probe_at });
-        self.is_suspect = false;
+        self.compare_appends(None);
     }
 
     /// Returns whether the disk was slow.

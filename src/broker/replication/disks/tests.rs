@@ -121,7 +121,7 @@ fn a_slow_disk_gives_way_until_it_heals_whether_busy_or_idle() {
         for is_idle in [false, true] {
             let mut cluster = ModelCluster::default();
             assert_eq!((cluster.run(5, QUICK, QUICK), cluster.reports), (vec![Sound], 0));
-            assert_eq!(cluster.run(5, speed, QUICK), [Sound, Slow], "{speed:?}");
+            assert_eq!(cluster.run(6, speed, QUICK), [Sound, Slow], "{speed:?}");
             cluster.is_idle = is_idle;
             assert_eq!(cluster.run(60, speed, QUICK), [Slow], "{speed:?}");
             assert_eq!(cluster.run(10, QUICK, QUICK), [Slow, Sound], "{speed:?}");
@@ -170,9 +170,9 @@ fn each_relapse_keeps_a_disk_away_for_longer() {
 #[test]
 fn the_setting_ends_a_verdict_but_a_hung_disk_still_gives_way() {
     let mut cluster = ModelCluster::default();
-    cluster.run(5, Millis(50), QUICK);
+    cluster.run(6, Millis(50), QUICK);
     cluster.is_disabled = true;
-    assert_eq!(cluster.run(15, Millis(50), QUICK), [Slow, Sound]);
+    assert_eq!(cluster.run(14, Millis(50), QUICK), [Slow, Sound]);
     assert_eq!(cluster.run(26, StalledUntil(50_000), QUICK), [Sound]);
     assert_eq!(cluster.run(7, StalledUntil(50_000), QUICK), [Sound, Hung, Sound]);
 }

@@ -404,7 +404,7 @@ impl FetcherHost<'_> {
         }
         let before = store.partition(slot).end().offset;
         if store.append_fetched(slot, batches, response_bytes, self.now).is_err() {
-            return self.back_off(id, &"this node's disk is full");
+            return self.back_off(id, &"this node's disk is full or has stalled");
         }
         *self.bytes_in += batches.len() as u64;
         if let Some(is_in_sync) = self.throttling(id) {

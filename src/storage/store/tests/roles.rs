@@ -59,6 +59,16 @@ fn too_few_in_sync_replicas_refuse_only_acks_all() {
 }
 
 #[test]
+fn a_handover_refuses_acks_one_for_longer_than_acks_all() {
+    use crate::partition::HandoverBar::{AllAppends, LeaderOnlyAppends};
+    for bar in [AllAppends, LeaderOnlyAppends] {
+        let mut world = leader(LeaderTerms { handover: Some(bar), ..LeaderTerms::default() });
+        assert_eq!(world.produce(ACKS_ONE, 0), [Err(AppendError::NotHere)]);
+        assert_eq!(world.produce(ACKS_ALL, 0).is_empty(), bar == LeaderOnlyAppends);
+    }
+}
+
+#[test]
 fn without_a_session_a_leader_accepts_acks_one_whenever_it_accepts_acks_all() {
     let sound = LeaderTerms::default();
     for terms in [
