@@ -329,7 +329,7 @@ impl Leadership {
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
         let disk = follower.disk;
-        let may_join = may_join && !self.keeps_out(disk);
+        let may_join = may_join && !self.keeps_out(disk, facts.lacks_space);
         // A full follower in the ISR would block acks=all writes. Admit it only if it has the whole
         // log and those writes fail anyway, because the leader is full or the ISR is too small.
         let is_welcome = !position.lacks_space
@@ -356,9 +356,12 @@ impl Leadership {
     }
 
     /// Whether a follower on `disk` may not join the ISR, since enough better replicas are in it.
-    fn keeps_out(&self, disk: DiskCondition) -> bool {
+    fn keeps_out(&self, disk: DiskCondition, is_full: bool) -> bool {
         let in_sync = self.followers.iter().filter(|it| it.is_in_sync && !it.lacks_space);
-        let better = in_sync.map(|it| it.disk).chain([self.disk]).filter(|it| !it.gives_way());
+        let better = in_sync
+            .map(|it| it.disk)
+            .chain((!is_full).then_some(self.disk))
+            .filter(|it| !it.gives_way());
         disk == DiskCondition::Hung
             || disk.gives_way() && better.count() >= self.copies_needed(disk)
     }
@@ -401,6 +404,14 @@ impl Leadership {
             self.propose_successors(facts, facts.log_end);
         }
         hands_over
+    }
+
+    /// Whether a handover from a hung disk has failed, although a follower could lead. Only fencing
+    /// the broker frees the partition then.
+    pub fn is_trapped(&self, now: Instant) -> bool {
+        self.disk == DiskCondition::Hung
+            && now < self.hands_over_from
+            && self.followers.iter().any(|it| it.is_in_sync && it.disk != DiskCondition::Hung)
     }
 
     fn review_drain(&mut self, now: Instant) {

@@ -106,6 +106,7 @@ impl DiskJudge {
         let of_peers = self.wait_of_peers(facts.now, |it| it.wait);
         let disk = &mut self.disks[token as usize];
         let probe = disk.probe.as_mut().expect("it has made the request");
+        let has_failed = result.is_err();
         if let Some(op) = probe.answered(facts.now, result) {
             self.outputs.push_back(JudgeOutput::Disk(token, op));
             return self.conclude(facts);
@@ -114,7 +115,7 @@ impl DiskJudge {
         if core::mem::take(&mut disk.is_hung) {
             self.outputs.push_back(news(disk, "responds again"));
         }
-        if disk.recovers(facts.now, of_peers) {
+        if !has_failed && disk.recovers(facts.now, of_peers) {
             self.outputs.push_back(news(disk, "is no longer slow: its replicas return"));
         }
         self.conclude(facts);

@@ -40,6 +40,8 @@ pub(in crate::shard) struct ShardHealth {
     awaited: Option<(Lsn, Instant)>,
     /// Since when the removal of a replica, and so the next image, waits beside a hung disk.
     removing_since: Option<Instant>,
+    /// Set from a failed handover until no disk is hung.
+    is_trapped: bool,
     is_stalled: bool,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
@@ -102,7 +104,8 @@ impl ShardHealth {
             let of_store = self.stalled_since(now.instant, view, service);
             let of_quorum = node.and_then(|it| it.quorum.awaits_disk_since());
             let mut stalls = of_store.into_iter().chain(of_quorum);
-            self.set_stalled(stalls.any(|it| now.instant.since(it) >= limit), limit, effects);
+            let is_stalled = self.is_trapped || stalls.any(|it| now.instant.since(it) >= limit);
+            self.set_stalled(is_stalled, limit, effects);
         }
     }
 
@@ -126,6 +129,8 @@ impl ShardHealth {
         self.awaited =
             (waits && !leading.space.is_full(first)).then(|| unchanged.unwrap_or((durable, now)));
         let is_hung = leading.disks.conditions.worst_of(view.identity.node) == DiskCondition::Hung;
+        let mut led = leading.leaderships.by_partition.values();
+        self.is_trapped = is_hung && (self.is_trapped || led.any(|it| it.is_trapped(now)));
         self.removing_since =
             (is_hung && store.is_removing()).then(|| self.removing_since.unwrap_or(now));
         self.awaited.map(|(_, since)| since).into_iter().chain(self.removing_since).min()
@@ -138,7 +143,8 @@ impl ShardHealth {
         effects.log(match is_stalled {
             true => Event::ClusterProblem(format!(
                 "the disk has stalled: no write completed for {limit:?}, and this node cannot store \
-                 metadata. Other brokers, if there are any, take over until it responds"
+                 metadata or hand its partitions over. Other brokers, if there are any, take over \
+                 until it responds"
             )),
             false => Event::Cluster("the stalled disk responds again".to_owned()),
         });
