@@ -31,7 +31,12 @@ impl DiskGauges {
             let id = shard.id();
             shard.store_mut().pace_disks(now, &mut |device, work| {
                 let work = if is_busy { work.without_waits() } else { *work };
-                gauges.entry(device).or_default().report(now, id, &work)
+                let gauge = gauges.entry(device).or_default();
+                let (before, pace) = (gauge.pace(), gauge.report(now, id, &work));
+                if pace != before {
+                    tracing::debug!(target: "millstream::runtime::gauges", device, ?pace, "the disk's pace has changed");
+                }
+                pace
             });
         }
     }

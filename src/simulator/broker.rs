@@ -122,7 +122,7 @@ pub(super) fn shard_configs(
     let (wal, tail_bytes_max) = log_limits(prng);
     let map_bytes_max = tail_bytes_max / 64;
     let checkpoint_bytes = 16 << 10 << prng.below(4);
-    // Appends of this size or more bypass the write-ahead log: all in some runs, none in others.
+    // Appends of this size or more wait for a round: all in some runs, none in others.
     let sync_bytes = 256 << (2 * prng.below(6));
     // Some starts have no lanes, and recover those of the start before.
     let has_lanes = log_directories.is_empty() || prng.percent(85);

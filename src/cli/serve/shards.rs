@@ -21,7 +21,7 @@ use crate::wal::WalLimits;
 const FIRST_FILE_BYTES: u64 = 4 << 20;
 /// A log directory gets lanes only if it can spare this many first files for each core.
 const LANE_SPARE_FILES: u64 = 8;
-/// Divisor for the size from which a partition's pending appends bypass the write-ahead log: 1/16
+/// Divisor for the size from which a partition's pending appends wait for a round: 1/16
 /// of the log's maximum commit size. At that size, syncing the segment directly costs as much as
 /// logging the appends. With 128 KiB batches, a threshold of 64 KiB reached 274 MB/s and one of 256
 /// KiB reached 206 MB/s.

@@ -86,7 +86,7 @@ pub(super) enum AppendClass {
         /// The log end offset expected before this batch. A mismatch shows that an earlier batch
         /// was refused. The base offset cannot show that, since offset gaps are valid.
         after: Offset,
-        /// Set if the fetch response is large enough to bypass the write-ahead log.
+        /// Set if the fetch response is large enough for a round.
         is_bulk: bool,
     },
 }

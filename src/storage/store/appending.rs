@@ -221,14 +221,13 @@ impl Store {
         }
         let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
         let Self { config, directories, tails, table, out, .. } = self;
-        let bypasses =
-            self.committer.defers(slot, batch.header, is_bulk, config, directories, table);
+        let defers = self.committer.defers(slot, batch.header, is_bulk, config, directories, table);
         // A hung lane may have exceeded its share by a batch. The others still get theirs.
         let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table) || is_beside_stall;
-        if !self.committer.admit((slot, bytes), bypasses, make_memory, directories, table, out) {
+        if !self.committer.admit((slot, bytes), defers, make_memory, directories, table, out) {
             return Outcome::NoRoom;
         }
-        self.append_in_room(class, slot, batch, reply, bypasses, now)
+        self.append_in_room(class, slot, batch, reply, defers, now)
     }
 
     /// Whether an append of `bytes` must be refused because it would wait for disk space, which the
@@ -264,7 +263,7 @@ impl Store {
         slot: u32,
         batch: &Batch<'_>,
         reply: Option<Reply>,
-        bypasses: bool,
+        defers: bool,
         now: Now,
     ) -> Outcome {
         let partition = &self.table[slot];
@@ -274,7 +273,7 @@ impl Store {
         };
         let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
         let checkpoint_until = self.lane_of(slot).checkpointer().ran_until(now.instant);
-        let mut writer = self.committer.writer(partition.lane(), bypasses);
+        let mut writer = self.committer.writer(partition.lane(), defers);
         writer.log_append(slot, &prepared, (&head, batch.body), &mut self.table);
         let (table, out) = (&mut self.table, &mut self.out);
         self.tails.append(slot, &prepared, (&head, batch.body), now, table, out);
@@ -335,8 +334,8 @@ impl Store {
         }
         let answer = reply.map(|reply| (reply, appended));
         let append = PendingBatch { place: end.place, bytes: 0, end, answer };
-        let bypasses = self.committer.is_bypassing(slot);
-        let writer = self.committer.writer(partition.lane(), bypasses);
+        let defers = self.committer.is_deferring(slot);
+        let writer = self.committer.writer(partition.lane(), defers);
         writer.await_durable((slot, partition), append, None, None);
         Outcome::Pending
     }
@@ -373,11 +372,11 @@ impl Store {
         // Proceed even if no memory can be freed. A transaction must be able to end, and on a full
         // device checkpoints may never free memory.
         self.tails.make_memory(slot, bytes, &mut self.table);
-        let bypasses = self.committer.is_bypassing(slot);
-        if !bypasses {
+        let defers = self.committer.is_deferring(slot);
+        if !defers {
             self.committer.use_reserve(lane, bytes);
         }
-        let outcome = self.append_in_room(class, slot, batch, reply, bypasses, now);
+        let outcome = self.append_in_room(class, slot, batch, reply, defers, now);
         let log = &mut self.table[slot].log;
         log.limit_reservations();
         if borrows && !log.has_reserved(0) {

@@ -122,8 +122,8 @@ impl Store {
 
     pub(super) fn continue_sealing(&mut self) {
         if self.removals.is_sealing() && !self.is_stopping {
-            let is_bypassing = |slot| self.committer.is_bypassing(slot);
-            self.removals.continue_sealing(is_bypassing, &mut self.table, &mut self.out);
+            let is_deferring = |slot| self.committer.is_deferring(slot);
+            self.removals.continue_sealing(is_deferring, &mut self.table, &mut self.out);
             self.route_jobs();
         }
     }
@@ -193,7 +193,7 @@ impl Store {
     ) -> Result<Deletion, DeleteError> {
         let partition = &self.table[slot];
         let visible = partition.high_watermark().offset;
-        let known = if self.committer.is_bypassing(slot) {
+        let known = if self.committer.is_deferring(slot) {
             partition.durable_end().offset.min(visible)
         } else {
             visible

@@ -138,6 +138,10 @@ pub struct DiskGauge {
 }
 
 impl DiskGauge {
+    pub fn pace(&self) -> DiskPace {
+        self.pace
+    }
+
     /// Takes a shard's work, and returns how to write from now on.
     pub fn report(&mut self, now: Instant, shard: ShardId, work: &DiskWork) -> DiskPace {
         self.window.resize(self.window.len().max(shard.index() + 1), DiskWork::default());

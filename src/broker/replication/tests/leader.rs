@@ -413,3 +413,15 @@ fn a_slow_leader_resumes_if_its_successors_do_not_catch_up() {
         assert_eq!((led.review([Slow, Sound, Sound]), led.bar().is_some()), (None, refuses));
     }
 }
+
+#[test]
+fn a_hung_leader_is_trapped_once_the_controller_refuses_its_handover() {
+    for disk in [Slow, Hung] {
+        let mut led = Led::caught_up();
+        let is_trapped = |led: &Led| led.leaderships.by_partition[&partition(0)].is_trapped(at(0));
+        led.review([disk, Sound, Sound]);
+        assert!(!is_trapped(&led));
+        led.answer(ErrorCode::InvalidRequest, &[]);
+        assert_eq!(is_trapped(&led), disk == Hung);
+    }
+}

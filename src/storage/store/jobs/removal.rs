@@ -160,14 +160,14 @@ impl Removals {
 
     pub(crate) fn continue_sealing(
         &mut self,
-        is_bypassing: impl Fn(u32) -> bool,
+        is_deferring: impl Fn(u32) -> bool,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
         for id in std::mem::take(&mut self.sealing) {
             // The partition is gone if its log directory has failed meanwhile.
             let Some(slot) = table.slot(id) else { continue };
-            if !table[slot].has_claim(Claim::Truncation) && !is_bypassing(slot) {
+            if !table[slot].has_claim(Claim::Truncation) && !is_deferring(slot) {
                 if table[slot].log.is_sealed_whole() {
                     table[slot].release(Claim::Sealing);
                     continue;

@@ -107,7 +107,7 @@ impl Committer {
     pub(crate) fn admit(
         &mut self,
         (slot, bytes): (u32, usize),
-        bypasses: bool,
+        defers: bool,
         make_memory: impl FnOnce(&mut PartitionTable) -> bool,
         directories: &Directories,
         table: &mut PartitionTable,
@@ -115,7 +115,7 @@ impl Committer {
     ) -> bool {
         let index = table[slot].lane();
         let lane = &mut self.lanes[index];
-        let mut log_lack = || if bypasses { None } else { lane.lacks(with_carried(bytes)) };
+        let mut log_lack = || if defers { None } else { lane.lacks(with_carried(bytes)) };
         let lack = match directories.make_space(slot, bytes, table, out) {
             true => log_lack().or_else(|| (!make_memory(table)).then_some(Lack::Memory)),
             false => Some(Lack::Checkpoint),
@@ -359,6 +359,7 @@ impl Committer {
             && !lane.lacks_space()
             && !full.any(|it| self.lanes.of_directory(it.directory.index) == index);
         lane.awaits_commit()
-            || (may_write && (lane.checkpointer.awaits_disk() || self.has_bypassing(index, table)))
+            || (may_write
+                && (lane.checkpointer.awaits_disk() || self.has_deferred_in(index, table)))
     }
 }

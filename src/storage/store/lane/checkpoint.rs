@@ -299,11 +299,11 @@ impl Committer {
         let checkpointer = &mut self.lanes[lane].checkpointer;
         (checkpointer.last_begin, checkpointer.is_wanted) = (now.instant, false);
         let mut changed = table.replace_changed(lane, Vec::new());
-        // Also wait for the segment syncs of partitions that bypass the write-ahead log. If such a
+        // Also wait for the segment syncs of partitions that wait for a round. If such a
         // sync stalls, checkpoints that did not wait would repeat without freeing a file, and each
         // would use up more of the write-ahead log's reserved room.
-        let awaits_segment = |slot: &u32| self.bypass.awaits_segment(*slot, &table[*slot].log);
-        changed.extend(self.bypass.slots().filter(awaits_segment));
+        let awaits_state = |slot: &u32| self.deferred.awaits_state(*slot, &table[*slot].log);
+        changed.extend(self.deferred.slots().filter(awaits_state));
         changed.retain(|slot| table[*slot].lane() == lane);
         changed.sort_unstable();
         changed.dedup();
@@ -320,7 +320,8 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let is_quiet = self.lanes.open().all(|lane| lane.wal().is_idle()) && self.bypass.is_empty();
+        let is_quiet =
+            self.lanes.open().all(|lane| lane.wal().is_idle()) && self.deferred.is_empty();
         if self.lanes[lane].checkpointer.stop != StopPhase::Running || !is_quiet {
             return;
         }
@@ -350,18 +351,18 @@ impl Committer {
             while under_way.len() < SYNCS_AT_ONCE
                 && let Some(slot) = waiting.pop_front()
             {
-                if !self.bypass.is_syncing(slot) {
+                if !self.deferred.is_syncing(slot) {
                     table[slot].log.sync(&mut out.queue(Owner::Log(slot)));
                 }
                 under_way.push(slot);
             }
-            under_way.iter().for_each(|slot| self.bypass.want_state(*slot));
-            // A partition that bypasses the write-ahead log may always have new unsynced appends.
+            under_way.iter().for_each(|slot| self.deferred.want_state(*slot));
+            // A partition that waits for a round may always have new unsynced appends.
             // So wait only for its current segment sync, not until all its bytes are synced.
             let is_synced = |slot: &u32| {
                 let log = &table[*slot].log;
-                match self.bypass.has(*slot) && !planted(Bug::RecordPendingBatches) {
-                    true => !self.bypass.awaits_segment(*slot, log),
+                match self.deferred.has(*slot) && !planted(Bug::RecordPendingBatches) {
+                    true => !self.deferred.awaits_state(*slot, log),
                     false => log.is_synced(),
                 }
             };
@@ -387,13 +388,13 @@ impl Committer {
     /// Records the state of a partition whose segments have been synced for this checkpoint.
     fn take_state(&mut self, slot: u32, table: &mut PartitionTable) {
         let checkpointer = &mut self.lanes[table[slot].lane()].checkpointer;
-        if self.bypass.has(slot) && !planted(Bug::RecordPendingBatches) {
-            if let Some(state) = self.bypass.take_logged_state(slot, table) {
+        if self.deferred.has(slot) && !planted(Bug::RecordPendingBatches) {
+            if let Some(state) = self.deferred.take_state(slot, table) {
                 checkpointer.replace_record(slot, state);
             }
             return table.mark_changed(slot);
         }
-        self.bypass.recorded(slot);
+        self.deferred.recorded(slot);
         table[slot].recorded();
         checkpointer.replace_record(slot, table.record_of(slot));
         let partition = &table[slot];

@@ -449,12 +449,12 @@ impl CommitLane {
 /// The steps of one append in its lane.
 pub(crate) struct LaneWriter<'a> {
     pub(super) lane: &'a mut CommitLane,
-    /// Set if the append bypasses the write-ahead log.
-    pub(super) bypass: Option<&'a mut Deferred>,
+    /// Set if the append waits for a round.
+    pub(super) deferred: Option<&'a mut Deferred>,
 }
 
 impl LaneWriter<'_> {
-    /// Adds a batch to the write-ahead log, unless the batch bypasses that log.
+    /// Adds a batch to the write-ahead log, unless the batch waits for a round.
     #[inline]
     pub(crate) fn log_append(
         &mut self,
@@ -463,10 +463,10 @@ impl LaneWriter<'_> {
         (head, body): (&[u8], &[u8]),
         table: &mut PartitionTable,
     ) {
-        let bypasses = self.bypass.is_some();
-        let partition = if bypasses { &mut table[slot] } else { table.change(slot) };
+        let defers = self.deferred.is_some();
+        let partition = if defers { &mut table[slot] } else { table.change(slot) };
         let (lane, header) = (&mut *self.lane, &prepared.header);
-        if !bypasses {
+        if !defers {
             if partition.must_carry() && !planted(Bug::ForgetCarriedBlock) {
                 lane.wal.keep_together(with_carried(header.total_bytes()), Urgency::Ordinary);
                 lane.carry(slot, partition, true);
@@ -501,7 +501,7 @@ impl LaneWriter<'_> {
         batch: Option<(&BatchHeader, &[u8])>,
         early: Option<Instant>,
     ) {
-        if let Some(deferred) = self.bypass {
+        if let Some(deferred) = self.deferred {
             let outline = batch.map(|(header, body)| BatchOutline::of(header, body));
             return deferred.add(slot, partition, (append, outline), early);
         }

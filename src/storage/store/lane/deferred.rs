@@ -174,7 +174,7 @@ impl Deferred {
 
     /// Whether a checkpoint must wait for a state of the partition. It does not wait for a round
     /// that needs disk space or this very checkpoint.
-    pub(super) fn awaits_segment(&self, slot: u32, log: &Log) -> bool {
+    pub(super) fn awaits_state(&self, slot: u32, log: &Log) -> bool {
         self.partitions.get(&slot).is_some_and(|it| !it.lacks_room)
             && !log.is_starved()
             && !self.states.contains_key(&slot)
@@ -200,11 +200,7 @@ impl Deferred {
     }
 
     /// Takes the state for a checkpoint. Without one, asks for a state for the next checkpoint.
-    pub(super) fn take_logged_state(
-        &mut self,
-        slot: u32,
-        table: &mut PartitionTable,
-    ) -> Option<Vec<u8>> {
+    pub(super) fn take_state(&mut self, slot: u32, table: &mut PartitionTable) -> Option<Vec<u8>> {
         let Some(state) = self.states.remove(&slot) else {
             self.want_state(slot);
             table[slot].passed_over();

@@ -14,7 +14,7 @@ use crate::wal::Wal;
 
 impl Committer {
     /// Moves the held requests that may start now to `ready`. Clients wait for the partitions that
-    /// bypass the log, and for those that `is_urgent` accepts, so their requests are not paced.
+    /// a round syncs, and for those that `is_urgent` accepts, so their requests are not paced.
     pub(crate) fn release_requests(
         &mut self,
         is_urgent: Option<impl Fn(u32) -> bool>,
@@ -22,12 +22,12 @@ impl Committer {
     ) {
         let is_awaited = |owner| match Owner::decode(owner) {
             Owner::Log(slot) | Owner::Move(slot) => {
-                self.bypass.is_syncing(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
+                self.deferred.is_syncing(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
             }
             _ => false,
         };
         for lane in self.lanes.iter_mut().filter(|lane| lane.scheduler().has_waiting()) {
-            if !self.bypass.is_empty() || is_urgent.is_some() {
+            if !self.deferred.is_empty() || is_urgent.is_some() {
                 lane.scheduler_mut().promote(is_awaited, ready);
             }
             lane.scheduler_mut().release(ready);

@@ -213,7 +213,7 @@ impl Committer {
         table[slot].change_lane(lane);
         table.mark_changed(slot);
         self.lanes[lane].reserve_for(&table[slot]);
-        self.bypass.recorded(slot);
+        self.deferred.recorded(slot);
         if !planted(Bug::ForgetLeftPartition) {
             self.handovers.add_arrival(slot, &table[slot], source);
         }
@@ -237,7 +237,7 @@ impl Committer {
         if !planted(Bug::ForgetTransferredPartition) {
             self.handovers.departures.push(Departure { id, target, record, lane, generation });
         }
-        self.bypass.recorded(slot);
+        self.deferred.recorded(slot);
     }
 
     /// Whether the lanes of the directories in the mask `bits` work well enough to take more

@@ -1,5 +1,5 @@
 //! Makes the changes of partitions durable: the write-ahead logs, the appends that wait for them or
-//! bypass them, and the checkpoints that free them.
+//! for rounds, and the checkpoints that free them.
 //!
 //! A [`CommitLane`] has the log, the waiting appends and the checkpoints of one disk, and waits for
 //! no other lane. The [`Committer`] routes between the lanes.
@@ -45,7 +45,7 @@ pub(super) use self::set::LaneIndex;
 #[derive(Debug)]
 pub(super) struct Committer {
     lanes: Lanes,
-    bypass: Deferred,
+    deferred: Deferred,
     stalls: StallChecks,
     handovers: Handovers,
 }
@@ -54,7 +54,7 @@ impl Committer {
     pub(super) fn new(config: &StoreConfig) -> Self {
         Self {
             lanes: Lanes::new(config),
-            bypass: Deferred::default(),
+            deferred: Deferred::default(),
             stalls: StallChecks::default(),
             handovers: Handovers::default(),
         }
@@ -94,18 +94,18 @@ impl Committer {
         due.chain([self.stalls.next]).min()
     }
 
-    fn has_bypassing(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
-        self.bypass.slots().any(|slot| table[slot].lane() == lane)
+    fn has_deferred_in(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
+        self.deferred.slots().any(|slot| table[slot].lane() == lane)
     }
 
     /// Whether the write-ahead log lacks some of the partition's appends.
-    pub(super) fn is_bypassing(&self, slot: u32) -> bool {
-        self.bypass.has(slot)
+    pub(super) fn is_deferring(&self, slot: u32) -> bool {
+        self.deferred.has(slot)
     }
 
     /// Whether all appends of the partition are durable.
     pub(super) fn is_committed(&self, slot: u32, table: &PartitionTable) -> bool {
-        !self.bypass.has(slot) && !self.lanes[table[slot].lane()].awaits_commit_of(slot)
+        !self.deferred.has(slot) && !self.lanes[table[slot].lane()].awaits_commit_of(slot)
     }
 
     /// Whether all changes of the partition are in a write-ahead log, and durable there.
@@ -116,19 +116,19 @@ impl Committer {
     }
 
     pub(super) fn awaits_disk(&self) -> bool {
-        (self.lanes.open().any(|lane| lane.wal().is_committing()) || !self.bypass.is_empty())
+        (self.lanes.open().any(|lane| lane.wal().is_committing()) || !self.deferred.is_empty())
             && !self.lanes.open().any(CommitLane::lacks_space)
     }
 
     pub(super) fn waiting_appends(&self) -> (usize, usize) {
         let committing: usize = self.lanes.iter().map(CommitLane::waiting_count).sum();
-        (committing + self.bypass.waiting(), self.lanes.iter().map(|it| it.admission.len()).sum())
+        (committing + self.deferred.waiting(), self.lanes.iter().map(|it| it.admission.len()).sum())
     }
 
     /// Borrows a lane for one append, whose room is reserved.
     #[inline]
-    pub(super) fn writer(&mut self, lane: LaneIndex, bypasses: bool) -> LaneWriter<'_> {
-        LaneWriter { lane: &mut self.lanes[lane], bypass: bypasses.then_some(&mut self.bypass) }
+    pub(super) fn writer(&mut self, lane: LaneIndex, defers: bool) -> LaneWriter<'_> {
+        LaneWriter { lane: &mut self.lanes[lane], deferred: defers.then_some(&mut self.deferred) }
     }
 
     #[inline]
@@ -155,11 +155,11 @@ impl Committer {
         out: &mut Outputs,
     ) -> Option<Lsn> {
         let payload = start.get().to_le_bytes();
-        // Do not move the log start past records that bypass the write-ahead log and are not yet
+        // Do not move the log start past records that wait for a round and are not yet
         // durable. After a crash, the log start could otherwise be beyond the log end.
         let is_known = start <= table[slot].durable_end().offset;
         let lane = table[slot].lane();
-        if (self.bypass.has(slot) && !is_known)
+        if (self.deferred.has(slot) && !is_known)
             || table[slot].has_claim(Claim::Truncation)
             || !self.has_urgent_room(lane, payload.len(), directories, out)
         {
@@ -182,7 +182,7 @@ impl Committer {
         table: &mut PartitionTable,
     ) -> Lsn {
         if kind == EntryKind::Truncate {
-            self.bypass.recorded(slot);
+            self.deferred.recorded(slot);
         }
         let log = table[slot].log.checkpoint();
         let state = table.next_record_of(slot, &log);
@@ -280,7 +280,7 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        self.end_bypass(slot, error, table, out);
+        self.fail_deferred(slot, error, table, out);
         let checkpointer = &mut self.lanes[table[slot].lane()].checkpointer;
         checkpointer.set_aside(slot);
         if error == AppendError::Offline && !checkpointer.is_drained() {

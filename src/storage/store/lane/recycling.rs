@@ -30,8 +30,8 @@ impl Committer {
         let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(partition.lane()));
         let frees = lane.checkpointer.is_drained() && kept.all(|it| it > wal.oldest_generation());
         let old = needed == 0 || (frees && wal.wants_files());
-        if old && self.bypass.has(slot) {
-            self.bypass.want_state(slot);
+        if old && self.deferred.has(slot) {
+            self.deferred.want_state(slot);
         } else if old && partition.is_recorded() && partition.log.is_clean() {
             self.lanes[partition.lane()].carry(slot, &mut table[slot], false);
         }
@@ -111,9 +111,9 @@ impl Committer {
     /// requests another checkpoint or gives up.
     pub(super) fn recycle(&mut self, index: LaneIndex, table: &PartitionTable, out: &mut Outputs) {
         let (has_changes, waits) = (!table.changed(index).is_empty(), self.lacks_checkpoint(index));
-        // Do not give up on freeing room while partitions bypass the write-ahead log: once they log
+        // Do not give up on freeing room while partitions wait for rounds: once those capture
         // their state, a later checkpoint can recycle the files that they still need.
-        let may_give_up = waits && !self.has_bypassing(index, table);
+        let may_give_up = waits && !self.has_deferred_in(index, table);
         if self.lanes[index].recycle(has_changes, may_give_up) && waits {
             self.want_checkpoint(index, out);
         }

@@ -49,7 +49,7 @@ impl Committer {
         directories: &Directories,
         table: &mut PartitionTable,
     ) -> bool {
-        if self.bypass.has(slot) {
+        if self.deferred.has(slot) {
             return true;
         }
         let (partition, bytes) = (&mut table[slot], header.total_bytes());
@@ -69,7 +69,7 @@ impl Committer {
             _ if bytes >= config.sync_bytes => {
                 let logged = lane.wal().staged().1 + lane.wal().committing_bytes();
                 // The log's disk must not limit the throughput of other disks.
-                bytes + logged + self.bypass.bytes >= light
+                bytes + logged + self.deferred.bytes >= light
                     || !self.lanes.is_beside_wal(partition, directories)
             }
             DiskShortage::Nothing => {
@@ -97,12 +97,12 @@ impl Committer {
         directories: &Directories,
         table: &PartitionTable,
     ) -> bool {
-        if self.bypass.is_empty() {
+        if self.deferred.is_empty() {
             return false;
         }
-        let Some(queue) = self.bypass.queue_of(&table[slot]) else { return false };
-        let (queue, commit) = (&self.bypass.queues[queue], config.wal.commit_bytes_max);
-        let own = self.bypass.partitions.get(&slot);
+        let Some(queue) = self.deferred.queue_of(&table[slot]) else { return false };
+        let (queue, commit) = (&self.deferred.queues[queue], config.wal.commit_bytes_max);
+        let own = self.deferred.partitions.get(&slot);
         // Held-back batches occupy memory that all requests share, and one slow disk could exhaust
         // it. On other disks than the first, only the size of the round's entry is limited.
         own.is_some_and(|it| it.waiting.len() * HEADER_BYTES >= commit)
@@ -114,12 +114,12 @@ impl Committer {
 
     #[inline]
     pub(crate) fn has_deferred(&self) -> bool {
-        !self.bypass.is_empty()
+        !self.deferred.is_empty()
     }
 
     #[inline]
     pub(crate) fn round_deadline(&self) -> Option<Instant> {
-        self.bypass.deadline()
+        self.deferred.deadline()
     }
 
     /// Advances the running rounds, and begins those that are due.
@@ -131,8 +131,8 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        for queue in 0..self.bypass.queues.len() {
-            self.bypass.queues[queue].due = None;
+        for queue in 0..self.deferred.queues.len() {
+            self.deferred.queues[queue].due = None;
             self.advance_rounds(queue, now, table, out);
             if self.is_due(queue, now, is_stopping, config) {
                 self.begin_round(queue, now, config, table, out);
@@ -148,8 +148,8 @@ impl Committer {
         is_stopping: bool,
         config: &StoreConfig,
     ) -> bool {
-        let lacks_checkpoint = self.lacks_checkpoint(self.bypass.queues[queue].lane);
-        let queue = &mut self.bypass.queues[queue];
+        let lacks_checkpoint = self.lacks_checkpoint(self.deferred.queues[queue].lane);
+        let queue = &mut self.deferred.queues[queue];
         if queue.slots().is_empty() {
             return false;
         }
@@ -170,7 +170,7 @@ impl Committer {
             commits_max = (commits_max * queue.slots().len()).min(QUEUE_COMMITS_MAX);
         } else if queue.is_awaited() {
             // Small batches wait for the commit in flight anyway, and may become worth a sync.
-            let is_large = |slot| self.bypass.partitions[slot].waiting_bytes >= config.sync_bytes;
+            let is_large = |slot| self.deferred.partitions[slot].waiting_bytes >= config.sync_bytes;
             return !lane.wal().is_committing() || queue.slots().iter().any(is_large);
         }
         is_stopping
@@ -187,7 +187,7 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let queue = &mut self.bypass.queues[index];
+        let queue = &mut self.deferred.queues[index];
         let (lane, round_bytes) = (&mut self.lanes[queue.lane], queue.bytes());
         let shortage = match lane.disk_pace.shortage {
             // No client waits, so logging would buy nothing with its bytes.
@@ -195,7 +195,7 @@ impl Committer {
             shortage => shortage,
         };
         let enter = |slot: &u32| {
-            let it = self.bypass.partitions.get_mut(slot).expect("it is queued");
+            let it = self.deferred.partitions.get_mut(slot).expect("it is queued");
             it.is_in_round = true;
             // A segment without disk space cannot be synced.
             (*slot, if table[*slot].log.is_starved() { 0 } else { it.waiting_bytes })
@@ -222,9 +222,9 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let queue = &mut self.bypass.queues[queue];
+        let queue = &mut self.deferred.queues[queue];
         for slot in slots.iter().copied() {
-            let it = self.bypass.partitions.get_mut(&slot).expect("it is in a round");
+            let it = self.deferred.partitions.get_mut(&slot).expect("it is in a round");
             self.lanes[queue.lane].meter.skipped_log(std::mem::take(&mut it.waiting_bytes));
             let (progress, sequence) = (table[slot].log.checkpoint_to_come(), table[slot].sequence);
             let state = it.wants_state.then(|| (sequence, table.next_record_of(slot, &progress)));
@@ -245,7 +245,7 @@ impl Committer {
     ) {
         loop {
             let mut again = Vec::new();
-            let mut rounds = std::mem::take(&mut self.bypass.queues[queue].syncing);
+            let mut rounds = std::mem::take(&mut self.deferred.queues[queue].syncing);
             rounds.retain_mut(|round| {
                 if self.advance_syncs(round, now, table, out) {
                     round.slots.retain(|slot| !self.end_sync(*slot, &mut again, table, out));
@@ -253,7 +253,7 @@ impl Committer {
                 }
                 !round.slots.is_empty()
             });
-            self.bypass.queues[queue].syncing = rounds;
+            self.deferred.queues[queue].syncing = rounds;
             self.continue_logging(queue, &mut again, table, out);
             if again.is_empty() {
                 return;
@@ -273,12 +273,12 @@ impl Committer {
         out: &mut Outputs,
     ) -> bool {
         let goal = |slot: &u32| {
-            self.bypass.partitions[slot].group.as_ref().expect("it syncs").progress.synced
+            self.deferred.partitions[slot].group.as_ref().expect("it syncs").progress.synced
         };
         if round.done == round.slots.len() || planted(Bug::LogUnsynced) {
             return true;
         }
-        let queue = &self.bypass.queues[self.bypass.partitions[&round.slots[0]].queue];
+        let queue = &self.deferred.queues[self.deferred.partitions[&round.slots[0]].queue];
         if !queue.is_on_other_disk {
             self.lanes[queue.lane].meter.waited(round.begun, now);
         }
@@ -309,11 +309,12 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) -> bool {
-        let (partition, it) = (&table[slot], self.bypass.partitions.get_mut(&slot).expect("syncs"));
+        let (partition, it) =
+            (&table[slot], self.deferred.partitions.get_mut(&slot).expect("syncs"));
         let group = it.group.as_mut().expect("it syncs");
         if partition.log.synced() < group.progress.synced && !planted(Bug::LogUnsynced) {
             it.dissolve_group();
-            self.bypass.queues[it.queue].logging.push_back(slot);
+            self.deferred.queues[it.queue].logging.push_back(slot);
             return true;
         }
         // The log start offset may have moved during the sync.
@@ -340,7 +341,7 @@ impl Committer {
         lane.keep_together(bytes);
         let payload = payload.unwrap_or_else(|| group.encode());
         self.log_synced(slot, &payload, table, out);
-        self.bypass.leave_round(slot);
+        self.deferred.leave_round(slot);
         true
     }
 
@@ -351,13 +352,13 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let it = self.bypass.partitions.get_mut(&slot).expect("it syncs");
+        let it = self.deferred.partitions.get_mut(&slot).expect("it syncs");
         let SyncGroup { mut batches, progress, block, state, .. } =
             it.group.take().expect("it syncs");
         // A duplicate has no entry of its own, so no later commit would answer it.
         batches
             .extend(std::iter::from_fn(|| it.waiting.pop_front_if(|(batch, _)| batch.bytes == 0)));
-        let (partition, queue) = (table.change(slot), &mut self.bypass.queues[it.queue]);
+        let (partition, queue) = (table.change(slot), &mut self.deferred.queues[it.queue]);
         let (index, lane) = (queue.lane, &mut self.lanes[queue.lane]);
         let entry = partition.next_entry(EntryKind::Synced, progress.synced);
         let mut logged = lane.log_urgent(&entry, payload);
@@ -369,13 +370,13 @@ impl Committer {
         queue.left(batches.len());
         (queue.last_lsn, it.lacks_room) = (logged.lsn, false);
         for (batch, _) in batches {
-            self.bypass.bytes -= batch.bytes;
+            self.deferred.bytes -= batch.bytes;
             lane.await_last(slot, batch.end, batch.answer);
         }
         if let Some((_, bytes)) = state {
             it.wants_state = false;
             let (generation, segment) = (logged.generation, progress.synced.segment_base_offset);
-            self.bypass.states.insert(slot, RoundState { bytes, generation, segment });
+            self.deferred.states.insert(slot, RoundState { bytes, generation, segment });
             if self.lacks_checkpoint(index) {
                 self.want_checkpoint(table[slot].lane(), out);
             }
@@ -390,9 +391,9 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        while let Some(slot) = self.bypass.queues[index].logging.front().copied() {
+        while let Some(slot) = self.deferred.queues[index].logging.front().copied() {
             let lack = self.log_whole(slot, table, out);
-            let queue = &mut self.bypass.queues[index];
+            let queue = &mut self.deferred.queues[index];
             let commits = self.lanes[queue.lane].wal().written().0;
             if lack == Some(Lack::Commit)
                 && commits < *queue.blocked_at.get_or_insert(commits) + BLOCKED_COMMITS_MAX
@@ -402,7 +403,7 @@ impl Committer {
             queue.logging.pop_front();
             queue.blocked_at = None;
             match lack.is_none() || table[slot].log.is_starved() {
-                true => self.bypass.leave_round(slot),
+                true => self.deferred.leave_round(slot),
                 false => again.push(slot),
             }
         }
@@ -416,8 +417,8 @@ impl Committer {
         out: &mut Outputs,
     ) -> Option<Lack> {
         let DeferredPartition { queue, waiting, waiting_bytes, .. } =
-            self.bypass.partitions.get_mut(&slot).expect("it is in a round");
-        let queue = &mut self.bypass.queues[*queue];
+            self.deferred.partitions.get_mut(&slot).expect("it is in a round");
+        let queue = &mut self.deferred.queues[*queue];
         let (lane, count, mut lack) = (&mut self.lanes[queue.lane], waiting.len(), None);
         while let Some((batch, _)) = waiting.front() {
             if batch.bytes > 0 {
@@ -428,7 +429,7 @@ impl Committer {
             }
             lane.await_last(slot, batch.end, batch.answer);
             *waiting_bytes -= batch.bytes;
-            self.bypass.bytes -= batch.bytes;
+            self.deferred.bytes -= batch.bytes;
             waiting.pop_front();
         }
         if waiting.len() < count {
@@ -458,14 +459,14 @@ impl Committer {
     }
 
     /// Fails the deferred batches of a partition that is deleted or offline.
-    pub(super) fn end_bypass(
+    pub(super) fn fail_deferred(
         &mut self,
         slot: u32,
         error: AppendError,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        if self.bypass.fail(slot, error, out) {
+        if self.deferred.fail(slot, error, out) {
             // The state in memory includes the failed appends, but the last logged state does not.
             // Advance the sequence number, so that two different states never share one.
             let partition = &mut table[slot];
@@ -488,7 +489,7 @@ impl Committer {
         directories: &Directories,
         gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace,
     ) {
-        for queue in &mut self.bypass.queues {
+        for queue in &mut self.deferred.queues {
             queue.is_on_other_disk =
                 !directories.share_device(queue.directory, self.lanes[queue.lane].directory());
         }

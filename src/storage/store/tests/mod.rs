@@ -33,8 +33,8 @@ const WAL_BYTES_MAX: u64 = 1 << 20;
 const ALWAYS_LOGGED: usize = 1 << 30;
 
 /// Pairs `case` with two values of `sync_bytes`: one at which all appends go through the
-/// write-ahead log, and one at which many bypass it.
-fn logged_and_bypassing<T: Copy>(case: T) -> [(T, usize); 2] {
+/// write-ahead log, and one at which many wait for rounds.
+fn logged_and_deferred<T: Copy>(case: T) -> [(T, usize); 2] {
     [(case, ALWAYS_LOGGED), (case, 512)]
 }
 
@@ -206,7 +206,7 @@ impl World {
                 Outcome::NoRoom => {}
             }
             self.store.events().clear();
-            // A batch held back by its partition's bypass limit gets no `StoreEvent::Room`. Poll
+            // A batch held back by its partition's limit for a round gets no `StoreEvent::Room`. Poll
             // that limit instead.
             let was_held_back = self.round_is_full(slot);
             let is_told = (0..10_000).any(|_| {
@@ -398,7 +398,7 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
 #[test]
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
-    for ((turns, count), sync_bytes) in cases.flat_map(logged_and_bypassing) {
+    for ((turns, count), sync_bytes) in cases.flat_map(logged_and_deferred) {
         let mut world = if turns % 3 == 0 { World::new() } else { World::with_two_files() };
         world.store.config.sync_bytes = sync_bytes;
         world.store.set_metadata_generation(None);
@@ -481,7 +481,7 @@ fn a_duplicate_is_answered_when_the_original_is_durable() {
 #[test]
 fn partitions_whose_blocks_fill_the_log_are_appended_to_nevertheless() {
     let counts = [20, 60, 100, 140, 200, 300, 600];
-    for (count, sync_bytes) in counts.into_iter().flat_map(logged_and_bypassing) {
+    for (count, sync_bytes) in counts.into_iter().flat_map(logged_and_deferred) {
         let mut world = World::new();
         world.store.config.sync_bytes = sync_bytes;
         world.store.set_metadata_generation(None);

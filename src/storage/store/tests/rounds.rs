@@ -1,4 +1,4 @@
-//! Appends that bypass the write-ahead log, on a disk that completes requests one event loop turn
+//! Appends that wait for a round, on a disk that completes requests one event loop turn
 //! later.
 
 use super::*;
@@ -19,7 +19,7 @@ impl Busy {
         world.settle();
         world.store.config.checkpoint_bytes = WAL_BYTES_MAX / 8;
         world.store.config.first_checkpoint_bytes = WAL_BYTES_MAX / 8;
-        // Of six 1 KiB batches per turn, one then bypasses the write-ahead log. That batch alone is
+        // Of six 1 KiB batches per turn, one then waits for a round. That batch alone is
         // below this threshold, so it does not get a segment sync.
         world.store.config.sync_bytes = 1200;
         Self { world, slot, asked: Vec::new(), stalled: None }
@@ -80,7 +80,7 @@ fn what_comes_during_a_commit_is_written_to_its_segment_only() {
 
 const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
 
-/// A store with two disks and no lanes, in which appends of 16 KiB bypass the write-ahead log.
+/// A store with two disks and no lanes, in which appends of 16 KiB wait for a round.
 fn with_two_disks() -> Busy {
     let mut world = World::new_store();
     (world.has_two_devices, world.store.config.lane_spare_bytes) = (true, None);
@@ -119,7 +119,7 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
         busy.append(9, 0, b"first");
         busy.world.settle();
         busy.append(9, 1, &[7; 20 * KIB]);
-        assert_eq!(busy.world.store.committer.is_bypassing(busy.slot), disk == OTHER_DISK);
+        assert_eq!(busy.world.store.committer.is_deferring(busy.slot), disk == OTHER_DISK);
     }
 }
 
@@ -272,26 +272,26 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
             busy.append(9, sequence, &[7; 1500]);
         }
     }
-    assert_eq!(slots.map(|slot| busy.world.store.committer.is_bypassing(slot)), [true; 4]);
+    assert_eq!(slots.map(|slot| busy.world.store.committer.is_deferring(slot)), [true; 4]);
     busy.end(2);
 }
 
-/// A commit is always in flight, and the appends that bypass the write-ahead log are never large
-/// enough for a segment sync. So the partition's state is logged only when a checkpoint requests
-/// it.
+/// A commit is always in flight, and the appends that wait for a round are never large
+/// enough for a segment sync. So a checkpoint must take the partition's state between two
+/// rounds.
 #[test]
 fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     let (mut busy, value) = (Busy::new(), [7; KIB]);
-    let (mut bypassed, mut live_bytes) = (0, 0);
+    let (mut deferred, mut live_bytes) = (0, 0);
     for sequence in 0..6000 {
         busy.append(9, sequence, &value);
-        bypassed += u32::from(busy.world.store.committer.is_bypassing(busy.slot));
+        deferred += u32::from(busy.world.store.committer.is_deferring(busy.slot));
         live_bytes = live_bytes.max(busy.world.store.wal().live_bytes());
         if sequence % 6 == 5 {
             busy.turn();
         }
     }
-    assert!(bypassed > 500, "{bypassed}");
+    assert!(deferred > 500, "{deferred}");
     assert!(live_bytes < WAL_BYTES_MAX / 2, "{live_bytes}");
     busy.end(6000);
 }

@@ -1,4 +1,4 @@
-//! Commits, bypassed appends, checkpoints and the queue for room.
+//! Commits, deferred appends, checkpoints and the queue for room.
 
 use crate::store::append::AppendClass;
 use crate::store::lane::{Committer, Lack, LaneIndex, PendingBatch, ReserveKind};
@@ -45,9 +45,9 @@ fn commit(it: &mut Inputs, committer: &mut Committer) -> Option<i64> {
     committer.next_durable(LaneIndex::FIRST).map(|it| it.end.offset.get())
 }
 
-fn append(it: &mut Inputs, committer: &mut Committer, bypasses: bool) {
+fn append(it: &mut Inputs, committer: &mut Committer, defers: bool) {
     let (prepared, body) = it.batch(5 * KIB);
-    let mut writer = committer.writer(LaneIndex::FIRST, bypasses);
+    let mut writer = committer.writer(LaneIndex::FIRST, defers);
     writer.log_append(SLOT, &prepared, (&prepared.header.encode(), &body), &mut it.table);
     it.append(5 * KIB);
     let (bytes, end) = (prepared.header.total_bytes(), it.table[SLOT].end());
@@ -64,7 +64,7 @@ fn advance(it: &mut Inputs, committer: &mut Committer) {
 }
 
 #[test]
-fn a_bypassed_append_is_durable_after_its_segment_and_a_later_commit() {
+fn a_deferred_append_is_durable_after_its_segment_and_a_later_commit() {
     let (mut it, mut committer) = opened();
     append(&mut it, &mut committer, false);
     assert_eq!(commit(&mut it, &mut committer), Some(1));
@@ -114,11 +114,10 @@ fn a_request_does_not_overtake_a_deferred_one() {
 }
 
 #[test]
-fn an_append_needs_memory_and_log_room_unless_it_bypasses_the_log() {
+fn an_append_needs_memory_and_log_room_unless_it_is_deferred() {
     let (Inputs { directories, table, out, .. }, committer) = &mut opened();
-    let mut admit = |bytes, bypasses, has_memory| {
-        let fits =
-            committer.admit((SLOT, bytes), bypasses, |_| has_memory, directories, table, out);
+    let mut admit = |bytes, defers, has_memory| {
+        let fits = committer.admit((SLOT, bytes), defers, |_| has_memory, directories, table, out);
         (fits, committer.admission().lack())
     };
     assert_eq!([admit(KIB, false, true), admit(200 * KIB, true, true)], [(true, None); 2]);
