@@ -241,7 +241,7 @@ impl Leadership {
             (false, true) => !planted(Bug::HighWatermarkIgnoresJoiner),
             (false, false) => {
                 !follower.lacks_space
-                    && !self.keeps_out(follower.disk, false)
+                    && !self.keeps_out(follower.disk, facts.lacks_space)
                     && follower.is_caught_up(facts)
                     && follower.is_eligible(facts.image)
             }

@@ -20,11 +20,11 @@ const WINDOWS_PER_PERIOD: u32 = 3;
 const FEW_OPERATIONS: u64 = 600;
 /// No disk is taken to be short of bytes while it carries fewer bytes of records a second.
 const FEW_BYTES: u64 = 4_000_000;
-/// Rates that differ by less than this percentage count as equal.
-const NOISE_PERCENT: u64 = 20;
 /// The time until the next trial. It doubles with each trial.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
+/// Operations of this mean size leave logging nothing to save.
+const LARGE_OPERATION_BYTES: u64 = 96 << 10;
 const GAP_MIN: Duration = Duration::from_micros(500);
 const GAP_MAX: Duration = Duration::from_millis(50);
 /// Calm windows after which a shortage ends although the load is as high as at its beginning.
@@ -85,7 +85,7 @@ impl DiskWork {
 }
 
 /// A disk's work in each second.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct DiskRates {
     operations: u64,
     bytes: u64,
@@ -101,14 +101,26 @@ impl DiskRates {
             record_bytes: rate(work.record_bytes()),
         }
     }
+
+    /// The bytes of records in each thousand bytes written.
+    fn yield_permille(self) -> u64 {
+        self.record_bytes * 1000 / self.bytes.max(1)
+    }
+
+    /// Whether the disk carries clearly more records than with `other`.
+    ///
+    /// A throttled disk works in bursts, so a short period may be a quarter off. If both wrote
+    /// about the same bytes, the share of records in them decides, which has no such error.
+    fn beats(self, other: Self) -> bool {
+        match exceeds(self.bytes, other.bytes, 40) || exceeds(other.bytes, self.bytes, 40) {
+            true => exceeds(self.record_bytes, other.record_bytes, 20),
+            false => exceeds(self.yield_permille(), other.yield_permille(), 10),
+        }
+    }
 }
 
-fn exceeds(one: u64, other: u64) -> bool {
-    one > other + other * NOISE_PERCENT / 100
-}
-
-fn differ(one: u64, other: u64) -> bool {
-    exceeds(one, other) || exceeds(other, one)
+fn exceeds(one: u64, other: u64, percent: u64) -> bool {
+    one > other + other * percent / 100
 }
 
 /// Consecutive strained windows.
@@ -129,10 +141,8 @@ pub struct DiskGauge {
     calm_windows: u32,
     /// During a trial: the previous shortage, and the rates with it.
     rival: Option<(DiskShortage, DiskRates)>,
-    /// The bytes a second that the disk took both in few and in many operations.
-    byte_limit: Option<u64>,
-    /// The bytes of records a second with which the disk was last strained without a shortage.
-    plain_rate: u64,
+    /// The rates with which the disk was last strained without a shortage.
+    plain: DiskRates,
     next_trial: Instant,
     pause: Duration,
 }
@@ -192,7 +202,7 @@ impl DiskGauge {
             self.rival = None;
         }
         let would_strain = self.pace.shortage == DiskShortage::Bytes
-            && DiskRates::of(work, time).record_bytes >= self.plain_rate
+            && DiskRates::of(work, time).record_bytes >= self.plain.record_bytes
             && self.calm_windows < CALM_WINDOWS_MAX;
         if self.pace.shortage != DiskShortage::Nothing && self.pace.gap < GAP_MIN && !would_strain {
             (self.pace, self.rival) = (DiskPace::default(), None);
@@ -206,7 +216,7 @@ impl DiskGauge {
             (self.pace.shortage, DiskRates::of(work, time), self.rival.take());
         let has_few_operations = rates.operations < FEW_OPERATIONS;
         if current == Nothing {
-            self.plain_rate = rates.record_bytes;
+            self.plain = rates;
         }
         if rates.record_bytes < FEW_BYTES {
             if current == Operations {
@@ -215,39 +225,50 @@ impl DiskGauge {
             }
             return if has_few_operations { Operations } else { Nothing };
         }
-        let wins =
-            rival.is_some_and(|(_, before)| exceeds(rates.record_bytes, before.record_bytes));
-        if let Some((previous, before)) = rival {
-            let is_limit = !differ(rates.bytes, before.bytes)
-                && differ(rates.operations, before.operations)
-                && (previous == Bytes || current == Bytes && wins);
-            self.byte_limit = is_limit.then_some(rates.bytes.min(before.bytes));
-        }
-        if self.byte_limit.is_some_and(|limit| !differ(rates.bytes, limit)) {
-            return Bytes;
-        }
-        let logs_much = work.log_bytes >= work.unlogged_bytes / 10;
+        let may_lack_operations =
+            has_few_operations && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
         let (tried, best) = match (rival, current) {
-            (Some(plain @ (Nothing, _)), Bytes) if has_few_operations => {
-                (Operations, if wins { (current, rates) } else { plain })
+            (Some((Nothing, plain)), Bytes) if has_few_operations && !rates.beats(plain) => {
+                (Operations, (Nothing, plain))
             }
-            // A load that was logged anyway gains later, from fewer cores and rarer checkpoints.
-            (Some((Nothing, before)), Operations)
-                if !exceeds(before.record_bytes, rates.record_bytes)
-                    && exceeds(before.bytes, before.record_bytes) =>
-            {
-                return Operations;
-            }
-            (Some((previous, _)), _) => return if wins { current } else { previous },
+            (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, _) if now < self.next_trial => return current,
-            (None, Nothing | Operations) if logs_much => (Bytes, (current, rates)),
-            (None, Nothing | Bytes) if has_few_operations => (Operations, (current, rates)),
-            (None, Nothing) => return Nothing,
+            (None, Nothing | Operations) if rates.yield_permille() < 900 => {
+                (Bytes, (current, rates))
+            }
+            (None, Nothing | Bytes) if may_lack_operations => (Operations, (current, rates)),
+            (None, _) if current == Nothing || rates.beats(self.plain) => return current,
             (None, _) => (Nothing, (current, rates)),
         };
         self.rival = Some(best);
+        self.extend_pause(now);
+        tried
+    }
+
+    fn end_trial(
+        &mut self,
+        now: Instant,
+        rival: (DiskShortage, DiskRates),
+        rates: DiskRates,
+    ) -> DiskShortage {
+        let ((previous, before), tried) = (rival, self.pace.shortage);
+        if before.beats(rates) {
+            // Such a trial costs throughput and latency.
+            self.extend_pause(now);
+            return previous;
+        }
+        // A load that was logged anyway gains later, from fewer cores and rarer checkpoints.
+        let gains_later = (previous, tried) == (DiskShortage::Nothing, DiskShortage::Operations)
+            && before.yield_permille() < 800;
+        if rates.beats(before) || gains_later || tried == DiskShortage::Nothing {
+            tried
+        } else {
+            previous
+        }
+    }
+
+    fn extend_pause(&mut self, now: Instant) {
         self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         self.next_trial = now.after(self.pause);
-        tried
     }
 }

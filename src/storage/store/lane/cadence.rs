@@ -106,7 +106,7 @@ impl RoundQueue {
     pub(super) fn has_gathered(&mut self, now: Instant, gap: Duration) -> bool {
         let due = match self.unawaited_since.filter(|_| !self.is_awaited()) {
             Some(since) => since.after(UNAWAITED_DELAY.max(gap)),
-            None if self.batches >= self.batches_peak - self.batches_peak / 8 => return true,
+            None if self.batches >= self.batches_peak - self.batches_peak / 16 => return true,
             None => self.last_begin.after(gap),
         };
         self.due = (now < due).then_some(due);

@@ -37,7 +37,7 @@ pub(super) const fn light_load_bytes(sync_bytes: usize) -> usize {
 /// Whether a round's partial blocks and syncs are so small a part of it that more batches would save
 /// nothing.
 pub(super) fn is_ripe(bytes: usize, partitions: usize, sync_bytes: usize) -> bool {
-    bytes >= partitions.max(12) * sync_bytes
+    bytes >= partitions.max(12) * 2 * sync_bytes
 }
 
 /// Moves the partitions that sync their segments to the front, and returns their number. Each item
