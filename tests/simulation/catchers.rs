@@ -169,10 +169,7 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetLogStart => &["starts", "recovery", "answers"],
         Bug::LaneWaitsForOthers | Bug::StalledLaneTakesMemory => &["stands_alone"],
         // Partitions that were served before may also fail to come back.
-        Bug::ForgetOffline
-        | Bug::ForgetOfflineLane
-        | Bug::CheckpointBeforeLane
-        | Bug::ForgetLeftPartition => {
+        Bug::ForgetOffline | Bug::ForgetOfflineLane | Bug::CheckpointBeforeLane => {
             &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
         }
         Bug::MakeMissingDirectory => &["mounts"],

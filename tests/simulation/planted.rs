@@ -43,6 +43,7 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
         Bug::AcceptStaleFetch,
         Bug::AcceptOldShareLeader,
         Bug::DecideBeforeCommit,
+        Bug::ForgetLeftPartition,
         Bug::RefuseWhileDeposed,
         Bug::ShortenBeforeCommit,
         Bug::SortCarriedFirst,

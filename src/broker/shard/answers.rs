@@ -237,7 +237,7 @@ impl Shard {
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
             Destination::Compaction | Destination::ProducerIds => {
-                unreachable!("a compaction asks no partition")
+                unreachable!("it asks no partition")
             }
         }
     }

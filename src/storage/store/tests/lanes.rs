@@ -25,7 +25,7 @@ impl TwoDisks {
         world.store.open(world.now, vec![LogDirectory::only("data"), other]);
         world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
         world.settle();
-        world.store.recovered(&[]);
+        world.store.recovered(&[(77, Lsn::new(5))]);
         let slots = [(Uuid::ZERO, 0), (OTHER_DISK, 1)]
             .map(|(disk, number)| world.add_partition_in(disk, number, settings()));
         Self { world, slots, stalled: None, hung: None, held: Vec::new() }
@@ -246,6 +246,51 @@ fn a_partition_that_has_moved_to_a_hung_disk_keeps_no_file_of_its_old_lane() {
     it.hung = Some(1);
     it.world.store.end_move(true, it.world.now);
     it.slots[0] = it.world.add_partition_in(Uuid::ZERO, 2, settings());
+    it.assert_works(0);
+}
+
+#[test]
+fn the_old_lane_keeps_a_moved_partition_until_both_slots_of_the_new_one_have_it() {
+    let keeps = |bug| {
+        let mut it = TwoDisks::new();
+        it.produce(0, 0);
+        it.world.store.want_move(it.world.store.partition(it.slots[0]).id, Some(OTHER_DISK));
+        it.settle();
+        crate::planted::plant(bug);
+        it.world.store.end_move(true, it.world.now);
+        crate::planted::plant(None);
+        let record = it.world.store.table.record_of(it.slots[0]);
+        (it.hung, it.stalled) = (Some(1), Some(Owner::Checkpoint));
+        let mut kept = Vec::new();
+        // Each step writes one slot of each lane.
+        while kept.len() < 3 {
+            it.world.store.out.want_checkpoint();
+            it.settle();
+            let is_slot = |it: &mut DiskRequest| matches!(it.op, DiskOp::WriteFile { .. });
+            let mut requests: Vec<_> = it.held.extract_if(.., |it| !is_slot(it)).collect();
+            if requests.is_empty() {
+                requests = std::mem::take(&mut it.held);
+                requests.sort_by_key(|it| !it.owner);
+            }
+            for request in requests {
+                if let (Owner::Checkpoint, DiskOp::WriteFile { bytes, .. }) =
+                    (Owner::decode(request.owner), &request.op)
+                {
+                    kept.push(bytes.windows(record.len()).any(|it| it == record));
+                }
+                it.world.answer(request);
+            }
+        }
+        kept
+    };
+    assert_eq!(keeps(None), [true, true, false]);
+    assert_eq!(keeps(Some(Bug::ForgetLeftPartition)), [false; 3]);
+}
+
+#[test]
+fn a_lane_that_hangs_from_the_start_keeps_no_file_of_the_first_log() {
+    let mut it = TwoDisks::recovered(TOTAL_BYTES);
+    it.hung = Some(1);
     it.assert_works(0);
 }
 
