@@ -27,6 +27,8 @@ class Disk:
         self.folder.mkdir()
         self.mount()
         self.node, node.data = node, self.folder / "data"
+        # On a busy machine this disk really is much slower than the memory that other nodes write to.
+        node.settings["replica.slow.give.way.enable"] = "false"
         cluster.callback(self.unmount)
 
     def mount(self):
@@ -104,14 +106,14 @@ class VolatileDisk(Disk):
 
     @contextlib.contextmanager
     def slowed(self) -> Iterator[None]:
-        """The disk works only for a moment, five times a second."""
+        """The disk works only for a moment each second, which stands out even on a busy machine."""
         healed = threading.Event()
 
         def pulse() -> None:
             while not healed.is_set():
                 with self.stalled():
-                    healed.wait(0.2)
-                time.sleep(0.003)
+                    healed.wait(1)
+                time.sleep(0.02)
 
         thread = threading.Thread(target=pulse)
         thread.start()

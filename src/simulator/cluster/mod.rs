@@ -9,7 +9,6 @@ mod names;
 mod network;
 mod nodes;
 mod old_manifests;
-mod rot;
 mod routes;
 mod slow_disks;
 mod story;

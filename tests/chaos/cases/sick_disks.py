@@ -88,6 +88,7 @@ def slow_disk_gives_way(cluster: Cluster) -> str:
     admin.create(cluster, "pair", [[1, 2]], {"min.insync.replicas": 1})
     admin.create(cluster, "strict", [[2, 1, 3]], {"min.insync.replicas": 3})
     traffic = Traffic(cluster)
+    admin.configure(cluster, admin.BROKER, slow.id, {"replica.slow.give.way.enable": "true"})
     with disk.slowed():
         slow.is_apart = True
         cluster.wait("the handover", lambda: roles(cluster, "verified") == [(2, [2, 3]), (2, [2, 3]), (3, [2, 3])])

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::probe::DiskProbe;
-use super::record::DiskRecord;
+use super::record::{DiskRecord, is_slow};
 use super::{DiskCondition, DiskConditions, DiskReport, DiskWaits, WINDOW, window_end};
 use crate::io::{DiskOp, DiskResult, FileName};
 use crate::metadata::Image;
@@ -224,7 +224,11 @@ impl DiskJudge {
         let of_peers = of_peers.filter(|it| *it < Duration::MAX);
         let mut is_open = false;
         for disk in self.disks.iter_mut().filter(|it| it.is_on_trial) {
-            let Some((probed, of_peers)) = disk.probe_result(now).zip(of_peers) else {
+            // The waits of a running probe may still grow.
+            let results = (disk.probe_result(now).zip(of_peers)).filter(|(own, of_peers)| {
+                disk.probe.is_none() || is_slow(own.at_least(), *of_peers)
+            });
+            let Some((probed, of_peers)) = results else {
                 is_open = true;
                 continue;
             };

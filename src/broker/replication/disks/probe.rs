@@ -25,6 +25,9 @@ pub(super) struct DiskProbe {
     begun: Instant,
     pub(super) timer: WaitTimer,
     pub(super) waits: DiskWaits,
+    /// Opening and allocating the file may wait for the file system's journal, even on a sound disk.
+    /// These waits count only while the probe is overdue.
+    preparation: DiskWaits,
 }
 
 impl DiskProbe {
@@ -32,12 +35,13 @@ impl DiskProbe {
         let (timer, waits) = (WaitTimer::new(now), DiskWaits::default());
         let path = directory.join(FILE);
         let open = DiskOp::Open { path, mode: OpenMode::DirectSync, create: true };
-        (Self { opened: None, writes: 0, begun: now, timer, waits }, open)
+        (Self { opened: None, writes: 0, begun: now, timer, waits, preparation: waits }, open)
     }
 
     /// The waits so far, if the probe is overdue.
     pub(super) fn overdue_waits(&self, now: Instant) -> Option<DiskWaits> {
         let mut waits = self.waits;
+        waits.add(self.preparation);
         waits.add(self.timer.read(now));
         (now.since(self.begun) >= WINDOW).then_some(waits)
     }
@@ -45,10 +49,8 @@ impl DiskProbe {
     /// Returns the next request, or `None` at the end. An error ends the probe: failed and full
     /// disks are the store's concern.
     pub(super) fn answered(&mut self, now: Instant, result: DiskResult) -> Option<DiskOp> {
-        // The first write may allocate the file, which waits for the file system's journal.
-        if self.writes > 1 {
-            self.waits.add(self.timer.read(now));
-        }
+        let waits = if self.writes > 1 { &mut self.waits } else { &mut self.preparation };
+        waits.add(self.timer.read(now));
         if let DiskDone::Opened { file, .. } = result.ok()? {
             // Some disks skip writes of zeros.
             let mut buffer = Buffer::with_capacity(WRITE_BYTES);

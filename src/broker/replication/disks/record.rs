@@ -38,6 +38,10 @@ const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 const ABSENCE_MIN: Duration = Duration::from_secs(10);
 const ABSENCE_MAX: Duration = Duration::from_secs(600);
 
+pub(super) fn is_slow(probed: Duration, of_peers: Duration) -> bool {
+    probed >= WAIT_MIN.max(of_peers.saturating_mul(SLOW_FACTOR))
+}
+
 #[derive(Debug)]
 struct SlowSpell {
     /// The peers' wait at the verdict, since they may be idle later.
@@ -154,8 +158,8 @@ impl DiskRecord {
         of_peers: Duration,
     ) -> bool {
         (self.is_on_trial, self.is_acquitted) = (false, own < WAIT_MIN);
-        let is_lost = !self.is_acquitted && own >= of_peers.saturating_mul(SLOW_FACTOR);
-        self.lost_trials = if is_lost { self.lost_trials + 1 } else { 0 };
+
+        self.lost_trials = if is_slow(own, of_peers) { self.lost_trials + 1 } else { 0 };
         if self.lost_trials == LOST_TRIALS {
             self.begin_spell(now, of_peers);
         }

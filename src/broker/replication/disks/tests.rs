@@ -117,7 +117,7 @@ const QUICK: ModelSpeed = Millis(1);
 
 #[test]
 fn a_slow_disk_gives_way_until_it_heals_whether_busy_or_idle() {
-    for speed in [Throttled(20), Throttled(4), Millis(15)] {
+    for speed in [Throttled(20), Throttled(4), Millis(15), Millis(249)] {
         for is_idle in [false, true] {
             let mut cluster = ModelCluster::default();
             assert_eq!((cluster.run(5, QUICK, QUICK), cluster.reports), (vec![Sound], 0));
