@@ -25,6 +25,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
 /// Operations of this mean size leave logging nothing to save.
 const LARGE_OPERATION_BYTES: u64 = 96 << 10;
+/// The strain that a trial waits for if it may be a passing one.
+const PATIENCE: Duration = Duration::from_secs(2);
 const GAP_MIN: Duration = Duration::from_micros(500);
 const GAP_MAX: Duration = Duration::from_millis(50);
 /// Calm windows after which a shortage ends although the load is as high as at its beginning.
@@ -114,7 +116,10 @@ impl DiskRates {
     fn beats(self, other: Self) -> bool {
         match exceeds(self.bytes, other.bytes, 40) || exceeds(other.bytes, self.bytes, 40) {
             true => exceeds(self.record_bytes, other.record_bytes, 20),
-            false => exceeds(self.yield_permille(), other.yield_permille(), 10),
+            false => {
+                self.record_bytes > other.record_bytes
+                    && exceeds(self.yield_permille(), other.yield_permille(), 10)
+            }
         }
     }
 }
@@ -123,7 +128,7 @@ fn exceeds(one: u64, other: u64, percent: u64) -> bool {
     one > other + other * percent / 100
 }
 
-/// Consecutive strained windows.
+/// Consecutive strained windows, or those of a trial.
 #[derive(Debug, Default)]
 struct StrainPeriod {
     windows: u32,
@@ -139,6 +144,8 @@ pub struct DiskGauge {
     window_begun: Instant,
     period: StrainPeriod,
     calm_windows: u32,
+    /// Calm windows since the last one with hardly any load.
+    loaded_windows: u32,
     /// During a trial: the previous shortage, and the rates with it.
     rival: Option<(DiskShortage, DiskRates)>,
     /// The rates with which the disk was last strained without a shortage.
@@ -165,13 +172,24 @@ impl DiskGauge {
                 is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
             }
             self.window_begun = now;
-            if is_strained { self.strained(now, &all, time) } else { self.calm(&all, time) }
+            self.continue_period(now, is_strained, &all, time);
+            if is_strained { self.strained(&all) } else { self.calm(now, &all, time) }
         }
         self.pace
     }
 
-    fn strained(&mut self, now: Instant, work: &DiskWork, time: Duration) {
-        self.calm_windows = 0;
+    fn continue_period(
+        &mut self,
+        now: Instant,
+        is_strained: bool,
+        work: &DiskWork,
+        time: Duration,
+    ) {
+        // A trial runs to its end. The disk may be calm only because rounds hold the clients back.
+        if !is_strained && self.rival.is_none() {
+            self.period = StrainPeriod::default();
+            return;
+        }
         self.period.windows += 1;
         // The first window still has the writes of the previous decision.
         if self.period.windows > 1 {
@@ -180,8 +198,18 @@ impl DiskGauge {
         }
         if self.period.windows == WINDOWS_PER_PERIOD {
             let StrainPeriod { work, time, .. } = std::mem::take(&mut self.period);
-            self.pace.shortage = self.decide(now, &work, time);
+            let rates = DiskRates::of(&work, time);
+            let keeps_up = |(_, before): &mut (_, DiskRates)| {
+                !is_strained && !exceeds(before.record_bytes, rates.record_bytes, 5)
+            };
+            if self.rival.take_if(keeps_up).is_none() {
+                self.pace.shortage = self.decide(now, rates);
+            }
         }
+    }
+
+    fn strained(&mut self, work: &DiskWork) {
+        self.calm_windows = 0;
         // The gap never grows past a wait that producers have anyway.
         let (gap, wait) = (self.pace.gap, work.longest_wait.min(GAP_MAX));
         self.pace.gap = match self.pace.shortage {
@@ -192,28 +220,34 @@ impl DiskGauge {
 
     /// Shortens the gap ever faster, so that it stays close to what a steady load needs, and yet is
     /// gone some seconds after the disk has recovered.
-    fn calm(&mut self, work: &DiskWork, time: Duration) {
-        self.period = StrainPeriod::default();
+    fn calm(&mut self, now: Instant, work: &DiskWork, time: Duration) {
+        let rate = DiskRates::of(work, time).record_bytes;
+        self.loaded_windows =
+            if rate < FEW_BYTES { 0 } else { self.loaded_windows.saturating_add(1) };
+        if self.pace.shortage == DiskShortage::Nothing {
+            self.pace.gap = Duration::ZERO;
+            if self.loaded_windows >= WINDOWS_PER_PERIOD {
+                // The disk has shown that it carries this load, so a short strain is an accident.
+                self.next_trial = self.next_trial.max(now.after(PATIENCE));
+            }
+            return;
+        }
         for _ in 0..(time.as_millis() / WINDOW.as_millis()).min(100) {
             self.calm_windows = self.calm_windows.saturating_add(1);
             self.pace.gap -= self.pace.gap * self.calm_windows.min(100) / 100;
         }
-        if self.calm_windows >= WINDOWS_PER_PERIOD {
-            self.rival = None;
-        }
         let would_strain = self.pace.shortage == DiskShortage::Bytes
-            && DiskRates::of(work, time).record_bytes >= self.plain.record_bytes
+            && exceeds(rate, self.plain.record_bytes, 10)
             && self.calm_windows < CALM_WINDOWS_MAX;
-        if self.pace.shortage != DiskShortage::Nothing && self.pace.gap < GAP_MIN && !would_strain {
-            (self.pace, self.rival) = (DiskPace::default(), None);
+        if self.pace.gap < GAP_MIN && !would_strain && self.rival.is_none() {
+            (self.pace, self.loaded_windows) = (DiskPace::default(), 0);
             (self.next_trial, self.pause) = (Instant::new(0), Duration::ZERO);
         }
     }
 
-    fn decide(&mut self, now: Instant, work: &DiskWork, time: Duration) -> DiskShortage {
+    fn decide(&mut self, now: Instant, rates: DiskRates) -> DiskShortage {
         use DiskShortage::{Bytes, Nothing, Operations};
-        let (current, rates, rival) =
-            (self.pace.shortage, DiskRates::of(work, time), self.rival.take());
+        let (current, rival) = (self.pace.shortage, self.rival.take());
         let has_few_operations = rates.operations < FEW_OPERATIONS;
         if current == Nothing {
             self.plain = rates;
@@ -221,7 +255,7 @@ impl DiskGauge {
         if rates.record_bytes < FEW_BYTES {
             if current == Operations {
                 // The catching up after a stall must not pass for a heavy load.
-                self.next_trial = self.next_trial.max(now.after(10 * WINDOW));
+                self.next_trial = self.next_trial.max(now.after(PATIENCE));
             }
             return if has_few_operations { Operations } else { Nothing };
         }
