@@ -9,7 +9,7 @@ use super::serving::{bounds, check_epoch, check_last_fetched};
 use super::{PartitionService, Partitions};
 use crate::log::{Part, ReadEnd, ReadLimits};
 use crate::metadata::METADATA_VERSION;
-use crate::partition::Partition;
+use crate::partition::{Durability, Partition};
 use crate::planted::{Bug, planted};
 use crate::replication::{
     AwaitedAppend, DiskWaits, DiskWatch, FollowerId, FollowerWatcher, HandoverMode, LeaderFacts,
@@ -253,7 +253,10 @@ impl Partitions<'_> {
         let replica = (id, follower.node);
         let is_move_paused = if is_awaited { None } else { self.is_move_paused(slot, replica) };
         let partition = self.store.partition(slot);
-        self.leading.time_appends(self.now.instant, partition);
+        // The store delays the writes of other topics on purpose, which would hide a slow peer.
+        if partition.settings.durability == Durability::Disk {
+            self.leading.time_appends(self.now.instant, partition);
+        }
         let (offset, end) = (read.position.offset, partition.end());
         if offset == end.offset || read.bytes_max == 0 || is_paused || is_move_paused == Some(true)
         {

@@ -8,7 +8,7 @@ use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::check::handed_over::LeaderTenures;
 use crate::check::partitions_in;
 use crate::metadata::{Image, PartitionState};
-use crate::partition::Partition;
+use crate::partition::{Durability, Partition};
 use crate::prng::Prng;
 use crate::replication::DiskCondition;
 use crate::types::TopicPartition;
@@ -133,7 +133,9 @@ impl ClusterWorld<'_> {
         let replicas = Vec::from_iter(partitions_in(&image).filter_map(|(id, state)| {
             Some((self.nodes[episode.node].replica(id).filter(is_there)?, state))
         }));
-        let mut replicated = replicas.iter().filter(|(_, state)| state.replicas.len() > 1);
+        let mut replicated = replicas.iter().filter(|(it, state)| {
+            state.replicas.len() > 1 && (is_hung || it.settings.durability == Durability::Disk)
+        });
         if replicated.any(|(it, _)| it.durable_end().offset < it.end().offset) {
             episode.busy_at = self.now;
         }
