@@ -105,6 +105,8 @@ pub(super) fn draw(prng: &mut Prng, count: u32) -> Vec<Planned> {
             let most = if soon { 3_000_000 } else { 60_000_000 };
             let after = 200_000 + prng.below(most);
             let fault = match prng.below(100) {
+                // A stop is short, so a full disk would hardly ever meet one.
+                0..8 if stopping && soon => Fault::FullDisk,
                 0..70 => Fault::CutInCommit,
                 70..73 => Fault::CutAnytime,
                 73..79 => Fault::CutInRecovery(prng.below(120) as u32),

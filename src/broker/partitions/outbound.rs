@@ -213,11 +213,13 @@ impl Outbound {
         buffer.range(start..start + bytes.len())
     }
 
-    /// Reuses the oldest buffer if it is unreferenced and large enough, or else allocates one.
+    /// Reuses the oldest buffer if it is unreferenced and of a fitting size, or else allocates one.
+    /// A small batch that waits long must not pin a huge buffer, which counts in full.
     fn next_buffer(&mut self, bytes: usize) -> Buffer {
+        let usual = BODY_BUFFER_BYTES.min(self.lent_bytes_max / (4 * BODY_BUFFERS_MAX));
         let oldest = self.bodies.pop_front_if(|buffer| buffer.is_unshared());
         if let Some(mut buffer) = oldest
-            && buffer.capacity() >= bytes
+            && (bytes..=2 * bytes.max(usual)).contains(&buffer.capacity())
         {
             buffer.clear();
             return buffer;
@@ -225,7 +227,6 @@ impl Outbound {
         if self.bodies.len() >= BODY_BUFFERS_MAX {
             self.lent.extend(self.bodies.pop_front());
         }
-        let usual = BODY_BUFFER_BYTES.min(self.lent_bytes_max / (4 * BODY_BUFFERS_MAX));
         Buffer::with_capacity(bytes.max(usual))
     }
 }
@@ -235,6 +236,14 @@ mod tests {
     use super::*;
 
     const MIB: usize = 1 << 20;
+
+    #[test]
+    fn a_small_batch_does_not_pin_the_buffer_of_a_huge_one() {
+        let mut outbound = Outbound::new(MIB);
+        drop(outbound.copy(&vec![7; 2 * MIB]));
+        let _waiting = outbound.copy(&[7; 100]);
+        assert!(outbound.may_lend(MIB / 2));
+    }
 
     #[test]
     fn what_others_hold_is_counted_until_they_let_go() {
