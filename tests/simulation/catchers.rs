@@ -138,7 +138,9 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         // "answers": a consumer fetches past lost records that it has already seen. Where log
         // starts move, "starts" judges the same out-of-range response.
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers", "starts"],
-        Bug::LoseProducers | Bug::ForgetSyncedProducers => &["duplicates"],
+        Bug::LoseProducers => &["duplicates"],
+        // With a producer's last batches forgotten, its next one is out of order.
+        Bug::ForgetSyncedProducers => &["duplicates", "answers"],
         Bug::CutSyncedRounds | Bug::RecordPendingBatches => &["recovery"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
             &["recovery", "acknowledged", "shown", "answers"]

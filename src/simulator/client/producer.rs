@@ -120,6 +120,10 @@ impl Producer {
     /// Makes the producer write only to `target`, or rest without one.
     pub(crate) fn aim_at(&mut self, target: Option<(&str, Key)>) {
         self.topics = target.iter().map(|(name, key)| ((*name).to_owned(), (key.0, 0))).collect();
+        // It abandons its connection now. Without idempotence, those batches may be appended after
+        // the next connection's, so each connection counts as a producer of its own. Steps of 13
+        // keep the records' keys, and the numbers stay below `FIRST_PROBE`.
+        self.client = if self.client < 900 { self.client + 13 } else { self.client - 13 * 60 };
         self.only = Some(target.map_or(0, |(_, key)| key.1));
         self.compression = Compression::new(Codec::None);
     }
