@@ -203,7 +203,13 @@ impl DiskGauge {
                 !is_strained && !exceeds(before.record_bytes, rates.record_bytes, 5)
             };
             if self.rival.take_if(keeps_up).is_none() {
+                let kept = self.rival.map_or(self.pace.shortage, |(shortage, _)| shortage);
                 self.pace.shortage = self.decide(now, rates);
+                if kept == DiskShortage::Bytes && self.pace.shortage != kept && self.rival.is_none()
+                {
+                    // A dip in the load may have made writing once look bad, so check at once.
+                    self.next_trial = now;
+                }
             }
         }
     }

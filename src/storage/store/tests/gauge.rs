@@ -74,6 +74,14 @@ fn the_gauge_follows_a_disk_whose_limit_changes() {
 }
 
 #[test]
+fn a_dip_does_not_end_writing_once_for_long() {
+    let mut disk = ModelDisk::default();
+    disk.run(30, FULL_SPEED, (60_000, 3000), Bytes);
+    disk.run(1, FULL_SPEED, (20_000, 3000), Bytes);
+    assert!(disk.run(10, FULL_SPEED, (60_000, 3000), Bytes) >= 80);
+}
+
+#[test]
 fn one_stall_changes_nothing_however_long_it_is() {
     let mut disk = ModelDisk::default();
     let stalled = DiskWork { waited: [WINDOW; 2], longest_wait: WINDOW, ..DiskWork::default() };
