@@ -139,7 +139,6 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         // starts move, "starts" judges the same out-of-range response.
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers", "starts"],
         Bug::LoseProducers => &["duplicates"],
-        // With a producer's last batches forgotten, its next one is out of order.
         Bug::ForgetSyncedProducers => &["duplicates", "answers"],
         Bug::CutSyncedRounds | Bug::RecordPendingBatches => &["recovery"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
