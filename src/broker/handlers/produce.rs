@@ -18,8 +18,8 @@ use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
 use crate::partitions::{
-    Answer, Ask, Job, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite, VerificationRequest,
-    may_need_verification, recompressed,
+    Answer, Ask, Job, LentBuffers, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite,
+    VerificationRequest, may_need_verification, recompressed,
 };
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::produce::{
@@ -58,6 +58,7 @@ const PARTITIONS_MAX: usize = 100_000;
 #[derive(Debug)]
 pub struct Produce {
     acks: i16,
+    is_transactional: bool,
     topics: SmallVec<[Target; 1]>,
     items: SmallVec<[ProduceItem; 2]>,
     /// Number of partitions that have no result yet.
@@ -137,7 +138,9 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
     // Check for room for all batches up front, so that a request is never appended only in part.
-    if !(ctx.service.store_mut().has_room(bytes) && ctx.service.outbound().may_lend(bytes)) {
+    if !(ctx.service.store_mut().has_room(bytes)
+        && ctx.service.outbound().lending.may_lend(bytes, request.transactional_id.is_some()))
+    {
         return Handled::NoRoom;
     }
     let in_cluster = ctx
@@ -147,6 +150,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         .then(|| ClusterProduce::new(ctx.now.instant, frame, request.acks, request.timeout_ms));
     let mut produce = Produce {
         acks: request.acks,
+        is_transactional: request.transactional_id.is_some(),
         topics: SmallVec::new(),
         items: SmallVec::new(),
         waiting: 0,
@@ -213,6 +217,10 @@ fn hold(
 }
 
 impl Produce {
+    fn buffers<'a>(&self, ctx: &'a mut Context<'_>) -> &'a mut LentBuffers {
+        ctx.service.outbound().lending.of(self.is_transactional)
+    }
+
     /// Authorizes a topic of the request, and records a denial for all its partitions.
     /// `may_transact` keeps the decision on the transactional id between calls. Only the batch
     /// headers say whether a request is transactional.
@@ -331,7 +339,7 @@ impl Produce {
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
             ctx.votes.count(ctx.view.placement.owner(id));
-            let copy = ctx.service.outbound().copy(bytes);
+            let copy = self.buffers(ctx).copy(bytes);
             ctx.service.append_order().wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
             ctx.service.outbound().prepare(job);
@@ -361,7 +369,7 @@ impl Produce {
             };
         }
         if unverified.is_some() || ctx.service.append_order().holds_back(route) {
-            let body = ctx.service.outbound().copy(validated.stored_section);
+            let body = self.buffers(ctx).copy(validated.stored_section);
             hold(ctx, route, Prepared { header: validated.header, body }, unverified, reply);
             return None;
         }
@@ -398,7 +406,7 @@ impl Produce {
         let (header, body) = (validated.header, validated.stored_section);
         let route = ctx.route(id);
         if route != Some(ctx.view.shard) {
-            let body = ctx.service.outbound().copy(body);
+            let body = self.buffers(ctx).copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
             ctx.service.outbound().ask_elsewhere(route, id, ask, reply);
             return None;
@@ -417,7 +425,7 @@ impl Produce {
             }
             Outcome::Pending => None,
             Outcome::NoRoom => {
-                let body = ctx.service.outbound().copy(body);
+                let body = self.buffers(ctx).copy(body);
                 ctx.service.store_mut().queue(id, header, body, log_append_time, reply);
                 None
             }
@@ -433,7 +441,7 @@ impl Produce {
         reply: Reply,
     ) -> Option<Result<Appended, Box<Refusal>>> {
         if unverified.is_some() || ctx.service.append_order().holds_back(route) {
-            ctx.service.outbound().keep(&prepared.body);
+            self.buffers(ctx).keep(&prepared.body);
             hold(ctx, route, prepared, unverified, reply);
             return None;
         }

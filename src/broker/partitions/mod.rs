@@ -12,6 +12,7 @@ mod follower_session;
 mod host_questions;
 mod job;
 mod leading;
+mod lending;
 mod outbound;
 mod questions;
 mod serving;
@@ -32,6 +33,7 @@ pub use self::host_questions::{CoordinatorQuestion, CoordinatorRequest};
 pub use self::job::{Job, JobResult, Prepared};
 pub(crate) use self::job::{SMALL_BYTES, recompressed};
 pub use self::leading::{FollowerWake, Leading};
+pub use self::lending::{Lending, LentBuffers};
 pub use self::outbound::{HeldQuestion, Outbound, Question};
 pub use self::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FollowerRead, FoundRecord, PartitionSize,

@@ -304,8 +304,13 @@ impl Shard {
                 }
             }
             JobResult::Prepared { connection, prepared, working_bytes_max } => {
-                let made = prepared.as_ref().ok().map(|prepared| &prepared.body);
-                self.service.outbound().prepared(working_bytes_max, made);
+                let lending = &mut self.service.outbound().lending;
+                lending.job_ended(working_bytes_max);
+                if let Ok(made) = &prepared
+                    && working_bytes_max > 0
+                {
+                    lending.of(made.header.attributes.is_transactional()).keep(&made.body);
+                }
                 self.prepared(now, (connection, id), reply, prepared);
             }
         }

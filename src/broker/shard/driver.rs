@@ -88,7 +88,7 @@ impl Shard {
 
     /// Bytes of this shard's memory that other cores and threads hold.
     pub fn lent_bytes(&mut self) -> usize {
-        self.service.outbound().lent_bytes()
+        self.service.outbound().lending.lent_bytes()
     }
 
     /// The image that this shard has applied last.

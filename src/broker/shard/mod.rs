@@ -356,7 +356,7 @@ impl Shard {
             self.lookups.tick(now, &self.view, &mut self.service, &mut self.effects);
         }
         self.propose_waiting(now);
-        if self.service.outbound().may_lend_again() {
+        if self.service.outbound().lending.may_lend_again() {
             self.wake_without_room(now);
         }
         self.settle(now);
