@@ -55,7 +55,10 @@ struct KnownDamage {
     retry_at: Instant,
 }
 
-fn target(partition: &mut Partition, batch_bytes_max: usize) -> ScrubTarget<'_> {
+/// The default of `socket.request.max.bytes`. A core with less memory accepts such a batch too.
+const REQUEST_BYTES_DEFAULT: usize = 100 << 20;
+
+fn target(partition: &mut Partition, tail_bytes_max: usize) -> ScrubTarget<'_> {
     let end = partition.high_watermark().offset;
     let is_compacted = partition.settings.cleanup.compact;
     ScrubTarget {
@@ -63,7 +66,7 @@ fn target(partition: &mut Partition, batch_bytes_max: usize) -> ScrubTarget<'_> 
         log: &mut partition.log,
         epochs: &partition.epochs,
         end,
-        batch_bytes_max: batch_bytes_max as u64,
+        batch_bytes_max: tail_bytes_max.max(REQUEST_BYTES_DEFAULT) as u64,
     }
 }
 
