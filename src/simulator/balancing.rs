@@ -44,7 +44,7 @@ impl SimLoads {
     }
 
     /// Returns fake CPU times for `shard`. On the first shard, sometimes also forces partitions to
-    /// move between two random shards.
+    /// move from one or two random shards to another.
     pub(super) fn measure(&mut self, now: Instant, shard: &mut Shard) -> ThreadTimes {
         let shards = self.threads.len() as u64;
         if shard.id() == ShardId::FIRST && self.prng.percent(25) {
@@ -52,6 +52,10 @@ impl SimLoads {
             let target = (source + 1 + self.prng.below(shards - 1)) % shards;
             let [source, target] = [source, target].map(|it| ShardId::new(it as u16));
             shard.insist_on_transfer(TransferOrder { source, target, share: WHOLE });
+            let second = ShardId::new((now.get() % shards) as u16);
+            if second != source && second != target {
+                shard.insist_on_transfer(TransferOrder { source: second, target, share: WHOLE });
+            }
         }
         let thread = &mut self.threads[shard.id().index()];
         thread.is_hot ^= self.prng.percent(if thread.is_hot { 25 } else { 8 });

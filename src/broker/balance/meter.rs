@@ -57,6 +57,7 @@ pub struct ShardLoad {
     /// Set by the planner if the shard should keep a heavy load instead of spreading it, because
     /// the machine has no processor to spare.
     pub is_gathering: bool,
+    pub has_disk_shortage: bool,
     pub busy_partitions: usize,
     pub has_enough_partitions: bool,
     pub has_enough_connections: bool,
@@ -133,9 +134,12 @@ impl LoadMeter {
                 true => 0,
                 false => share(counters.commit_nanos - last.commit_nanos) as u32,
             },
-            is_short: counters.shortages > last.shortages,
+            is_short: counters.shortages > last.shortages && !counters.has_disk_shortage,
             is_busy: busy_partitions > 0,
         };
+        if counters.has_disk_shortage {
+            self.samples.iter_mut().for_each(|it| (it.log, it.is_short) = (0, false));
+        }
         self.samples.truncate(SAMPLES - 1);
         self.samples.push_front(newest);
         let samples = || self.samples.iter();
@@ -152,6 +156,7 @@ impl LoadMeter {
             log: newest.log.max(mean(|it| it.log)),
             is_steady: samples().filter(|it| it.is_busy && !it.is_short).count() == SAMPLES,
             is_hot: samples().take_while(is_hot).count() >= HOT_SAMPLES,
+            has_disk_shortage: counters.has_disk_shortage,
             busy_partitions,
             ..ShardLoad::default()
         }

@@ -16,10 +16,20 @@ pub use self::affinity::{Affinity, ShardVotes};
 pub use self::meter::{LoadCounters, LoadMeter, ShardLoad, ThreadTimes};
 pub use self::placement::{Placement, home};
 pub use self::planner::{Planner, TransferOrder};
+use crate::types::ShardId;
 
 /// The value that stands for 100 %: shares of a core's time or of its load are counted in
 /// thousandths.
 pub const WHOLE: u32 = 1000;
+
+/// The [`gathering_shard`] has 1/4 of the space for write-ahead logs.
+pub const GATHERING_SHARE: u16 = 4;
+
+/// The shard onto which loads are packed first, if equal shares would be too small for that. A small
+/// log needs frequent checkpoints, each of which syncs all of its partitions.
+pub fn gathering_shard(shards: u16) -> Option<ShardId> {
+    (shards > GATHERING_SHARE).then(|| ShardId::new(shards - 1))
+}
 
 /// Timing and limits of balancing. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug)]

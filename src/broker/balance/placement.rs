@@ -76,12 +76,14 @@ impl Placement {
         self.changes
     }
 
+    /// Each source of a transfer adds its partitions. All resume together.
     pub fn pause(&mut self, ids: &[TopicPartition]) {
-        assert!(self.paused.is_empty(), "one transfer at a time");
         for id in ids {
-            self.routes.insert(*id, PartitionRoute { is_paused: true, ..self.look_up(*id) });
+            let route = self.look_up(*id);
+            assert!(!route.is_paused, "one transfer at a time");
+            self.routes.insert(*id, PartitionRoute { is_paused: true, ..route });
         }
-        self.paused = ids.to_vec();
+        self.paused.extend(ids);
     }
 
     /// # Panics

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::start::Start;
-use crate::balance::BalanceConfig;
+use crate::balance::{BalanceConfig, GATHERING_SHARE, gathering_shard};
 use crate::cli::node_layout::absolute;
 use crate::config::StorageSettings;
 use crate::io::FileName;
@@ -33,6 +33,32 @@ const BACKGROUND_PIECE_BYTES: usize = 256 << 10;
 /// of `memory.bytes`.
 const REQUESTS_SHARE: usize = 4;
 
+/// Disk space for write-ahead logs, and memory for tails.
+#[derive(Clone, Copy, Debug, Default)]
+struct CoreShare {
+    wal_bytes: u64,
+    tail_bytes: usize,
+}
+
+impl CoreShare {
+    fn divided(self, cores: usize) -> Self {
+        Self { wal_bytes: self.wal_bytes / cores as u64, tail_bytes: self.tail_bytes / cores }
+    }
+
+    /// A shard's part of the broker's limits. The gathering shard gets a larger log, and more
+    /// memory than the others only as far as that log needs it.
+    fn of(self, shard: ShardId, cores: usize, gathering: Option<ShardId>) -> Self {
+        let (equal, most) = (self.divided(cores), self.divided(GATHERING_SHARE.into()));
+        let Some(gathering) = gathering else { return equal };
+        let tail_bytes = (2 * most.wal_bytes as usize).clamp(equal.tail_bytes, most.tail_bytes);
+        let rest = Self {
+            wal_bytes: self.wal_bytes - most.wal_bytes,
+            tail_bytes: self.tail_bytes - tail_bytes,
+        };
+        if shard == gathering { Self { tail_bytes, ..most } } else { rest.divided(cores - 1) }
+    }
+}
+
 /// Returns one shard configuration for each core.
 pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let (settings, cores) = (&start.settings, usize::from(start.cores));
@@ -42,12 +68,15 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut dice = Prng::new(now.as_nanos() as u64 ^ (u64::from(std::process::id()) << 32));
     let requests = storage.memory_bytes / REQUESTS_SHARE;
-    let tail_bytes_max = (storage.memory_bytes - requests) / cores;
-    let wal = wal_limits(storage, cores, tail_bytes_max);
-    let checkpoint_bytes = checkpoint_bytes(storage, wal.bytes_max);
-    let lane_spare_bytes = LANE_SPARE_FILES * wal.first_file_bytes * cores as u64;
-    (0..start.cores)
-        .map(|shard| ShardConfig {
+    let gathering = gathering_shard(start.cores).filter(|_| settings.balances_cores);
+    let all =
+        CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes - requests };
+    let config = |shard| {
+        let share = all.of(ShardId::new(shard), cores, gathering);
+        let (wal, tail_bytes_max) = (wal_limits(storage, share), share.tail_bytes);
+        let checkpoint_bytes = checkpoint_bytes(storage, wal.bytes_max);
+        let lane_spare_bytes = LANE_SPARE_FILES * wal.first_file_bytes * cores as u64;
+        ShardConfig {
             shard: ShardId::new(shard),
             shards: start.cores,
             settings: Arc::clone(settings),
@@ -77,13 +106,14 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 retention_interval: storage.retention_check_interval,
                 compaction: CompactionLimits::share(&storage.compaction, cores, tail_bytes_max),
             },
-        })
-        .collect()
+        }
+    };
+    (0..start.cores).map(config).collect()
 }
 
 /// The disk space of the first two files of each write-ahead log.
 pub(super) fn first_bytes(start: &Start) -> u64 {
-    let limits = wal_limits(&start.settings.storage, start.cores.into(), 0);
+    let limits = wal_limits(&start.settings.storage, CoreShare::default());
     2 * limits.first_file_bytes * u64::from(start.cores)
 }
 
@@ -96,16 +126,15 @@ fn system_seed() -> [u8; 32] {
 
 /// Returns the write-ahead log limits of one core. The log exceeds the file size limit if a single
 /// batch needs a larger file.
-fn wal_limits(storage: &StorageSettings, cores: usize, tail_bytes_max: usize) -> WalLimits {
+fn wal_limits(storage: &StorageSettings, share: CoreShare) -> WalLimits {
     let commit_bytes_max = storage.wal_commit_bytes_max;
     // A file has room for two commits: one full commit, plus the partial last blocks of segments
     // that are copied into the log with it.
     let first_file_bytes = FIRST_FILE_BYTES.max(2 * commit_bytes_max as u64);
-    let share = storage.wal_bytes_max / cores as u64;
     // Recovery holds the log in memory twice: as read from disk, and in the partitions' in-memory
     // tails. Capping the log at half the tail memory keeps both copies within that budget, unless
     // the partitions' blocks alone exceed it.
-    let bytes_max = share.min(tail_bytes_max as u64 / 2).max(4 * first_file_bytes);
+    let bytes_max = share.wal_bytes.min(share.tail_bytes as u64 / 2).max(4 * first_file_bytes);
     WalLimits {
         bytes_max,
         first_file_bytes,
@@ -133,9 +162,21 @@ mod tests {
         let overrides = [memory.as_str()];
         let sources = Sources { file: None, overrides: &overrides, machine, strict: true };
         let storage = BrokerSettings::resolve(&sources).unwrap().settings.storage;
-        let tail_bytes_max = (memory_mib * MIB) as usize / cores;
-        let limits = wal_limits(&storage, cores, tail_bytes_max);
+        let all = CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes };
+        let limits = wal_limits(&storage, all.divided(cores));
         (limits.bytes_max / MIB, limits.file_bytes_max / MIB)
+    }
+
+    #[test]
+    fn the_gathering_shard_has_a_large_log_within_the_limits_of_the_broker() {
+        for (memory_mib, expected) in [(1024, 256), (4096, 512), (65_536, 1024)] {
+            let all = CoreShare { wal_bytes: 1024 * MIB, tail_bytes: memory_mib << 20 };
+            let shares =
+                Vec::from_iter((0..64).map(|it| all.of(ShardId::new(it), 64, gathering_shard(64))));
+            assert_eq!((shares[63].wal_bytes / MIB, shares[63].tail_bytes >> 20), (256, expected));
+            assert!(shares.iter().map(|it| it.wal_bytes).sum::<u64>() <= all.wal_bytes);
+            assert!(shares.iter().map(|it| it.tail_bytes).sum::<usize>() <= all.tail_bytes);
+        }
     }
 
     /// The test uses `wal.bytes.max` = 1,024 MiB and `wal.file.bytes` = 128 MiB.

@@ -50,9 +50,10 @@ impl Store {
         self.table.served_bytes()
     }
 
-    /// Decays each partition's usage by a quarter.
+    /// Decays each partition's usage by a quarter. On a disk at its limit usage decays far more
+    /// slowly, because a partition with few appends then still takes many of the disk's writes.
     pub fn age_usage(&mut self) {
-        self.table.age_usage();
+        self.table.age_usage(if self.has_disk_shortage() { 64 } else { 4 });
     }
 
     /// The busy, transferable partitions, with their usage.

@@ -409,7 +409,7 @@ impl Store {
 
     /// Adds the partitions transferred from the shard `source`. The list may be empty.
     pub fn take_over(&mut self, source: ShardId, partitions: Vec<TransferredPartition>) {
-        if let Some(room) = self.transfers.take_expected() {
+        for room in self.transfers.take_expected() {
             self.tails.chunks_mut().discount(room.tail_bytes);
             self.directories.count_unreserved(room.directories, room.unreserved_bytes, 0);
         }

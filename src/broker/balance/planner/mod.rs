@@ -5,14 +5,14 @@
 //! heavier loads are packed. Such packing is a trial: it is undone if throughput drops, and retried
 //! periodically.
 //!
-//! Packing stays within a NUMA node, and spreading prefers to.
+//! Packing stays within a NUMA node unless a disk is the limit, and spreading prefers to.
 
 use core::cmp::Reverse;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{BalanceConfig, ShardLoad, WHOLE};
+use super::{BalanceConfig, ShardLoad, WHOLE, gathering_shard};
 use crate::types::{Instant, ShardId, TopicPartition};
 
 /// Limits on the summed loads of shards whose partitions are packed onto one shard. Packing saves
@@ -20,6 +20,8 @@ use crate::types::{Instant, ShardId, TopicPartition};
 const PACKED_CPU_MAX: u32 = 700;
 const PACKED_LOG_MAX: u32 = WHOLE;
 const PACKED_PARTITIONS_MAX: usize = 1024;
+/// Further sources join a transfer while it has at most this many busy partitions.
+const JOINT_PARTITIONS_MAX: usize = 128;
 /// Heavy loads are packed onto one shard on trial only if the shards together wait at least this
 /// long for processors and use at most `TRIAL_CPU_MAX`. Both are in thousandths of a core.
 const TRIAL_RUNNABLE_MIN: u32 = 250;
@@ -203,6 +205,22 @@ impl Planner {
         self.orders.pop_front()
     }
 
+    /// Returns `first`, and the following orders that pack further shards onto its target. They run
+    /// as one transfer: on a slow disk each transfer takes long, and costs the target checkpoints.
+    pub fn join(&mut self, first: TransferOrder) -> Vec<TransferOrder> {
+        let busy = |it: &TransferOrder| self.shards[it.source.index()].load.busy_partitions;
+        let (mut joined, mut partitions) = (vec![first], busy(&first));
+        while let Some(next) = self.orders.pop_front_if(|it| {
+            (it.target, it.share) == (first.target, WHOLE)
+                && partitions + busy(it) <= JOINT_PARTITIONS_MAX
+                && joined.iter().all(|other| other.source != it.source)
+        }) {
+            partitions += busy(&next);
+            joined.push(next);
+        }
+        joined
+    }
+
     /// Records that the target of the current transfer lacks room. Call [`Planner::ended`]
     /// afterwards.
     pub fn refused(&mut self, now: Instant, target: ShardId) {
@@ -312,8 +330,8 @@ impl Planner {
         self.orders.extend(shards[1..].iter().map(order));
     }
 
-    /// Finds groups of shards with steady loads that fit on one shard (first fit, busiest shard
-    /// first). The first shard of each group receives the partitions of the others.
+    /// Finds groups of shards with steady loads that fit on one shard (first fit: the gathering
+    /// shard, then the busiest). The first shard of each group receives the partitions of the others.
     fn groups(
         &self,
         now: Instant,
@@ -322,6 +340,12 @@ impl Planner {
     ) -> Vec<(Vec<usize>, ShardLoad)> {
         let mut steady: Vec<usize> = (0..loads.len()).filter(|it| loads[*it].is_steady).collect();
         steady.sort_by_key(|it| Reverse((loads[*it].busy_partitions, loads[*it].cpu)));
+        if let Some(gathering) = gathering_shard(loads.len() as u16).map(ShardId::index)
+            && steady.iter().any(|it| *it == gathering || loads[*it].has_disk_shortage)
+        {
+            steady.retain(|it| *it != gathering);
+            steady.insert(0, gathering);
+        }
         let mut groups: Vec<(Vec<usize>, ShardLoad)> = Vec::new();
         for shard in steady {
             let has_room = |(shards, sum): &&mut (Vec<usize>, ShardLoad)| {
@@ -330,7 +354,7 @@ impl Planner {
                     && sum.busy_partitions <= PACKED_PARTITIONS_MAX
                     && !sum.has_enough_partitions
                     && self.may_take(now, shards[0])
-                    && !self.are_apart(shard, shards[0])
+                    && (loads[shard].has_disk_shortage || !self.are_apart(shard, shards[0]))
             };
             match groups.iter_mut().find(has_room).filter(|_| self.may_give(now, shard)) {
                 Some((shards, sum)) => {

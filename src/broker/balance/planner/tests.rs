@@ -155,13 +155,27 @@ fn shards_that_wait_for_processors_are_packed_for_as_long_as_that_serves_no_fewe
 #[test]
 fn many_shards_that_wait_for_processors_are_packed_at_once_and_others_in_steps() {
     let sharing = steady(60, 400);
-    let all: Vec<_> = (1..16).map(|source| (source, 0, WHOLE)).collect();
+    let all: Vec<_> = (0..15).map(|source| (source, 15, WHOLE)).collect();
     assert_eq!(first_plan(16, &[ShardLoad { runnable: 200, ..sharing }; 16]), all);
-    let pairs: Vec<_> = (0..8).map(|pair| (2 * pair + 1, 2 * pair, WHOLE)).collect();
+    let pairs: Vec<_> = (0..8).map(|pair| (2 * pair, (2 * pair + 15) % 16, WHOLE)).collect();
     assert_eq!(first_plan(16, &[sharing; 16]), pairs);
 
     let mut planner = Planner::new(BalanceConfig::default(), 16);
     assert_eq!(plan(&mut planner, SECOND, &[hot(800)], true), [(0, 1, 500)]);
     let waiting = [ShardLoad { runnable: 200, ..sharing }; 16];
     assert_eq!(plan(&mut planner, 5 * SECOND, &waiting, true), pairs, "soon after a spread");
+}
+
+#[test]
+fn the_loads_of_a_disk_at_its_limit_go_to_the_gathering_shard_together() {
+    let nodes = Vec::from_iter((0..64).map(|shard| shard % 2));
+    let mut planner = Planner::new(BalanceConfig::default(), 64).on_numa_nodes(&nodes);
+    let (load, now) = (ShardLoad { has_disk_shortage: true, ..steady(5, 0) }, Instant::new(SECOND));
+    (0..20).for_each(|shard| planner.report(now, shard_id(shard), load));
+    for sources in [0..16, 16..20] {
+        let order = |it| TransferOrder { source: shard_id(it), target: shard_id(63), share: WHOLE };
+        let first = planner.next(now).unwrap();
+        assert_eq!(planner.join(first), Vec::from_iter(sources.map(order)));
+    }
+    assert_eq!(first_plan(64, &[steady(5, 0)]), [], "a lone load on a fast disk stays");
 }

@@ -31,9 +31,12 @@ pub enum BalanceMessage {
     /// To the first shard, which replies with [`BalanceMessage::Loads`].
     Load(ShardLoad),
     Loads(Arc<[ShardLoad]>),
-    /// To the source: start a transfer.
-    Begin(TransferOrder),
-    /// To the first shard: no partition can be transferred.
+    /// To each of a transfer's sources: start it.
+    Begin {
+        order: TransferOrder,
+        sources: usize,
+    },
+    /// From a transfer's only source to the first shard: no partition can be transferred.
     Declined,
     /// From the source shard to all shards: hold back requests for these partitions.
     Pause {
@@ -49,13 +52,19 @@ pub enum BalanceMessage {
     /// To the first shard: the target lacks room.
     Refused,
     /// To the target: the transferred partitions, possibly none.
-    Partitions(Vec<TransferredReplica>),
+    Partitions {
+        replicas: Vec<TransferredReplica>,
+        sources: usize,
+    },
     /// From the target to all: the target now owns these partitions. Other paused partitions have
-    /// not moved.
-    Resume(Arc<[TopicPartition]>),
+    /// not moved. `givers` are the sources that have sent any.
+    Resume {
+        moved: Arc<[TopicPartition]>,
+        givers: Arc<[ShardId]>,
+    },
     /// To the first shard: the sender has resumed.
     Resumed {
-        has_moved: bool,
+        givers: Arc<[ShardId]>,
     },
     /// To the source shard: a checkpoint on the partition's new shard now covers the transferred
     /// partition.
@@ -75,6 +84,8 @@ pub(super) struct Balancing {
     /// Present only on the first shard.
     planning: Option<Planning>,
     outgoing: Option<OutgoingTransfer>,
+    /// The partitions of each source that has sent its part of the current transfer.
+    incoming: Vec<(ShardId, Vec<TransferredReplica>)>,
     leaving: Vec<LeavingConnection>,
     /// Number of connections moved to the shards that own their partitions since the last
     /// measurement.
@@ -202,19 +213,27 @@ impl Shard {
             | BalanceMessage::Refused
             | BalanceMessage::Resumed { .. } => self.plan(now, from, message),
             BalanceMessage::Loads(loads) => self.balancing.loads = loads,
-            BalanceMessage::Begin(order) => self.transfer_host().begin_transfer(order),
+            BalanceMessage::Begin { order, sources } => {
+                self.transfer_host().begin_transfer(order, sources)
+            }
             BalanceMessage::Pause { ids, target, room } => {
                 self.view.placement.pause(&ids);
                 self.transfer_host().confirm_pause(now, from, target, room)
             }
             BalanceMessage::Paused { has_room } => self.transfer_host().paused(now, has_room),
-            BalanceMessage::Partitions(replicas) => {
+            BalanceMessage::Partitions { replicas, sources } => {
                 let ShardView { placement, shard, .. } = &mut self.view;
                 replicas.iter().for_each(|it| placement.set_owner(it.stored.id(), *shard));
                 self.metrics.partition_transfers += replicas.len() as u64;
-                self.transfer_host().take_partitions(now, from, replicas)
+                self.balancing.incoming.push((from, replicas));
+                if self.balancing.incoming.len() == sources {
+                    self.transfer_host().take_incoming(now)
+                }
             }
-            BalanceMessage::Resume(moved) => self.resume_partitions(now, from, &moved),
+            BalanceMessage::Resume { moved, givers } => {
+                self.resume_partitions(now, from, &moved);
+                self.transfer_host().resumed(now, givers);
+            }
             BalanceMessage::Durable(id) => self.service.store_mut().forget_departure(id, from),
         }
     }
@@ -244,7 +263,6 @@ impl Shard {
             self.message(now, self.view.shard, message);
         }
         self.view.placement.resume();
-        self.transfer_host().resumed(now, !moved.is_empty());
     }
 
     /// Moves the connections that are ready to their target shards. Runs only at the end of an

@@ -2,8 +2,8 @@
 //!
 //! All shards first hold back their requests for the partitions. Queues between shards are FIFO, so
 //! once all shards have confirmed the pause, the source shard has seen every earlier request. The
-//! source waits until the partitions are idle and sends them. The target shard then tells all
-//! shards to resume.
+//! source waits until the partitions are idle and sends them. A transfer may have several sources.
+//! Once all have sent their partitions, the target shard tells all shards to resume.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -33,8 +33,10 @@ const GROWTH_BYTES_MAX: usize = 1 << 20;
 const PATIENCE_SHARE: u32 = 4;
 const PATIENCE_COMMITS: u32 = 4;
 const PATIENCE_INTERVALS_MAX: u32 = 2;
-/// The patience while the disk is the limit. Clients wait long anyway, and fewer logs are the cure.
-const SHORTAGE_INTERVALS: u32 = 10;
+/// The patience with a disk that is the limit. Clients wait long anyway, and fewer logs are the cure.
+/// It does not apply to a transaction's verification, which may wait for a marker that the pause
+/// holds back.
+const SHORTAGE_INTERVALS: u32 = 6;
 
 /// A replica with the state that its shard keeps outside the store.
 #[derive(Debug)]
@@ -49,6 +51,7 @@ pub struct TransferredReplica {
 #[derive(Debug)]
 pub(super) struct OutgoingTransfer {
     target: ShardId,
+    sources: usize,
     ids: Arc<[TopicPartition]>,
     /// The memory and disk space that the target shard has reserved; `None` if it has refused the
     /// transfer.
@@ -57,6 +60,8 @@ pub(super) struct OutgoingTransfer {
     unpaused: u16,
     /// Set once all shards have confirmed the pause.
     gives_up_at: Option<Instant>,
+    /// Set once the usual patience is over, and the transfer waits only for its disk.
+    is_extended: bool,
 }
 
 impl OutgoingTransfer {
@@ -90,14 +95,16 @@ impl TransferHost<'_> {
             .then_some(slot)
     }
 
-    pub(super) fn begin_transfer(&mut self, order: TransferOrder) {
+    pub(super) fn begin_transfer(&mut self, order: TransferOrder, sources: usize) {
         let tail_bytes_max = self.service.store().tail_bytes_max() / MEMORY_SHARE;
         let all = TransferRoom {
             tail_bytes: tail_bytes_max,
             unreserved_bytes: u64::MAX,
             directories: u64::MAX,
         };
-        let (mut left, mut count_left) = (all, self.balancing.config().partitions_max);
+        // Sources differ, so each may send twice its part.
+        let count_max = self.balancing.config().partitions_max.div_ceil(sources.div_ceil(2));
+        let (mut left, mut count_left) = (all, count_max);
         let mut directories = 0;
         let ids = order.choose(self.service.store().busy_partitions().collect(), |id| {
             let slot = (count_left > 0).then(|| self.transferable_slot(id)).flatten();
@@ -107,7 +114,11 @@ impl TransferHost<'_> {
             true
         });
         if ids.is_empty() {
-            return self.effects.send_balance(ShardId::FIRST, BalanceMessage::Declined);
+            let nothing = BalanceMessage::Partitions { replicas: Vec::new(), sources };
+            return match sources {
+                1 => self.effects.send_balance(ShardId::FIRST, BalanceMessage::Declined),
+                _ => self.effects.send_balance(order.target, nothing),
+            };
         }
         let growth_bytes = GROWTH_BYTES_MAX.min(tail_bytes_max / MEMORY_SHARE);
         let room = TransferRoom {
@@ -120,8 +131,15 @@ impl TransferHost<'_> {
         let pause = || BalanceMessage::Pause { ids: Arc::clone(&ids), target, room };
         self.effects.send_to_all(|| Message::Balance(Box::new(pause())));
         let (room, unpaused) = (Some(room), self.view.shards);
-        self.balancing.outgoing =
-            Some(OutgoingTransfer { target, ids, room, unpaused, gives_up_at: None });
+        self.balancing.outgoing = Some(OutgoingTransfer {
+            target,
+            sources,
+            ids,
+            room,
+            unpaused,
+            gives_up_at: None,
+            is_extended: false,
+        });
     }
 
     pub(super) fn confirm_pause(
@@ -152,7 +170,6 @@ impl TransferHost<'_> {
             interval / PATIENCE_SHARE + store.figures().last_commit_time * PATIENCE_COMMITS;
         let patience = match transfer.room {
             None => Duration::ZERO,
-            Some(_) if store.has_disk_shortage() => interval * SHORTAGE_INTERVALS,
             Some(_) => patience.min(interval * PATIENCE_INTERVALS_MAX),
         };
         transfer.gives_up_at = Some(now.instant.after(patience));
@@ -172,19 +189,34 @@ impl TransferHost<'_> {
             && self.delivery.may_give_away(id)
     }
 
+    fn keeps_waiting(&mut self, now: Instant) -> bool {
+        let Some(transfer) = &self.balancing.outgoing else { return true };
+        let Some(end) = transfer.gives_up_at else { return true };
+        let store = self.service.store();
+        let mut slots =
+            transfer.ids.iter().filter_map(|id| Some((*id, self.transferable_slot(*id)?)));
+        if now < end && !transfer.is_extended {
+            return slots.any(|(id, slot)| !self.is_at_rest(id, slot));
+        }
+        let awaits_disk = transfer.room.is_some()
+            && store.has_disk_shortage()
+            && slots.any(|(_, slot)| !store.is_at_rest(slot));
+        if transfer.is_extended {
+            return awaits_disk && now < end;
+        }
+        let end = now.after(self.balancing.config().interval * SHORTAGE_INTERVALS);
+        let transfer = self.balancing.outgoing.as_mut().expect("just seen");
+        (transfer.gives_up_at, transfer.is_extended) = (Some(end), true);
+        awaits_disk
+    }
+
     /// Sends the partitions once all are idle. At the deadline, sends only the idle ones. Returns
     /// each sent partition with its new owner, for the placement.
     pub(super) fn continue_transfer(&mut self, now: Now) -> Vec<(TopicPartition, ShardId)> {
-        let Some(OutgoingTransfer { ids, gives_up_at: Some(end), .. }) = &self.balancing.outgoing
-        else {
-            return Vec::new();
-        };
-        let is_busy =
-            |id: &_| self.transferable_slot(*id).is_some_and(|it| !self.is_at_rest(*id, it));
-        if now.instant < *end && ids.iter().any(is_busy) {
+        if self.keeps_waiting(now.instant) {
             return Vec::new();
         }
-        let OutgoingTransfer { target, ids, mut room, .. } =
+        let OutgoingTransfer { target, sources, ids, mut room, .. } =
             self.balancing.outgoing.take().expect("just seen");
         self.service.store_mut().set_leaving(Vec::new());
         let mut replicas = Vec::new();
@@ -209,17 +241,25 @@ impl TransferHost<'_> {
             self.balancing.meter.reset();
         }
         let owners = replicas.iter().map(|it| (it.stored.id(), target)).collect();
-        self.effects.send_balance(target, BalanceMessage::Partitions(replicas));
+        self.effects.send_balance(target, BalanceMessage::Partitions { replicas, sources });
         owners
     }
 
-    pub(super) fn take_partitions(
-        &mut self,
-        now: Now,
-        source: ShardId,
-        all: Vec<TransferredReplica>,
-    ) {
-        let ids: Arc<[_]> = all.iter().map(|it| it.stored.id()).collect();
+    /// Takes the partitions of all sources at once, so that they share the next checkpoints.
+    pub(super) fn take_incoming(&mut self, now: Now) {
+        let incoming = std::mem::take(&mut self.balancing.incoming);
+        let moved: Arc<[_]> =
+            incoming.iter().flat_map(|it| &it.1).map(|it| it.stored.id()).collect();
+        let givers: Arc<[_]> =
+            incoming.iter().filter(|it| !it.1.is_empty()).map(|it| it.0).collect();
+        incoming.into_iter().for_each(|(source, all)| self.take_partitions(now, source, all));
+        let resume =
+            || BalanceMessage::Resume { moved: Arc::clone(&moved), givers: Arc::clone(&givers) };
+        self.effects.send_to_all(|| Message::Balance(Box::new(resume())));
+    }
+
+    fn take_partitions(&mut self, now: Now, source: ShardId, all: Vec<TransferredReplica>) {
+        let ids: Vec<_> = all.iter().map(|it| it.stored.id()).collect();
         let mut partitions = Vec::new();
         for TransferredReplica { stored, leadership, history, shares } in all {
             let id = stored.id();
@@ -230,14 +270,12 @@ impl TransferHost<'_> {
             partitions.push(stored);
         }
         self.service.store_mut().take_over(source, partitions);
-        for &id in &*ids {
+        for id in ids {
             self.roles().take(now, id);
             // Wake the followers' fetches: the source shard may not have sent its last wake-ups.
             self.service.leading_mut().wake_followers(id);
             self.balancing.meter.reset();
         }
-        self.effects
-            .send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
     }
 
     /// Forwards the requests that were held during the pause to their partitions' owners. Stops at
@@ -264,10 +302,10 @@ impl TransferHost<'_> {
     }
 
     /// Confirms the end of the pause to the first shard.
-    pub(super) fn resumed(&mut self, now: Now, has_moved: bool) {
+    pub(super) fn resumed(&mut self, now: Now, givers: Arc<[ShardId]>) {
         if self.view.cluster.is_member && self.view.serving {
             self.roles().share_throttles(now);
         }
-        self.effects.send_balance(ShardId::FIRST, BalanceMessage::Resumed { has_moved });
+        self.effects.send_balance(ShardId::FIRST, BalanceMessage::Resumed { givers });
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Planning {
     pub(super) planner: Planner,
     shards: u16,
     /// The transfer in progress, and the number of shards that have yet to resume.
-    transfer: Option<(TransferOrder, u16)>,
+    transfer: Option<(Vec<TransferOrder>, u16)>,
     /// If set, no new transfer begins, and the shards stop after the current one.
     pub(super) is_stopping: bool,
 }
@@ -51,19 +51,21 @@ impl Planning {
                 self.planner.refused(now.instant, from);
                 None
             }
-            BalanceMessage::Declined => Some(self.end_transfer(now, false)),
-            BalanceMessage::Resumed { has_moved } => {
+            BalanceMessage::Declined => Some(self.end_transfer(now, &[])),
+            BalanceMessage::Resumed { givers } => {
                 let (_, missing) = self.transfer.as_mut().expect("ordered");
                 *missing -= 1;
-                (*missing == 0).then(|| self.end_transfer(now, has_moved))
+                (*missing == 0).then(|| self.end_transfer(now, &givers))
             }
             other => unreachable!("{other:?} is not addressed to the planner"),
         }
     }
 
-    fn end_transfer(&mut self, now: Now, has_moved: bool) -> PlanningNews {
-        let (order, _) = self.transfer.take().expect("ordered");
-        self.planner.ended(now.instant, order, has_moved);
+    fn end_transfer(&mut self, now: Now, givers: &[ShardId]) -> PlanningNews {
+        let (orders, _) = self.transfer.take().expect("ordered");
+        for order in orders {
+            self.planner.ended(now.instant, order, givers.contains(&order.source));
+        }
         PlanningNews::TransferEnded
     }
 
@@ -73,8 +75,14 @@ impl Planning {
             return;
         }
         if let Some(order) = self.planner.next(now.instant) {
-            self.transfer = Some((order, self.shards));
-            effects.send_balance(order.source, BalanceMessage::Begin(order));
+            let orders = self.planner.join(order);
+            for &order in &orders {
+                effects.send_balance(
+                    order.source,
+                    BalanceMessage::Begin { order, sources: orders.len() },
+                );
+            }
+            self.transfer = Some((orders, self.shards));
         }
     }
 }

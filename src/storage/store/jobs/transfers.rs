@@ -52,7 +52,7 @@ pub(crate) struct Transfers {
     /// not paced, since clients wait for the transfer.
     leaving: Vec<u32>,
     /// Room set aside for the partitions that are about to arrive.
-    expected: Option<TransferRoom>,
+    expected: Vec<TransferRoom>,
 }
 
 /// Whether the partition's own state and claims allow a transfer.
@@ -74,10 +74,10 @@ impl Transfers {
     }
 
     pub(crate) fn expect(&mut self, room: TransferRoom) {
-        assert!(self.expected.replace(room).is_none(), "one transfer at a time");
+        self.expected.push(room);
     }
 
-    pub(crate) fn take_expected(&mut self) -> Option<TransferRoom> {
-        self.expected.take()
+    pub(crate) fn take_expected(&mut self) -> Vec<TransferRoom> {
+        std::mem::take(&mut self.expected)
     }
 }

@@ -224,8 +224,8 @@ impl PartitionTable {
         self.served_bytes
     }
 
-    pub(super) fn age_usage(&mut self) {
-        self.usage.iter_mut().for_each(|bytes| *bytes -= bytes.div_ceil(4));
+    pub(super) fn age_usage(&mut self, divisor: u64) {
+        self.usage.iter_mut().for_each(|bytes| *bytes -= bytes.div_ceil(divisor));
     }
 
     pub(super) fn busy_partitions(&self) -> impl Iterator<Item = (TopicPartition, u64)> {
