@@ -15,6 +15,7 @@ use super::claim::{lock_exclusively, private_files};
 use super::file::{Closer, RuntimeFile};
 use super::freeing;
 use super::ring::{RingOp, error_from};
+use super::shared_sync::is_on_xfs;
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
     FreeSpace, OpenMode,
@@ -96,10 +97,12 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
     };
     let creating = if create { OFlags::CREATE } else { OFlags::empty() };
     let flags = access | creating | OFlags::CLOEXEC;
-    let opened = |flags| {
+    let opened = |flags: OFlags| {
         let file = rustix::fs::open(&**path, flags, Mode::from_raw_mode(0o644))?;
-        let len = u64::try_from(rustix::fs::fstat(file.as_fd())?.st_size).unwrap_or(0);
-        Ok((file, len))
+        let status = rustix::fs::fstat(file.as_fd())?;
+        let is_direct = mode == OpenMode::Direct && flags.contains(OFlags::DIRECT);
+        let xfs_device = (is_direct && is_on_xfs(&file)).then_some(status.st_dev);
+        Ok((file, u64::try_from(status.st_size).unwrap_or(0), xfs_device))
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {
@@ -117,8 +120,8 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
         }
         other => other,
     };
-    let (file, len) = opened.map_err(failed)?;
-    Ok(DiskDone::Opened { file: RuntimeFile::handle(file, closer.clone()), len })
+    let (file, len, xfs_device) = opened.map_err(failed)?;
+    Ok(DiskDone::Opened { file: RuntimeFile::handle(file, closer.clone(), xfs_device), len })
 }
 
 fn lock(path: &FileName, closer: &Closer) -> DiskResult {

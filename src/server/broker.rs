@@ -129,7 +129,7 @@ impl Broker {
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
-        let (gauges, mut cores) = (DiskGauges::default(), Vec::new());
+        let (gauges, mut cores) = (DiskGauges::of(&configs[0]), Vec::new());
         let meshes = Mesh::new(&wakers);
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
@@ -255,7 +255,7 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
     let Some(settings) = &config.settings.tiering else { return Ok(None) };
     let files = CacheFiles {
         directory: config.root.to_string().into(),
-        adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone())),
+        adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone(), None)),
         descriptor: RuntimeFile::of,
     };
     Bucket::start(settings, config.identity.node.get(), files, release_free_memory)

@@ -23,6 +23,8 @@ pub(super) struct RuntimeFile {
     closer: Closer,
     cached: CachedPages,
     failure: Failure,
+    /// The device number, if the file is on XFS and written past the page cache.
+    xfs_device: Option<u64>,
 }
 
 /// The most recent read error during a send from the file.
@@ -36,10 +38,14 @@ struct Failure {
 
 impl RuntimeFile {
     /// Wraps a descriptor in a handle for the shard.
-    pub(super) fn handle(descriptor: OwnedFd, closer: Closer) -> FileHandle {
+    pub(super) fn handle(
+        descriptor: OwnedFd,
+        closer: Closer,
+        xfs_device: Option<u64>,
+    ) -> FileHandle {
         let cached = CachedPages::default();
         let failure = Failure::default();
-        FileHandle::new(Self { descriptor: Some(descriptor), closer, cached, failure })
+        FileHandle::new(Self { descriptor: Some(descriptor), closer, cached, failure, xfs_device })
     }
 
     /// Records that the byte at `position` is unreadable, so that the next read of it returns an
@@ -67,6 +73,11 @@ impl RuntimeFile {
     pub(super) fn device(handle: &FileHandle) -> usize {
         let file: &Self = handle.downcast().expect("handles come from this runtime only");
         file.closer.device
+    }
+
+    pub(super) fn xfs_device(handle: &FileHandle) -> Option<u64> {
+        let file: &Self = handle.downcast().expect("handles come from this runtime only");
+        file.xfs_device
     }
 
     /// The descriptor of a handle.

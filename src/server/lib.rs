@@ -26,6 +26,7 @@ mod read_pacer;
 mod refusal;
 mod ring;
 mod security;
+mod shared_sync;
 mod slots;
 mod socket;
 mod status;

@@ -35,6 +35,8 @@ pub struct CoreReport {
     /// Counts of messages sent to other cores, and of wakeups of those cores.
     pub messages: u64,
     pub wakeups: u64,
+    /// Syncs of segments that a sync of the whole file system has served.
+    pub shared_syncs: u64,
     /// How often a partition's log could not be read.
     pub read_failures: u64,
     /// The failing requests of the whole broker to its bucket.

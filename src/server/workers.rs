@@ -15,6 +15,7 @@ use super::file::{Closer, RuntimeFile, run_closer};
 use super::pump::{LoginDone, LoginPool, LoginWork};
 use super::ring::RingOp;
 use super::security::Security;
+use super::shared_sync::sync_file_system;
 use super::slots::Slots;
 use super::wake::Waker;
 use crate::io::{DiskOp, FileHandle};
@@ -31,6 +32,8 @@ const THREADS: usize = 4;
 pub(super) enum Work {
     /// A blocking disk request.
     Disk { owner: u32, token: u32, op: DiskOp },
+    /// A shared sync of the file system that has this file.
+    SyncFileSystem { device: u64, file: FileHandle },
     /// A CPU-bound job.
     Job(Box<Job>),
     /// Load a file range into the page cache before it is sent on `connection`.
@@ -62,6 +65,10 @@ pub(super) enum Done {
         owner: u32,
         token: u32,
         op: RingOp,
+    },
+    FileSystemSynced {
+        device: u64,
+        result: Option<rustix::io::Result<()>>,
     },
     BucketProbed,
 }
@@ -106,6 +113,8 @@ pub(super) struct Workers {
     paths: Arc<DevicePaths>,
     /// One pool for each device.
     disks: Vec<Sender<Order>>,
+    /// One thread for each device. An abandoned call may occupy it for minutes.
+    syncs: Vec<Sender<Order>>,
     jobs: Sender<Order>,
     /// Indexed by `LoginPool`. `None` if no listener has logins.
     logins: Option<[Sender<Order>; 3]>,
@@ -115,11 +124,12 @@ pub(super) struct Workers {
 impl Workers {
     /// Starts the threads; they end when every handle is gone. Also returns the first device's closer.
     pub(super) fn start(paths: DevicePaths, has_logins: bool) -> io::Result<(Self, Closer)> {
-        let (mut disks, mut closers) = (Vec::new(), Vec::new());
+        let (mut disks, mut syncs, mut closers) = (Vec::new(), Vec::new(), Vec::new());
         for device in 0..paths.count() {
             let (closer, closing) = Closer::of_device(device);
             thread::Builder::new().name("closer".to_owned()).spawn(move || run_closer(&closing))?;
             disks.push(start_pool("disk", THREADS, &closer)?);
+            syncs.push(start_pool("sync", 1, &closer)?);
             closers.push(closer);
         }
         let closer = closers.swap_remove(0);
@@ -133,7 +143,7 @@ impl Workers {
             false => None,
         };
         let (paths, jobs) = (Arc::new(paths), start("job", THREADS)?);
-        Ok((Self { paths, disks, jobs, logins, lookups: Arc::default() }, closer))
+        Ok((Self { paths, disks, syncs, jobs, logins, lookups: Arc::default() }, closer))
     }
 
     /// Creates one core's handle to the worker threads.
@@ -172,6 +182,9 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
             }
             Work::Disk { owner, token, op } => {
                 Done::ForShard(Input::Disk { owner, token, result: perform(op, closer) })
+            }
+            Work::SyncFileSystem { device, file } => {
+                Done::FileSystemSynced { device, result: sync_file_system(RuntimeFile::of(&file)) }
             }
             Work::Job(job) => {
                 let (id, reply) = (job.id, job.reply);
@@ -221,6 +234,7 @@ impl Door {
                 None => &self.workers.jobs,
             },
             Work::Disk { op, .. } => &self.workers.disks[self.workers.paths.device_of(op)],
+            Work::SyncFileSystem { file, .. } => &self.workers.syncs[RuntimeFile::device(file)],
             Work::Warm { file, .. } => &self.workers.disks[RuntimeFile::device(file)],
         };
         orders.send((work, self.bell())).expect("the threads live as long as the cores");

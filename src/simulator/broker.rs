@@ -188,7 +188,8 @@ fn drawn_pace(run: u64, now: Now) -> DiskPace {
     }
     let mut prng = Prng::new(run ^ (now.instant.get() >> 25));
     let shortage = [Nothing, Bytes, Bytes, Operations][prng.below(4) as usize];
-    DiskPace { shortage, gap: core::time::Duration::from_micros(30 << prng.below(7)) }
+    let gap = core::time::Duration::from_micros(30 << prng.below(7));
+    DiskPace { shortage, gap, wants_few_logs: shortage != Nothing, shares_syncs: false }
 }
 
 /// A running broker.

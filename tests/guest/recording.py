@@ -16,6 +16,8 @@ from typing import Optional
 from wire import PATIENCE_SECONDS, Connection, encode_batch
 
 PARTITIONS = 3
+# Enough for a round whose segments share one sync.
+WIDE_PARTITIONS = 48
 RECORDS_PER_BATCH = 3
 IMAGE_BYTES = 512 << 20
 MKFS = {
@@ -25,6 +27,7 @@ MKFS = {
 # For each producer: the range of its batches' bytes, and the partitions of the batches that it has in flight at once.
 # Partitions 0 and 1 get large and small batches in turn, and partition 2 only small ones.
 PRODUCERS = [((260_000, 330_000), [0]), ((66_000, 120_000), [1, 1]), ((4_000, 16_000), [0, 1]), ((60, 900), [0, 1, 2])]
+WIDE_PRODUCERS = [((17_000, 22_000), list(range(first, WIDE_PARTITIONS, 4))) for first in range(4)]
 
 
 @dataclass
@@ -46,9 +49,18 @@ class Recording:
     file_system: str
     options: list[str]
     waves: int
+    is_wide: bool = False
     batches: list[Batch] = field(default_factory=list)
     # Some of the broker's metrics at the end, and its number of segments.
     counts: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def partitions(self) -> int:
+        return WIDE_PARTITIONS if self.is_wide else PARTITIONS
+
+    @property
+    def producers(self) -> list[tuple[tuple[int, int], list[int]]]:
+        return WIDE_PRODUCERS if self.is_wide else PRODUCERS
 
     def make_disks(self) -> None:
         """The guest writes to `disk` and `log`. The replay begins with `image`, the empty file system."""
@@ -112,7 +124,7 @@ def plan_waves(recording: Recording, producer_ids: list[int], seed: int) -> list
     sequences: Counter[tuple[int, int]] = Counter()
 
     def batch(producer: int, partition: int) -> Batch:
-        value_bytes = chance.randint(*PRODUCERS[producer][0]) // RECORDS_PER_BATCH
+        value_bytes = chance.randint(*recording.producers[producer][0]) // RECORDS_PER_BATCH
         values = [chance.randbytes(value_bytes) for _ in range(RECORDS_PER_BATCH)]
         producer_id, sequence = producer_ids[producer], sequences[producer, partition]
         sequences[producer, partition] += RECORDS_PER_BATCH
@@ -122,29 +134,29 @@ def plan_waves(recording: Recording, producer_ids: list[int], seed: int) -> list
     return [
         [
             [batch(producer, it) for it in partitions if wave % 3 != 2 or sizes[1] <= 16_000]
-            for producer, (sizes, partitions) in enumerate(PRODUCERS)
+            for producer, (sizes, partitions) in enumerate(recording.producers)
         ]
         for wave in range(recording.waves)
     ]
 
 
 def produce(guest: Guest, port: int, recording: Recording, seed: int) -> None:
-    connections = [Connection(port) for _ in PRODUCERS]
-    connections[0].create_topic(PARTITIONS)
+    connections = [Connection(port) for _ in recording.producers]
+    connections[0].create_topic(recording.partitions)
     guest.tell("topic")
 
     def send(producer: int, batches: list[Batch]) -> None:
         # Small batches would otherwise always arrive before the large ones.
-        time.sleep(random.uniform(0, 0.03 * producer))
+        time.sleep(random.uniform(0, 0 if recording.is_wide else 0.03 * producer))
         for batch in batches:
             connections[producer].produce(batch.partition, batch.data)
         for batch in batches:
             batch.acknowledged_offset = connections[producer].acknowledged_offset()
             guest.tell(batch.mark)
 
-    with ThreadPoolExecutor(len(PRODUCERS)) as pool:
+    with ThreadPoolExecutor(len(recording.producers)) as pool:
         for wave in plan_waves(recording, [it.new_producer_id() for it in connections], seed):
-            list(pool.map(send, range(len(PRODUCERS)), wave))
+            list(pool.map(send, range(len(recording.producers)), wave))
     for connection in connections:
         connection.close()
 
@@ -153,7 +165,7 @@ def record(binary: Path, folder: Path, recordings: list[Recording], seed: int) -
     subprocess.run([Path(__file__).with_name("pack"), binary, folder], check=True)
     for recording in recordings:
         recording.make_disks()
-    devices = (f"/dev/vd{letter}" for letter in "abcdefgh")
+    devices = (f"/dev/vd{letter}" for letter in "abcdefghijkl")
     with closing(Guest(folder, [it.folder / name for it in recordings for name in ("disk", "log")])) as guest:
         try:
             guest.lines_until("idle")

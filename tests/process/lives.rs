@@ -26,6 +26,7 @@ const KILLS: u32 = 50;
 const CUTS: u32 = 50;
 /// On each of two file systems.
 const LARGE_CUTS: u32 = 8;
+const SHARED_CUTS: u32 = 5;
 const PARTITIONS: i32 = 6;
 const TOPIC: &str = "lives";
 const CORES: [u16; 3] = [1, 2, 4];
@@ -350,6 +351,47 @@ pub fn power_cuts_lose_no_large_batches(scratch: &Scratch) -> Result<String, Str
         }
     }
     Ok(told.join("; "))
+}
+
+/// Rounds of many partitions share one sync of the file system. The disk fails at a flush, and
+/// answers with errors until the broker is killed.
+pub fn power_cuts_lose_nothing_of_shared_syncs(scratch: &Scratch) -> Result<String, String> {
+    const WIDE_PARTITIONS: i32 = 64;
+    const PRODUCERS: u32 = 32;
+    let mut end = PowerCut::new(&scratch.folder, Kind::Xfs)?;
+    end.disk.set_atomic_bytes(4096);
+    let (directory, log) = (end.directory(), scratch.path("broker.log"));
+    let start = || {
+        let mut broker = Broker::spawn_as(&directory, 1, &log, |command| {
+            command.args(["--set", "disk.bottleneck=bytes"]);
+        })?;
+        broker.wait_until_serving().map(|()| broker)
+    };
+    let shape = Shape { records_max: 2, filler_bytes_max: 24_000 };
+    // Every fourth producer's batches are uncompressed.
+    let producer = |it| Producer::new(4 * it, TOPIC, WIDE_PARTITIONS, shape, scratch.seed);
+    let mut clients = Clients {
+        producers: (0..PRODUCERS).map(producer).collect(),
+        consumer: Consumer::new(TOPIC, WIDE_PARTITIONS),
+    };
+    let (mut broker, mut prng) = (start()?, Prng::new(scratch.seed));
+    create_new_topic(broker.address, TOPIC, WIDE_PARTITIONS, &[])?;
+    for _ in 0..SHARED_CUTS {
+        let running = clients.start(broker.address);
+        let shared = || broker.metric_sum("millstream_shared_syncs_total").unwrap();
+        eventually(shared, |count| *count > 0.0);
+        running.await_batches(PRODUCERS as usize, prng.below(100));
+        end.disk.tear(&mut prng)?;
+        end.end(broker, &mut prng)?;
+        clients = running.end()?;
+        broker = start()?;
+        clients.check(broker.address, false)?;
+    }
+    clients.producers.iter_mut().try_for_each(|it| it.drain(broker.address))?;
+    clients.check(broker.address, true)?;
+    broker.stop()?;
+    end.unmount()?;
+    Ok(format!("{} records; {:?}", clients.acknowledged_records(), end.disk.counts()))
 }
 
 /// Under large commits, a new file of the write-ahead log is only allocated. A commit there is

@@ -69,6 +69,7 @@ const TESTS: &[(&str, Test)] = &[
     ("kills_lose_nothing", lives::kills_lose_nothing),
     ("power_cuts_lose_nothing", lives::power_cuts_lose_nothing),
     ("power_cuts_lose_no_large_batches", lives::power_cuts_lose_no_large_batches),
+    ("power_cuts_lose_nothing_of_shared_syncs", lives::power_cuts_lose_nothing_of_shared_syncs),
     ("a_limited_disk_gets_default_batches_once", written::a_limited_disk_gets_default_batches_once),
     (
         "batches_acknowledged_from_memory_are_written_once",

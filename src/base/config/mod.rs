@@ -31,9 +31,9 @@ pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, AuditSettings, AuthorizerSettings, BALANCING, BalancingMeasure, BalancingSettings,
     BrokerSettings, BucketLocation, ClassicGroups, CloudApi, CloudSettings, ClusterSettings,
-    CompactionSettings, ConsoleSettings, ConsumerGroups, DeadLetterTopics, ListenerSecurity,
-    LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings, Outgoing,
-    QuotaSettings, RUNS_STANDALONE, ReplicationSettings, Resolved, SecuritySettings,
+    CompactionSettings, ConsoleSettings, ConsumerGroups, DeadLetterTopics, DiskShortage,
+    ListenerSecurity, LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings,
+    Outgoing, QuotaSettings, RUNS_STANDALONE, ReplicationSettings, Resolved, SecuritySettings,
     ShareCoordinatorSettings, ShareGroups, Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM,
     TieringSettings, TokenSettings, TopicCreation, TransactionSettings, UnreadSetting, Validation,
 };

@@ -117,6 +117,8 @@ fn write_clients(page: &mut Page, reports: &[Arc<CoreReport>], sum: &Metrics) {
     let count = reports.iter().map(|report| report.sent.paced_sends).sum::<u64>();
     let name = "millstream_paced_reads_total";
     page.single(name, "Times that a fetch from disk yielded to commits.", count);
+    let count = reports.iter().map(|report| report.shared_syncs).sum::<u64>();
+    page.single("millstream_shared_syncs_total", "Segment syncs that shared a flush.", count);
     let failures = reports.iter().map(|report| report.read_failures).sum::<u64>();
     let name = "millstream_read_failures_total";
     page.single(name, "Times that a part of a log could not be read.", failures);

@@ -5,6 +5,7 @@ mod probing;
 mod questions;
 mod securing;
 mod sending;
+mod syncing;
 
 use std::collections::VecDeque;
 use std::io;
@@ -34,11 +35,12 @@ use super::observer::Question;
 use super::read_pacer::PublishedLoad;
 use super::ring::{Completion, Ring};
 use super::security::Security;
+use super::shared_sync::SharedSyncs;
 use super::slots::Slots;
 use super::socket::{Moved, Socket};
 use super::wake::Waker;
 use super::workers::{Done, Door, Work};
-use crate::io::{DiskOp, DiskRequest};
+use crate::io::{DiskOp, DiskRequest, FileHandle};
 use crate::metrics::Histogram;
 use crate::request::PushedMetrics;
 use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
@@ -123,6 +125,8 @@ struct Pump {
     stop_seen: bool,
     exit: Option<Exit>,
     sending: Sending,
+    syncs: SharedSyncs<(Name, FileHandle)>,
+    shared_syncs: u64,
     read_failures: u64,
     /// Durations of event loop turns, excluding sleep.
     turns: Histogram,
@@ -163,6 +167,8 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         stop_seen: false,
         exit: None,
         sending: Sending::new(limits),
+        syncs: SharedSyncs::new(),
+        shared_syncs: 0,
         read_failures: 0,
         turns: Histogram::default(),
         was_long: false,
@@ -218,7 +224,13 @@ impl Pump {
             .publish(self.core.shard.store_figures());
         self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
-        self.core.gauges.exchange(&mut self.core.shard, now.instant, self.turns.sum_nanos());
+        let shares_syncs = |device| self.syncs.are_possible(device, now.instant);
+        self.core.gauges.exchange(
+            &mut self.core.shard,
+            now.instant,
+            self.turns.sum_nanos(),
+            shares_syncs,
+        );
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
             self.held = false;
@@ -326,7 +338,8 @@ impl Pump {
             return Some(Duration::ZERO);
         }
         let deadlines = self.core.shard.deadline().into_iter().chain(self.accept_again);
-        let deadline = deadlines.chain(self.sending.deadline()).min()?;
+        let deadline =
+            deadlines.chain(self.sending.deadline()).chain(self.syncs.deadline()).min()?;
         Some(deadline.since(clock::now().instant))
     }
 
@@ -396,6 +409,9 @@ impl Pump {
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
             Done::ForRing { owner, token, op } => return self.ring.start((owner, token), op),
+            Done::FileSystemSynced { device, result } => {
+                return self.file_system_synced(now, device, result);
+            }
             Done::BucketProbed => return self.effect(now, Effect::Listen),
         };
         self.core.shard.handle(now, input);
@@ -598,7 +614,7 @@ impl Pump {
             self.core.shard.take_effects(&mut effects);
             if effects.is_empty() {
                 self.effects = effects;
-                return;
+                return self.start_syncs(now);
             }
             for effect in effects.drain(..) {
                 self.effect(now, effect);
@@ -607,21 +623,25 @@ impl Pump {
         }
     }
 
+    fn start_disk_request(&mut self, DiskRequest { owner, token, op }: DiskRequest) {
+        let for_worker = match op {
+            DiskOp::Sync { file } => return self.sync((owner, token), file),
+            // The kernel may queue the allocations of unrelated files behind each other, by a hash
+            // of their inodes. One on a hung disk would then block those on the others.
+            DiskOp::Allocate { .. } if self.core.door.devices() > 1 => op,
+            op => match for_ring(op) {
+                Ok(op) => return self.ring.start((owner, token), op),
+                Err(op) => op,
+            },
+        };
+        self.core.door.order(Work::Disk { owner, token, op: for_worker });
+    }
+
     fn effect(&mut self, now: Now, effect: Effect) {
         match effect {
             Effect::Close(connection) => self.close(connection.get()),
-            // The kernel may queue the allocations of unrelated files behind each other, by a hash
-            // of their inodes. One on a hung disk would then block those on the others.
-            Effect::Disk(DiskRequest { owner, token, op: op @ DiskOp::Allocate { .. } })
-                if self.core.door.devices() > 1 =>
-            {
-                self.core.door.order(Work::Disk { owner, token, op })
-            }
             Effect::Resume(connection) => self.make_ready(connection.get()),
-            Effect::Disk(DiskRequest { owner, token, op }) => match for_ring(op) {
-                Ok(op) => self.ring.start((owner, token), op),
-                Err(op) => self.core.door.order(Work::Disk { owner, token, op }),
-            },
+            Effect::Disk(request) => self.start_disk_request(request),
             Effect::Bucket { token, op } => {
                 let (bucket, bell) = (self.core.bucket.as_ref(), self.core.door.bell());
                 let done = move |result| {

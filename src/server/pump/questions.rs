@@ -49,6 +49,7 @@ impl Pump {
             sent: self.sending.counts,
             messages: self.core.mesh.messages,
             wakeups: self.core.mesh.wakeups,
+            shared_syncs: self.shared_syncs,
             read_failures: self.read_failures,
             bucket_failures: self.core.bucket.iter().flat_map(|it| it.failures()).collect(),
             security: Arc::clone(&self.core.security),

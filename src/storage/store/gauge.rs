@@ -6,9 +6,11 @@
 
 use core::time::Duration;
 
+use crate::config::DiskShortage;
 use crate::types::{Instant, ShardId};
 
 const WINDOW: Duration = Duration::from_millis(200);
+const WINDOW_MAX: Duration = Duration::from_secs(2);
 /// A window is *strained* if waits of at least these lengths cover these percentages of it. The
 /// first finds a disk that is always busy. The second finds one that uses up an allowance and then
 /// stalls, as throttled volumes do.
@@ -25,6 +27,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
 /// Operations of this mean size leave logging nothing to save.
 const LARGE_OPERATION_BYTES: u64 = 96 << 10;
+/// Operations below this mean size do not show how many bytes a disk could take.
+const SMALL_OPERATION_BYTES: u64 = 40 << 10;
 /// The strain that a trial waits for if it may be a passing one.
 const PATIENCE: Duration = Duration::from_secs(2);
 const GAP_MIN: Duration = Duration::from_micros(500);
@@ -32,13 +36,8 @@ const GAP_MAX: Duration = Duration::from_millis(50);
 /// Calm windows after which a shortage ends although the load is as high as at its beginning.
 const CALM_WINDOWS_MAX: u32 = 150;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum DiskShortage {
-    #[default]
-    Nothing,
-    Bytes,
-    Operations,
-}
+/// A driver that [shares syncs](DiskPace::shares_syncs) does so from this many at once.
+pub const SHARED_SYNCS_MIN: usize = 32;
 
 /// How all shards write to one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,12 +45,18 @@ pub struct DiskPace {
     pub shortage: DiskShortage,
     /// During a shortage: the time from one round's beginning for which the next gathers batches.
     pub gap: Duration,
+    /// Set while more write-ahead logs would only make the disk's writes smaller.
+    pub wants_few_logs: bool,
+    /// Set by the driver if it can serve the syncs of many segments with one flush.
+    pub shares_syncs: bool,
 }
 
 /// The work of one shard on one disk since its last report.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskWork {
     pub(super) operations: u64,
+    /// The rounds that have begun.
+    pub(super) rounds: u32,
     pub(super) log_bytes: u64,
     pub(super) segment_bytes: u64,
     /// Bytes of the batches that rounds began to sync in their segments.
@@ -70,6 +75,7 @@ impl DiskWork {
 
     fn add(&mut self, other: &Self) {
         self.operations += other.operations;
+        self.rounds += other.rounds;
         self.log_bytes += other.log_bytes;
         self.segment_bytes += other.segment_bytes;
         self.unlogged_bytes += other.unlogged_bytes;
@@ -92,6 +98,8 @@ struct DiskRates {
     operations: u64,
     bytes: u64,
     record_bytes: u64,
+    /// Set if waits of the longer kind in [`STRAINS`] covered a third of the time.
+    has_long_waits: bool,
 }
 
 impl DiskRates {
@@ -101,6 +109,7 @@ impl DiskRates {
             operations: rate(work.operations),
             bytes: rate(work.log_bytes + work.segment_bytes),
             record_bytes: rate(work.record_bytes()),
+            has_long_waits: work.waited[1] >= time / 3,
         }
     }
 
@@ -138,6 +147,8 @@ struct StrainPeriod {
 
 #[derive(Debug, Default)]
 pub struct DiskGauge {
+    /// The shortage that the operator has set. Only the gap then follows the disk.
+    fixed: Option<DiskShortage>,
     pace: DiskPace,
     /// The current window's work, by shard.
     window: Vec<DiskWork>,
@@ -152,9 +163,17 @@ pub struct DiskGauge {
     plain: DiskRates,
     next_trial: Instant,
     pause: Duration,
+    /// A disk that was short of operations may be calm only because its load has been packed onto
+    /// one core. It wants few logs until this time, or for as long as it is then strained.
+    packed_until: Instant,
 }
 
 impl DiskGauge {
+    pub fn new(fixed: Option<DiskShortage>) -> Self {
+        let pace = DiskPace { shortage: fixed.unwrap_or_default(), ..DiskPace::default() };
+        Self { fixed, pace, ..Self::default() }
+    }
+
     pub fn pace(&self) -> DiskPace {
         self.pace
     }
@@ -164,7 +183,7 @@ impl DiskGauge {
         self.window.resize(self.window.len().max(shard.index() + 1), DiskWork::default());
         self.window[shard.index()].add(work);
         let time = now.since(self.window_begun.min(now));
-        if time >= WINDOW && work.operations > 0 {
+        if time >= WINDOW && work.operations > 0 && !self.awaits_rounds(time) {
             let (mut all, mut is_strained) = (DiskWork::default(), false);
             for one in self.window.drain(..) {
                 all.add(&one);
@@ -172,10 +191,31 @@ impl DiskGauge {
                 is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
             }
             self.window_begun = now;
-            self.continue_period(now, is_strained, &all, time);
-            if is_strained { self.strained(&all) } else { self.calm(now, &all, time) }
+            if self.fixed.is_none() {
+                self.continue_period(now, is_strained, &all, time);
+            }
+            if is_strained {
+                self.strained(&all)
+            } else {
+                self.calm(now, &all, time)
+            }
+            let lacks_operations =
+                self.pace.shortage == DiskShortage::Operations && self.rival.is_none();
+            if lacks_operations || (is_strained && now < self.packed_until) {
+                self.packed_until = now.after(PAUSE_MAX);
+            }
+            self.pace.wants_few_logs =
+                self.pace.shortage != DiskShortage::Nothing || now < self.packed_until;
         }
         self.pace
+    }
+
+    /// Whether the window is extended until a shard has finished a round in it. With a deep backlog
+    /// one round outlasts a whole period, which would then measure only the previous decision.
+    fn awaits_rounds(&self, time: Duration) -> bool {
+        self.pace.shortage != DiskShortage::Nothing
+            && time < WINDOW_MAX
+            && self.window.iter().all(|it| it.rounds < 2)
     }
 
     fn continue_period(
@@ -245,7 +285,8 @@ impl DiskGauge {
         let would_strain = self.pace.shortage == DiskShortage::Bytes
             && exceeds(rate, self.plain.record_bytes, 10)
             && self.calm_windows < CALM_WINDOWS_MAX;
-        if self.pace.gap < GAP_MIN && !would_strain && self.rival.is_none() {
+        if self.pace.gap < GAP_MIN && !would_strain && self.rival.is_none() && self.fixed.is_none()
+        {
             (self.pace, self.loaded_windows) = (DiskPace::default(), 0);
             (self.next_trial, self.pause) = (Instant::new(0), Duration::ZERO);
         }
@@ -265,12 +306,14 @@ impl DiskGauge {
             }
             return if has_few_operations { Operations } else { Nothing };
         }
+        let is_suspect = self.suspects_operations(rates);
         let may_lack_operations =
-            has_few_operations && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
+            is_suspect && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
         let (tried, best) = match (rival, current) {
-            (Some((Nothing, plain)), Bytes) if has_few_operations && !rates.beats(plain) => {
+            (Some((Nothing, plain)), Bytes) if is_suspect && !rates.beats(plain) => {
                 (Operations, (Nothing, plain))
             }
+            (Some((Nothing, _)), Bytes) if may_lack_operations => (Operations, (Bytes, rates)),
             (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, _) if now < self.next_trial => return current,
             (None, Nothing | Operations) if rates.yield_permille() < 900 => {
@@ -280,9 +323,24 @@ impl DiskGauge {
             (None, _) if current == Nothing || rates.beats(self.plain) => return current,
             (None, _) => (Nothing, (current, rates)),
         };
-        self.rival = Some(best);
+        // The other way's gap could hold the clients back for the whole trial.
+        (self.rival, self.pace.gap) = (Some(best), self.pace.gap / 4);
         self.extend_pause(now);
         tried
+    }
+
+    /// Whether operations may be the limit. A disk that answers promptly gains nothing from saving
+    /// them, since it is idle between rounds.
+    fn suspects_operations(&self, rates: DiskRates) -> bool {
+        let (plain, has_few) = (self.plain, rates.operations < FEW_OPERATIONS);
+        if self.pace.shortage != DiskShortage::Bytes {
+            return rates.has_long_waits && has_few;
+        }
+        // A disk that is short of bytes takes no more of them in large writes.
+        let may_spare_bytes = exceeds(plain.bytes, rates.bytes, 40)
+            || plain.bytes < plain.operations * SMALL_OPERATION_BYTES;
+        let spares_operations = !has_few && exceeds(plain.operations, rates.operations, 40);
+        plain.has_long_waits && rates.has_long_waits && may_spare_bytes && !spares_operations
     }
 
     fn end_trial(
@@ -291,20 +349,29 @@ impl DiskGauge {
         rival: (DiskShortage, DiskRates),
         rates: DiskRates,
     ) -> DiskShortage {
+        use DiskShortage::{Bytes, Nothing, Operations};
         let ((previous, before), tried) = (rival, self.pace.shortage);
+        match (previous, tried) {
+            // Large writes have now shown the disk's limit in bytes.
+            (Bytes, Operations) if rates.has_long_waits => self.plain = rates,
+            // This disk no longer sets the rate. Another replica's may, during a trial of its own.
+            (Nothing, Bytes) if before.has_long_waits && !rates.has_long_waits => return tried,
+            _ => {}
+        }
         if before.beats(rates) {
             // Such a trial costs throughput and latency.
             self.extend_pause(now);
             return previous;
         }
-        // A load that was logged anyway gains later, from fewer cores and rarer checkpoints.
-        let gains_later = (previous, tried) == (DiskShortage::Nothing, DiskShortage::Operations)
-            && before.yield_permille() < 800;
-        if rates.beats(before) || gains_later || tried == DiskShortage::Nothing {
-            tried
-        } else {
-            previous
-        }
+        let wins_tie = match (previous, tried) {
+            // A load that was logged anyway gains later, from fewer cores and rarer checkpoints.
+            (Nothing, Operations) => before.yield_permille() < 800,
+            // Logging buys no latency on a disk with long waits.
+            (Nothing, Bytes) => before.has_long_waits,
+            (Bytes, Nothing) => !rates.has_long_waits,
+            _ => tried == Nothing,
+        };
+        if wins_tie || rates.beats(before) { tried } else { previous }
     }
 
     fn extend_pause(&mut self, now: Instant) {

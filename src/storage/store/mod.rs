@@ -66,7 +66,7 @@ use crate::wal::WalLimits;
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX};
 pub use self::figures::StoreFigures;
-pub use self::gauge::{DiskGauge, DiskPace, DiskShortage, DiskWork};
+pub use self::gauge::{DiskGauge, DiskPace, DiskWork, SHARED_SYNCS_MIN};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;
@@ -92,6 +92,7 @@ pub use self::survey::{
     refuse_partitions_of_kafka,
 };
 pub use self::synced::synced_progress;
+pub use crate::config::DiskShortage;
 pub use crate::partition::Marker;
 
 /// The configuration of a store.

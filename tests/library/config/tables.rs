@@ -31,6 +31,7 @@ const OWN: &[&str] = &[
     "console.records.enable",
     "core.balancing.enable",
     "cores",
+    "disk.bottleneck",
     "disk.reserve.bytes",
     "fetch.cold.pacing.enable",
     "latency.objectives",

@@ -38,7 +38,7 @@ pub use self::security::{
 };
 pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups};
 pub use self::sources::{Machine, Sources};
-pub use self::storage::{CompactionSettings, StorageSettings, Validation};
+pub use self::storage::{CompactionSettings, DiskShortage, StorageSettings, Validation};
 pub use self::tiering::{BucketLocation, CloudApi, CloudSettings, TIERING_SYSTEM, TieringSettings};
 pub use self::unread::UnreadSetting;
 use super::alteration::fitting;

@@ -16,6 +16,15 @@ pub enum Validation {
     Full,
 }
 
+/// What a disk runs out of under its load.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum DiskShortage {
+    #[default]
+    Nothing,
+    Bytes,
+    Operations,
+}
+
 /// Compaction limits for all cores together (`log.cleaner.*`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactionSettings {
@@ -47,6 +56,8 @@ pub struct StorageSettings {
     pub checkpoint_bytes: u64,
     /// The longest time between two checkpoints.
     pub checkpoint_interval: Duration,
+    /// `disk.bottleneck`, unless it is `auto`.
+    pub disk_shortage: Option<DiskShortage>,
     /// Disk space that produce requests may not use.
     pub disk_reserve_bytes: u64,
     /// Interval between scans for segments past their retention.
@@ -72,6 +83,12 @@ pub(super) fn read(
         has_wal_lanes: reader.boolean("wal.lanes.enable")?,
         checkpoint_bytes: reader.whole("checkpoint.bytes")?,
         checkpoint_interval: reader.millis("checkpoint.interval.ms")?,
+        disk_shortage: match reader.text("disk.bottleneck")?.as_str() {
+            "none" => Some(DiskShortage::Nothing),
+            "bytes" => Some(DiskShortage::Bytes),
+            "operations" => Some(DiskShortage::Operations),
+            _ => None,
+        },
         disk_reserve_bytes: reader.whole("disk.reserve.bytes")?,
         retention_check_interval: reader.millis("log.retention.check.interval.ms")?,
         compaction: CompactionSettings {

@@ -153,6 +153,10 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          starts at the latest, limited to 1/8 of their size."),
     row("checkpoint.interval.ms", Long, Some("5000"), from(10), ReadOnly, Effective,
         "The maximum time between two checkpoints."),
+    row("disk.bottleneck", Text, Some("auto"), OneOf(&["auto", "none", "bytes", "operations"]),
+        ReadOnly, Effective,
+        "What the disks run out of first, which decides whether batches are written once or in \
+         few writes; auto finds that out for each disk, by short trials under load."),
     row("disk.reserve.bytes", Long, Some("67108864"), from(0), ReadOnly, Effective,
         "The disk space that produce requests may not use, so that deletions and commits still \
          work when the disk is full."),

@@ -26,6 +26,10 @@ impl LaneMeter {
         self.work.segment_bytes += bytes;
     }
 
+    pub(super) fn round_begun(&mut self) {
+        self.work.rounds += 1;
+    }
+
     pub(super) fn skipped_log(&mut self, bytes: usize) {
         self.work.unlogged_bytes += bytes as u64;
     }

@@ -3,7 +3,7 @@
 
 use core::cmp::Reverse;
 
-use crate::store::DiskShortage;
+use crate::store::{DiskPace, DiskShortage, SHARED_SYNCS_MIN};
 
 /// What a segment sync must save to be worth its operations.
 #[derive(Clone, Copy, Debug)]
@@ -12,18 +12,19 @@ pub(super) struct RoundTerms {
     partition_bytes_min: usize,
     /// A round may sync one segment for each such number of bytes that it carries.
     bytes_per_sync: usize,
+    shares_syncs: bool,
 }
 
 impl RoundTerms {
     /// `sync_bytes` is [`StoreConfig::sync_bytes`](crate::store::StoreConfig::sync_bytes).
     #[inline]
-    pub(super) fn of(shortage: DiskShortage, sync_bytes: usize) -> Self {
+    pub(super) fn of(DiskPace { shortage, shares_syncs, .. }: DiskPace, sync_bytes: usize) -> Self {
         let (partition_bytes_min, bytes_per_sync) = match shortage {
             DiskShortage::Nothing => (sync_bytes, sync_bytes),
             DiskShortage::Bytes => (sync_bytes / 8, sync_bytes / 2),
             DiskShortage::Operations => (sync_bytes * 8, sync_bytes * 8),
         };
-        Self { partition_bytes_min, bytes_per_sync }
+        Self { partition_bytes_min, bytes_per_sync, shares_syncs }
     }
 }
 
@@ -47,7 +48,13 @@ pub(super) fn plan_round(terms: RoundTerms, waiting: &mut [(u32, usize)]) -> usi
     // The small ones keep their order of arrival.
     waiting.sort_by_key(|(_, bytes)| Reverse(if is_large(*bytes) { *bytes } else { 0 }));
     let round_bytes: usize = waiting.iter().map(|(_, bytes)| bytes).sum();
-    waiting.partition_point(|(_, bytes)| is_large(*bytes)).min(round_bytes / terms.bytes_per_sync)
+    let large = waiting.partition_point(|(_, bytes)| is_large(*bytes));
+    let affordable = round_bytes / terms.bytes_per_sync;
+    // A segment whose sync is shared costs one operation instead of two.
+    match large.min(2 * affordable) {
+        shared @ SHARED_SYNCS_MIN.. if terms.shares_syncs => shared,
+        _ => large.min(affordable),
+    }
 }
 
 #[cfg(test)]
@@ -56,7 +63,8 @@ mod tests {
 
     fn synced(shortage: DiskShortage, kib: &[usize]) -> Vec<u32> {
         let mut waiting: Vec<_> = (0..).zip(kib.iter().map(|it| it << 10)).collect();
-        let count = plan_round(RoundTerms::of(shortage, 64 << 10), &mut waiting);
+        let pace = DiskPace { shortage, ..DiskPace::default() };
+        let count = plan_round(RoundTerms::of(pace, 64 << 10), &mut waiting);
         waiting[..count].iter().map(|(slot, _)| *slot).collect()
     }
 
@@ -66,6 +74,16 @@ mod tests {
         assert_eq!(synced(DiskShortage::Bytes, &round), [3, 2, 1]);
         assert_eq!(synced(DiskShortage::Nothing, &round), [3, 2]);
         assert_eq!(synced(DiskShortage::Operations, &round), [3]);
+    }
+
+    #[test]
+    fn a_round_syncs_twice_the_partitions_if_they_are_enough_to_share_a_flush() {
+        let counts = [(100, true), (100, false), (30, true)].map(|(partitions, shares_syncs)| {
+            let pace =
+                DiskPace { shortage: DiskShortage::Bytes, shares_syncs, ..DiskPace::default() };
+            plan_round(RoundTerms::of(pace, 64 << 10), &mut vec![(0, 16 << 10); partitions])
+        });
+        assert_eq!(counts, [100, 50, 15]);
     }
 
     #[test]

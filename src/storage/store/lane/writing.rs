@@ -201,7 +201,9 @@ impl Committer {
             (*slot, if table[*slot].log.is_starved() { 0 } else { it.waiting_bytes })
         };
         let mut waiting: Vec<_> = queue.slots().iter().map(enter).collect();
-        let count = plan_round(RoundTerms::of(shortage, config.sync_bytes), &mut waiting);
+        let terms = RoundTerms::of(DiskPace { shortage, ..lane.disk_pace }, config.sync_bytes);
+        let count = plan_round(terms, &mut waiting);
+        lane.meter.round_begun();
         let (synced, logged) = waiting.split_at(count);
         lane.is_streaming &= round_bytes >= light_load_bytes(config.sync_bytes) && count > 0;
         queue.begin(now);
@@ -506,6 +508,6 @@ impl Committer {
     }
 
     pub(crate) fn has_disk_shortage(&self) -> bool {
-        self.lanes.open().any(|lane| lane.disk_pace.shortage != DiskShortage::Nothing)
+        self.lanes.open().any(|lane| lane.disk_pace.wants_few_logs)
     }
 }

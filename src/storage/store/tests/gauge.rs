@@ -11,6 +11,10 @@ struct ModelDisk {
     gauge: DiskGauge,
     now: Instant,
     pace: DiskPace,
+    /// Set if many cores commit alone, until the gauge asks for few logs.
+    has_many_logs: bool,
+    /// Set if the disk is always busy, but answers each request within milliseconds.
+    is_prompt: bool,
 }
 
 impl ModelDisk {
@@ -20,6 +24,7 @@ impl ModelDisk {
         let mut hits = 0;
         for _ in 0..5 * seconds {
             let (copies, kb_per_operation) = match self.pace.shortage {
+                Nothing if self.has_many_logs && !self.pace.wants_few_logs => (2, 15),
                 Nothing => (2, 60),
                 Bytes => (1, 40),
                 Operations => (2, 300),
@@ -28,10 +33,11 @@ impl ModelDisk {
             let (bytes, wait) = (rate * 200, if rate < load { WINDOW / 2 } else { Duration::ZERO });
             let work = DiskWork {
                 operations: (rate / kb_per_operation).div_ceil(5),
+                rounds: 4,
                 log_bytes: bytes * (copies - 1),
                 segment_bytes: bytes,
                 unlogged_bytes: bytes * (2 - copies),
-                waited: [wait; 2],
+                waited: if self.is_prompt { [2 * wait, Duration::ZERO] } else { [wait; 2] },
                 longest_wait: wait / 2,
             };
             self.report(WINDOW, &work);
@@ -61,6 +67,11 @@ fn the_gauge_finds_what_a_disk_is_short_of_and_lets_go_once_it_recovers() {
         let share = disk.run(120, load, limits, shortage);
         assert!(share >= 85, "{load} kB/s on {limits:?}: {shortage:?} for {share} % of the time");
         disk.run(8, 1000, (600_000, 5000), Nothing);
+        assert_eq!(
+            disk.pace,
+            DiskPace { wants_few_logs: shortage == Operations, ..DiskPace::default() }
+        );
+        disk.run(80, 1000, (600_000, 5000), Nothing);
         assert_eq!(disk.pace, DiskPace::default());
     }
 }
@@ -88,5 +99,58 @@ fn one_stall_changes_nothing_however_long_it_is() {
     for operations in [1, 0, 0, 0, 0, 0, 0, 1] {
         disk.report(WINDOW, &DiskWork { operations, ..stalled });
         assert_eq!(disk.pace, DiskPace::default());
+    }
+}
+
+#[test]
+fn many_logs_on_a_disk_with_thousands_of_operations_are_packed_and_stay_so() {
+    let mut disk = ModelDisk { has_many_logs: true, ..ModelDisk::default() };
+    assert!(disk.run(20, FULL_SPEED, (2_000_000, 3000), Operations) >= 80);
+    disk.run(30, 150_000, (2_000_000, 3000), Nothing);
+    assert_eq!(disk.pace, DiskPace { wants_few_logs: true, ..DiskPace::default() });
+}
+
+#[test]
+fn a_limit_in_bytes_is_confirmed_only_once() {
+    let mut disk = ModelDisk { has_many_logs: true, ..ModelDisk::default() };
+    assert!(disk.run(3, FULL_SPEED, (60_000, 3000), Operations) > 0);
+    assert_eq!(disk.run(300, FULL_SPEED, (60_000, 3000), Bytes), 100);
+}
+
+#[test]
+fn a_busy_disk_that_answers_promptly_is_not_short_of_operations() {
+    let mut disk = ModelDisk { is_prompt: true, ..ModelDisk::default() };
+    assert_eq!(disk.run(10, FULL_SPEED, (600_000, 500), Operations), 0);
+}
+
+#[test]
+fn a_trial_waits_for_rounds_that_outlast_its_windows() {
+    let mut disk = ModelDisk::default();
+    for _ in 0..10 {
+        disk.report(WINDOW, &logging());
+    }
+    assert_eq!(disk.run(10, FULL_SPEED, (60_000, 3000), Bytes), 100);
+}
+
+/// A strained window in which all batches are logged, and no round begins.
+fn logging() -> DiskWork {
+    let (log_bytes, segment_bytes) = (6_000_000, 6_000_000);
+    DiskWork {
+        operations: 100,
+        log_bytes,
+        segment_bytes,
+        waited: [WINDOW; 2],
+        ..DiskWork::default()
+    }
+}
+
+#[test]
+fn a_shortage_that_is_set_holds_under_any_load() {
+    for shortage in [Nothing, Bytes, Operations] {
+        let mut disk = ModelDisk { gauge: DiskGauge::new(Some(shortage)), ..ModelDisk::default() };
+        for load in [FULL_SPEED, 1000] {
+            assert_eq!(disk.run(30, load, (60_000, 3000), shortage), 100);
+        }
+        assert!(disk.pace.gap < Duration::from_micros(1));
     }
 }

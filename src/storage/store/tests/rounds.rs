@@ -149,7 +149,7 @@ fn with_real_sizes(durability: Durability, shortage: DiskShortage) -> World {
         world.append(slot, 0);
     }
     world.look_at_the_device(TOTAL_BYTES);
-    let pace = DiskPace { shortage, gap: Duration::from_millis(20) };
+    let pace = DiskPace { shortage, gap: Duration::from_millis(20), ..DiskPace::default() };
     world.store.pace_disks(world.now.instant, &mut |_, _| pace);
     world
 }

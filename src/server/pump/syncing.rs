@@ -1,0 +1,46 @@
+//! Carries out the decisions of [`SharedSyncs`](crate::shared_sync::SharedSyncs).
+
+use rustix::io::Errno;
+
+use super::{Name, Pump};
+use crate::file::RuntimeFile;
+use crate::io::{DiskDone, FileHandle};
+use crate::ring::{RingOp, error_from};
+use crate::shard::Input;
+use crate::shared_sync::SyncStep;
+use crate::types::Now;
+use crate::workers::Work;
+
+impl Pump {
+    pub(super) fn sync(&mut self, name: Name, file: FileHandle) {
+        match RuntimeFile::xfs_device(&file).filter(|it| self.core.gauges.has_shortage(*it)) {
+            Some(device) => self.syncs.gather(device, (name, file)),
+            None => self.ring.start(name, RingOp::Sync { file }),
+        }
+    }
+
+    pub(super) fn start_syncs(&mut self, now: Now) {
+        self.syncs.take_steps(now.instant, |step| match step {
+            SyncStep::Alone((name, file)) => self.ring.start(name, RingOp::Sync { file }),
+            SyncStep::Shared { device, through: (_, file) } => {
+                self.core.door.order(Work::SyncFileSystem { device, file })
+            }
+        });
+    }
+
+    pub(super) fn file_system_synced(
+        &mut self,
+        now: Now,
+        device: u64,
+        result: Option<Result<(), Errno>>,
+    ) {
+        let covered = self.syncs.ended(device, result.is_none());
+        let Some(result) = result else { return };
+        self.shared_syncs += covered.len() as u64;
+        for ((owner, token), _) in covered {
+            let result =
+                result.map(|()| DiskDone::Done).map_err(|it| error_from(it.raw_os_error()));
+            self.core.shard.handle(now, Input::Disk { owner, token, result });
+        }
+    }
+}
