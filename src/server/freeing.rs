@@ -30,8 +30,10 @@ const FILE_BYTES_MIN: u64 = 8 << 20;
 /// deletion holds few descriptors.
 const FILES_MAX: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// Files are freed at once if less than 1/10 of the device is free.
+/// Files are freed at once if less than 1/10 of the device is free, and also less than
+/// `AMPLE_BYTES`. A large disk may run for years with less than a tenth free.
 const FREE_SHARE: u64 = 10;
+const AMPLE_BYTES: u64 = 4 << 30;
 /// The `fcntl` command that chooses the signal for a broken lease. The libc crate does not define
 /// it for glibc.
 const F_SETSIG: libc::c_int = 10;
@@ -93,8 +95,14 @@ pub(super) fn close(descriptor: OwnedFd) {
 fn may_shrink(file: &File) -> bool {
     rustix::param::page_size() == PAGE_BYTES
         && rustix::fs::fstatfs(file).is_ok_and(|it| {
-            FILE_SYSTEMS.contains(&(it.f_type as u32)) && it.f_bavail >= it.f_blocks / FREE_SHARE
+            let bytes = |blocks: u64| blocks.saturating_mul(it.f_bsize as u64);
+            FILE_SYSTEMS.contains(&(it.f_type as u32))
+                && can_wait(bytes(it.f_bavail), bytes(it.f_blocks))
         })
+}
+
+fn can_wait(free_bytes: u64, total_bytes: u64) -> bool {
+    free_bytes >= (total_bytes / FREE_SHARE).min(AMPLE_BYTES)
 }
 
 fn is_large(metadata: &fs::Metadata) -> bool {
@@ -144,6 +152,13 @@ fn shrink(file: &File) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_disk_that_is_about_to_fill_gets_its_space_back_at_once() {
+        let waits = [(200, 4000), (3, 4000), (3, 20), (1, 20)]
+            .map(|(free, total)| can_wait(free << 30, total << 30));
+        assert_eq!(waits, [true, false, true, false]);
+    }
 
     #[test]
     fn a_file_is_shrunk_only_when_it_has_no_name_and_no_other_user() {
