@@ -21,6 +21,7 @@ pub(super) fn config(plan: Plan) -> Option<BalanceConfig> {
         pause_max: 20 * interval,
         partitions_max: 1 + prng.below(3) as usize,
         votes_min: 1 + prng.below(8) as u16,
+        ..BalanceConfig::default()
     };
     plan.has(Feature::Transfers).then_some(config)
 }

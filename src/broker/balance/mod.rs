@@ -41,6 +41,8 @@ pub struct BalanceConfig {
     /// Maximum number of partitions per transfer. The limit exists because the target shard's
     /// write-ahead log needs room for one block per partition.
     pub partitions_max: usize,
+    /// The smallest tail memory of any shard. Each shard must be able to take a transfer.
+    pub tail_bytes_min: usize,
     /// Minimum number of partition accesses that a connection must make before it may move to
     /// another shard.
     pub votes_min: u16,
@@ -52,6 +54,7 @@ impl Default for BalanceConfig {
             interval: Duration::from_millis(100),
             pause_max: Duration::from_secs(60),
             partitions_max: 128,
+            tail_bytes_min: usize::MAX,
             votes_min: 32,
         }
     }

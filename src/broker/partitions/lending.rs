@@ -2,7 +2,7 @@
 //! hold, and the workers' results.
 //!
 //! A transaction's batch may wait for a coordinator whose disk hangs. Transactions therefore have
-//! buffers of their own and at most half of the memory, so that they never stop other producers.
+//! buffers of their own and at most half of the memory, so that other producers keep the rest.
 
 use std::collections::VecDeque;
 

@@ -71,6 +71,8 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let gathering = gathering_shard(start.cores).filter(|_| settings.balances_cores);
     let all =
         CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes - requests };
+    let tail_bytes_min = all.of(ShardId::FIRST, cores, gathering).tail_bytes;
+    let balance = BalanceConfig { tail_bytes_min, ..BalanceConfig::default() };
     let config = |shard| {
         let share = all.of(ShardId::new(shard), cores, gathering);
         let (wal, tail_bytes_max) = (wal_limits(storage, share), share.tail_bytes);
@@ -87,7 +89,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             seed: dice.next_u64(),
             secrets: SecretSource::new(system_seed()),
             request_memory_bytes: requests / cores,
-            balance: settings.balances_cores.then(BalanceConfig::default),
+            balance: settings.balances_cores.then_some(balance),
             numa_nodes: Arc::default(),
             store: StoreConfig {
                 wal_parent: root.join("wal"),

@@ -343,6 +343,9 @@ impl Planner {
         if let Some(gathering) = gathering_shard(loads.len() as u16).map(ShardId::index)
             && steady.iter().any(|it| *it == gathering || loads[*it].has_disk_shortage)
         {
+            if !loads[gathering].is_steady && now < self.shards[gathering].settles_at {
+                return Vec::new();
+            }
             steady.retain(|it| *it != gathering);
             steady.insert(0, gathering);
         }

@@ -177,5 +177,7 @@ fn the_loads_of_a_disk_at_its_limit_go_to_the_gathering_shard_together() {
         let first = planner.next(now).unwrap();
         assert_eq!(planner.join(first), Vec::from_iter(sources.map(order)));
     }
+    let heavy = [ShardLoad { cpu: 600, ..load }; 2];
+    assert_eq!(first_plan(64, &heavy), [(0, 63, WHOLE)], "only one of them fits");
     assert_eq!(first_plan(64, &[steady(5, 0)]), [], "a lone load on a fast disk stays");
 }

@@ -96,7 +96,9 @@ impl TransferHost<'_> {
     }
 
     pub(super) fn begin_transfer(&mut self, order: TransferOrder, sources: usize) {
-        let tail_bytes_max = self.service.store().tail_bytes_max() / MEMORY_SHARE;
+        let tail_bytes_max =
+            self.service.store().tail_bytes_max().min(self.balancing.config().tail_bytes_min)
+                / MEMORY_SHARE;
         let all = TransferRoom {
             tail_bytes: tail_bytes_max,
             unreserved_bytes: u64::MAX,
