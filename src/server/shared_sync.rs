@@ -43,6 +43,7 @@ struct FileSystemSyncs<T> {
     /// Set while a call runs, even an abandoned one.
     begun: Option<Instant>,
     paused_until: Instant,
+    failure: Option<Errno>,
 }
 
 /// The next step for a sync request.
@@ -75,6 +76,7 @@ impl<T: Clone> SharedSyncs<T> {
                 covered: Vec::new(),
                 begun: None,
                 paused_until: Instant::new(0),
+                failure: None,
             }),
         }
     }
@@ -99,14 +101,19 @@ impl<T: Clone> SharedSyncs<T> {
     }
 
     /// Returns the requests that get the call's result.
-    pub(super) fn ended(&mut self, device: u64, is_forbidden: bool) -> Vec<T> {
+    pub(super) fn ended(&mut self, device: u64, result: Option<Result<(), Errno>>) -> Vec<T> {
         let it = self.0.iter_mut().find(|it| it.device == device).expect("a call has begun");
-        it.begun = None;
-        if is_forbidden {
+        (it.begun, it.failure) = (None, it.failure.or(result.and_then(Result::err)));
+        if result.is_none() {
             it.paused_until = Instant::new(u64::MAX);
             it.gathered.append(&mut it.covered);
         }
         std::mem::take(&mut it.covered)
+    }
+
+    /// The error of an earlier call, even an abandoned one. It fails all later syncs of the device.
+    pub(super) fn failure(&self, device: u64) -> Option<Errno> {
+        self.0.iter().find(|it| it.device == device)?.failure
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -146,7 +153,7 @@ mod tests {
         let shared = SyncStep::Shared { device: 7, through: 10 };
         assert_eq!(turn(&mut syncs, START, 10..50), [shared, SyncStep::Alone(99)]);
         assert_eq!(turn(&mut syncs, START, 50..90), alone(50..90));
-        assert_eq!(syncs.ended(7, false), Vec::from_iter(10..50));
+        assert_eq!(syncs.ended(7, Some(Ok(()))), Vec::from_iter(10..50));
         assert_eq!(syncs.deadline(), None);
     }
 
@@ -157,16 +164,25 @@ mod tests {
         let late = syncs.deadline().unwrap();
         assert_eq!(turn(&mut syncs, late, 0..0), alone(0..40));
         assert_eq!(syncs.deadline(), None);
-        assert!(syncs.ended(7, false).is_empty() && !syncs.are_possible(7, late));
+        assert!(syncs.ended(7, Some(Ok(()))).is_empty() && !syncs.are_possible(7, late));
         assert_eq!(turn(&mut syncs, late, 0..40), alone(0..40));
         assert_eq!(turn(&mut syncs, late.after(PAUSE), 0..40).len(), 1);
+    }
+
+    #[test]
+    fn the_error_of_an_abandoned_call_is_kept() {
+        let mut syncs = SharedSyncs::new();
+        turn(&mut syncs, START, 0..40);
+        turn(&mut syncs, START.after(PATIENCE), 0..0);
+        syncs.ended(7, Some(Err(Errno::IO)));
+        assert_eq!([7, 8].map(|it| syncs.failure(it)), [Some(Errno::IO), None]);
     }
 
     #[test]
     fn each_file_is_synced_if_the_call_is_forbidden() {
         let mut syncs = SharedSyncs::new();
         turn(&mut syncs, START, 0..40);
-        assert!(syncs.ended(7, true).is_empty());
+        assert!(syncs.ended(7, None).is_empty());
         assert_eq!(turn(&mut syncs, START.after(PAUSE), 40..80), alone(0..80));
     }
 }

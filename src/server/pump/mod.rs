@@ -623,9 +623,9 @@ impl Pump {
         }
     }
 
-    fn start_disk_request(&mut self, DiskRequest { owner, token, op }: DiskRequest) {
+    fn start_disk_request(&mut self, now: Now, DiskRequest { owner, token, op }: DiskRequest) {
         let for_worker = match op {
-            DiskOp::Sync { file } => return self.sync((owner, token), file),
+            DiskOp::Sync { file } => return self.sync(now, (owner, token), file),
             // The kernel may queue the allocations of unrelated files behind each other, by a hash
             // of their inodes. One on a hung disk would then block those on the others.
             DiskOp::Allocate { .. } if self.core.door.devices() > 1 => op,
@@ -641,7 +641,7 @@ impl Pump {
         match effect {
             Effect::Close(connection) => self.close(connection.get()),
             Effect::Resume(connection) => self.make_ready(connection.get()),
-            Effect::Disk(request) => self.start_disk_request(request),
+            Effect::Disk(request) => self.start_disk_request(now, request),
             Effect::Bucket { token, op } => {
                 let (bucket, bell) = (self.core.bucket.as_ref(), self.core.door.bell());
                 let done = move |result| {

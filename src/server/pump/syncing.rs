@@ -12,8 +12,12 @@ use crate::types::Now;
 use crate::workers::Work;
 
 impl Pump {
-    pub(super) fn sync(&mut self, name: Name, file: FileHandle) {
-        match RuntimeFile::xfs_device(&file).filter(|it| self.core.gauges.has_shortage(*it)) {
+    pub(super) fn sync(&mut self, now: Now, name: Name, file: FileHandle) {
+        let device = RuntimeFile::xfs_device(&file);
+        if let Some(errno) = device.and_then(|it| self.syncs.failure(it)) {
+            return self.answer_sync(now, name, Err(errno));
+        }
+        match device.filter(|it| self.core.gauges.has_shortage(*it)) {
             Some(device) => self.syncs.gather(device, (name, file)),
             None => self.ring.start(name, RingOp::Sync { file }),
         }
@@ -34,13 +38,14 @@ impl Pump {
         device: u64,
         result: Option<Result<(), Errno>>,
     ) {
-        let covered = self.syncs.ended(device, result.is_none());
+        let covered = self.syncs.ended(device, result);
         let Some(result) = result else { return };
         self.shared_syncs += covered.len() as u64;
-        for ((owner, token), _) in covered {
-            let result =
-                result.map(|()| DiskDone::Done).map_err(|it| error_from(it.raw_os_error()));
-            self.core.shard.handle(now, Input::Disk { owner, token, result });
-        }
+        covered.into_iter().for_each(|(name, _)| self.answer_sync(now, name, result));
+    }
+
+    fn answer_sync(&mut self, now: Now, (owner, token): Name, result: Result<(), Errno>) {
+        let result = result.map(|()| DiskDone::Done).map_err(|it| error_from(it.raw_os_error()));
+        self.core.shard.handle(now, Input::Disk { owner, token, result });
     }
 }
