@@ -18,6 +18,8 @@ pub(super) const STRAINS: [(Duration, u32); 2] =
     [(Duration::from_millis(2), 80), (Duration::from_millis(12), 15)];
 /// Consecutive strained windows before a decision. A single stall, however long, spans fewer.
 const WINDOWS_PER_PERIOD: u32 = 3;
+/// Consecutive periods before a trial on a disk that is busy, but answers promptly.
+const PROMPT_PERIODS: u32 = 4;
 /// A disk with fewer operations a second under strain may be short of them.
 const FEW_OPERATIONS: u64 = 600;
 /// No disk is taken to be short of bytes while it carries fewer bytes of records a second.
@@ -98,6 +100,7 @@ struct DiskRates {
     operations: u64,
     bytes: u64,
     record_bytes: u64,
+    appended_bytes: u64,
     /// Set if waits of the longer kind in [`STRAINS`] covered a third of the time.
     has_long_waits: bool,
 }
@@ -109,6 +112,7 @@ impl DiskRates {
             operations: rate(work.operations),
             bytes: rate(work.log_bytes + work.segment_bytes),
             record_bytes: rate(work.record_bytes()),
+            appended_bytes: rate(work.log_bytes + work.unlogged_bytes),
             has_long_waits: work.waited[1] >= time / 3,
         }
     }
@@ -161,10 +165,15 @@ pub struct DiskGauge {
     rival: Option<(DiskShortage, DiskRates)>,
     /// The rates with which the disk was last strained without a shortage.
     plain: DiskRates,
+    /// The recent mean of the bytes of records a second that the disk has carried without a shortage
+    /// and without long waits.
+    carried: u64,
+    /// The number of consecutive periods.
+    periods: u32,
     next_trial: Instant,
     pause: Duration,
     /// A disk that was short of operations may be calm only because its load has been packed onto
-    /// one core. It wants few logs until this time, or for as long as it is then strained.
+    /// one core. It wants few logs until this time, or for as long as it then has long waits.
     packed_until: Instant,
 }
 
@@ -186,7 +195,10 @@ impl DiskGauge {
         if time >= WINDOW && work.operations > 0 && !self.awaits_rounds(time) {
             let (mut all, mut is_strained) = (DiskWork::default(), false);
             for one in self.window.drain(..) {
+                // Shards wait at the same time, so their waits do not add up.
+                let waited = [0, 1].map(|kind| all.waited[kind].max(one.waited[kind]));
                 all.add(&one);
+                all.waited = waited;
                 let mut kinds = one.waited.iter().zip(STRAINS);
                 is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
             }
@@ -199,9 +211,10 @@ impl DiskGauge {
             } else {
                 self.calm(now, &all, time)
             }
-            let lacks_operations =
-                self.pace.shortage == DiskShortage::Operations && self.rival.is_none();
-            if lacks_operations || (is_strained && now < self.packed_until) {
+            if self.pace.shortage == DiskShortage::Operations
+                && self.rival.is_none()
+                && DiskRates::of(&all, time).record_bytes >= FEW_BYTES
+            {
                 self.packed_until = now.after(PAUSE_MAX);
             }
             self.pace.wants_few_logs =
@@ -225,9 +238,13 @@ impl DiskGauge {
         work: &DiskWork,
         time: Duration,
     ) {
+        let window = DiskRates::of(work, time);
+        if self.pace.shortage == DiskShortage::Nothing && !window.has_long_waits {
+            self.carried = (7 * self.carried + window.record_bytes) / 8;
+        }
         // A trial runs to its end. The disk may be calm only because rounds hold the clients back.
-        if !is_strained && self.rival.is_none() {
-            self.period = StrainPeriod::default();
+        if !is_strained && self.rival.is_none() && !self.may_be_over(window) {
+            (self.period, self.periods) = (StrainPeriod::default(), 0);
             return;
         }
         self.period.windows += 1;
@@ -239,17 +256,37 @@ impl DiskGauge {
         if self.period.windows == WINDOWS_PER_PERIOD {
             let StrainPeriod { work, time, .. } = std::mem::take(&mut self.period);
             let rates = DiskRates::of(&work, time);
+            self.periods = self.periods.saturating_add(1);
             let keeps_up = |(_, before): &mut (_, DiskRates)| {
-                !is_strained && !exceeds(before.record_bytes, rates.record_bytes, 5)
+                !is_strained
+                    && before.has_long_waits
+                    && !exceeds(before.record_bytes, rates.record_bytes, 5)
             };
             if self.rival.take_if(keeps_up).is_none() {
                 let kept = self.rival.map_or(self.pace.shortage, |(shortage, _)| shortage);
                 self.pace.shortage = self.decide(now, rates);
-                if kept == DiskShortage::Bytes && self.pace.shortage != kept && self.rival.is_none()
+                if kept == DiskShortage::Bytes
+                    && self.pace.shortage != kept
+                    && self.rival.is_none()
+                    && rates.has_long_waits
                 {
                     // A dip in the load may have made writing once look bad, so check at once.
                     self.next_trial = now;
                 }
+            }
+        }
+    }
+
+    /// Whether the shortage may be left over from a start, a stall, or logs that are now packed.
+    /// Rounds cost latency, and look like strain themselves.
+    fn may_be_over(&self, rates: DiskRates) -> bool {
+        let was_carried = !exceeds(rates.record_bytes, self.carried, 20);
+        match self.pace.shortage {
+            _ if rates.record_bytes < FEW_BYTES => false,
+            DiskShortage::Nothing => false,
+            DiskShortage::Bytes => !self.plain.has_long_waits || was_carried,
+            DiskShortage::Operations => {
+                !rates.has_long_waits && exceeds(self.plain.operations, rates.operations, 100)
             }
         }
     }
@@ -299,7 +336,16 @@ impl DiskGauge {
         if current == Nothing {
             self.plain = rates;
         }
-        if rates.record_bytes < FEW_BYTES {
+        if rates.has_long_waits && now < self.packed_until {
+            self.packed_until = now.after(PAUSE_MAX);
+        }
+        // A checkpoint's large writes must not make a crawling disk look loaded.
+        let load = if current == Operations && rival.is_none() {
+            rates.appended_bytes
+        } else {
+            rates.record_bytes
+        };
+        if load < FEW_BYTES {
             if current == Operations {
                 // The catching up after a stall must not pass for a heavy load.
                 self.next_trial = self.next_trial.max(now.after(PATIENCE));
@@ -316,6 +362,10 @@ impl DiskGauge {
             (Some((Nothing, _)), Bytes) if may_lack_operations => (Operations, (Bytes, rates)),
             (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, _) if now < self.next_trial => return current,
+            (None, Nothing) if !rates.has_long_waits && self.periods < PROMPT_PERIODS => {
+                return current;
+            }
+            (None, _) if self.may_be_over(rates) => (Nothing, (current, rates)),
             (None, Nothing | Operations) if rates.yield_permille() < 900 => {
                 (Bytes, (current, rates))
             }
@@ -325,7 +375,9 @@ impl DiskGauge {
         };
         // The other way's gap could hold the clients back for the whole trial.
         (self.rival, self.pace.gap) = (Some(best), self.pace.gap / 4);
-        self.extend_pause(now);
+        if rival.is_none() {
+            self.extend_pause(now);
+        }
         tried
     }
 
@@ -355,7 +407,11 @@ impl DiskGauge {
             // Large writes have now shown the disk's limit in bytes.
             (Bytes, Operations) if rates.has_long_waits => self.plain = rates,
             // This disk no longer sets the rate. Another replica's may, during a trial of its own.
-            (Nothing, Bytes) if before.has_long_waits && !rates.has_long_waits => return tried,
+            (Nothing, Bytes) if before.has_long_waits && !rates.has_long_waits => {
+                self.next_trial = now.after(PAUSE_MIN);
+                return tried;
+            }
+            (Bytes, Nothing) if rates.has_long_waits => self.carried -= self.carried / 8,
             _ => {}
         }
         if before.beats(rates) {

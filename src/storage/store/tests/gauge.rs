@@ -63,13 +63,16 @@ fn the_gauge_finds_what_a_disk_is_short_of_and_lets_go_once_it_recovers() {
         (FULL_SPEED, (600_000, 5000), Nothing),
         (20_000, (60_000, 3000), Nothing),
     ] {
-        let mut disk = ModelDisk::default();
+        let mut disk = ModelDisk { is_prompt: shortage == Nothing, ..ModelDisk::default() };
         let share = disk.run(120, load, limits, shortage);
         assert!(share >= 85, "{load} kB/s on {limits:?}: {shortage:?} for {share} % of the time");
         disk.run(8, 1000, (600_000, 5000), Nothing);
         assert_eq!(
             disk.pace,
-            DiskPace { wants_few_logs: shortage == Operations, ..DiskPace::default() }
+            DiskPace {
+                wants_few_logs: shortage == Operations && load == FULL_SPEED,
+                ..DiskPace::default()
+            }
         );
         disk.run(80, 1000, (600_000, 5000), Nothing);
         assert_eq!(disk.pace, DiskPace::default());
@@ -153,4 +156,20 @@ fn a_shortage_that_is_set_holds_under_any_load() {
         }
         assert!(disk.pace.gap < Duration::from_micros(1));
     }
+}
+
+#[test]
+fn a_steady_load_is_logged_again_soon_after_its_disk_was_slow() {
+    let mut disk = ModelDisk::default();
+    disk.run(20, 100_000, (600_000, 5000), Nothing);
+    assert!(disk.run(5, 100_000, (120_000, 5000), Bytes) > 0);
+    disk.run(6, 100_000, (600_000, 5000), Nothing);
+    assert_eq!(disk.run(60, 100_000, (600_000, 5000), Nothing), 100);
+}
+
+#[test]
+fn a_prompt_disk_that_is_short_of_bytes_writes_once_but_not_for_a_busy_start() {
+    let mut disk = ModelDisk { is_prompt: true, ..ModelDisk::default() };
+    assert_eq!(disk.run(2, FULL_SPEED, (500_000, 50_000), Nothing), 100);
+    assert!(disk.run(120, FULL_SPEED, (500_000, 50_000), Bytes) >= 95);
 }
