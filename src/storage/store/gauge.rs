@@ -170,6 +170,9 @@ pub struct DiskGauge {
     carried: u64,
     /// The number of consecutive periods.
     periods: u32,
+    /// Strained windows of writing once since the last long waits. A disk that is always busy never
+    /// ends its shortage by being calm.
+    prompt_windows: u32,
     next_trial: Instant,
     pause: Duration,
     /// A disk that was short of operations may be calm only because its load has been packed onto
@@ -242,6 +245,12 @@ impl DiskGauge {
         if self.pace.shortage == DiskShortage::Nothing && !window.has_long_waits {
             self.carried = (7 * self.carried + window.record_bytes) / 8;
         }
+        self.prompt_windows = match self.pace.shortage {
+            DiskShortage::Bytes if !window.has_long_waits => {
+                self.prompt_windows.saturating_add(is_strained.into())
+            }
+            _ => 0,
+        };
         // A trial runs to its end. The disk may be calm only because rounds hold the clients back.
         if !is_strained && self.rival.is_none() && !self.may_be_over(window) {
             (self.period, self.periods) = (StrainPeriod::default(), 0);
@@ -284,7 +293,9 @@ impl DiskGauge {
         match self.pace.shortage {
             _ if rates.record_bytes < FEW_BYTES => false,
             DiskShortage::Nothing => false,
-            DiskShortage::Bytes => !self.plain.has_long_waits || was_carried,
+            DiskShortage::Bytes => {
+                !self.plain.has_long_waits || was_carried || self.prompt_windows >= CALM_WINDOWS_MAX
+            }
             DiskShortage::Operations => {
                 !rates.has_long_waits && exceeds(self.plain.operations, rates.operations, 100)
             }

@@ -173,3 +173,12 @@ fn a_prompt_disk_that_is_short_of_bytes_writes_once_but_not_for_a_busy_start() {
     assert_eq!(disk.run(2, FULL_SPEED, (500_000, 50_000), Nothing), 100);
     assert!(disk.run(120, FULL_SPEED, (500_000, 50_000), Bytes) >= 95);
 }
+
+#[test]
+fn a_stall_at_the_start_does_not_keep_a_busy_disk_from_logging() {
+    let mut disk = ModelDisk::default();
+    assert!(disk.run(2, FULL_SPEED, (200_000, 5000), Bytes) > 0);
+    disk.is_prompt = true;
+    disk.run(35, FULL_SPEED, (600_000, 5000), Nothing);
+    assert!(disk.run(60, FULL_SPEED, (600_000, 5000), Nothing) >= 90);
+}
