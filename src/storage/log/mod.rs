@@ -38,11 +38,11 @@ use std::collections::VecDeque;
 
 use self::active::{Active, Sealing};
 use self::retention::Removals;
-use self::tail::Tail;
+use self::tail::{Tail, is_before};
 use self::token::{Step, Token, token};
 use self::writer::{Goal, SegmentWriter};
 use crate::io::{
-    BLOCK_BYTES, DiskError, DiskOp, DiskQueue, DiskResult, FileName, round_down_to_block,
+    BLOCK_BYTES, DiskError, DiskOp, DiskQueue, DiskResult, FileName, FreeSpace, round_down_to_block,
 };
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
@@ -762,10 +762,10 @@ impl Log {
         }
     }
 
-    /// Makes the next disk space reservation small, to leave a nearly full device to other logs.
-    pub fn limit_reservations(&mut self) {
+    /// Limits the next disk space reservation, to leave most of the `free` space to other logs.
+    pub fn limit_reservations(&mut self, free: FreeSpace) {
         if let Some(active) = &mut self.active {
-            active.writer.limit_reservation();
+            active.writer.limit_reservation(free);
         }
     }
 
@@ -793,8 +793,4 @@ impl Log {
         }
         self.pump(queue);
     }
-}
-
-fn is_before(synced: Place) -> impl Fn(Offset, Position) -> bool {
-    move |segment_base_offset, position| Place { segment_base_offset, position } <= synced
 }

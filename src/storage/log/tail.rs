@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
+use super::Place;
 use super::chunks::{ChunkSize, Chunks};
 use crate::io::{BLOCK_BYTES, Buffer, MemoryRange, round_down_to_block};
 use crate::planted::{Bug, planted};
@@ -357,4 +358,8 @@ impl Tail {
             Some(chunk.buffer.range(from..to))
         })
     }
+}
+
+pub(super) fn is_before(synced: Place) -> impl Fn(Offset, Position) -> bool {
+    move |segment_base_offset, position| Place { segment_base_offset, position } <= synced
 }

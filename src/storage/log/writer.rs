@@ -8,7 +8,7 @@ use super::tail::Tail;
 use super::token::{Step, Token};
 use crate::io::{
     BLOCK_BYTES, Buffer, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName,
-    MemoryRange, OpenMode, round_down_to_block, round_up_to_block,
+    FreeSpace, MemoryRange, OpenMode, round_down_to_block, round_up_to_block,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
@@ -20,6 +20,8 @@ const GATHERED_BYTES: u64 = 1 << 20;
 /// Size of a segment's first space reservation. Later ones double, up to the maximum.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
+/// Any segment may reserve one of this many parts of the free space. Small steps fragment a file.
+const FREE_PARTS_MAX: u64 = 1024;
 /// Maximum bytes between syncs of a segment that compaction or a move writes. One large sync at the
 /// end would stall write-ahead log commits on that device until the whole segment is flushed.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
@@ -65,7 +67,7 @@ pub(super) struct SegmentWriter {
     reserving: Option<u64>,
     /// Set if the last open, reservation or write found the device full.
     starved: bool,
-    /// Maximum bytes per disk space reservation. Lowered when the device is full, to leave the
+    /// Maximum bytes per disk space reservation. Lowered as the device fills up, to leave the
     /// remaining space to other segments.
     step_max: u64,
     submitted: u64,
@@ -364,7 +366,7 @@ impl SegmentWriter {
             (Step::Reserve, Err(DiskError::Full)) => {
                 self.reserving = None;
                 self.starved = true;
-                self.limit_reservation();
+                self.step_max = RESERVATION_BYTES_MIN;
             }
             (Step::Open, Ok(DiskDone::Opened { len, .. })) if self.is_new && len > 0 => {
                 (self.file, self.named_at) = (FileState::Occupied(len), None);
@@ -420,9 +422,12 @@ impl SegmentWriter {
         self.is_new = false;
     }
 
-    /// Makes the next reservation a small one.
-    pub(super) fn limit_reservation(&mut self) {
-        self.step_max = RESERVATION_BYTES_MIN;
+    /// Limits the next reservation by the segment's share of the device. All segments together then
+    /// take at most half of the free space in one step, or a fixed small part of it each.
+    pub(super) fn limit_reservation(&mut self, free: FreeSpace) {
+        let parts = free.total_bytes / self.allocated.max(1);
+        let share = free.free_bytes / parts.saturating_mul(2).clamp(2, FREE_PARTS_MAX);
+        self.step_max = self.step_max.min(share).max(RESERVATION_BYTES_MIN);
     }
 
     /// Allows new attempts after the device was full.

@@ -7,7 +7,7 @@ use super::lane::{
 };
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
-use crate::io::MemoryRange;
+use crate::io::{FreeSpace, MemoryRange};
 use crate::partition::{Marker, ProducerBatch};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, HEADER_BYTES};
@@ -378,7 +378,7 @@ impl Store {
         }
         let outcome = self.append_in_room(class, slot, batch, reply, defers, now);
         let log = &mut self.table[slot].log;
-        log.limit_reservations();
+        log.limit_reservations(FreeSpace::default());
         if borrows && !log.has_reserved(0) {
             log.reserve(&mut self.out.queue(Owner::Log(slot)));
         }

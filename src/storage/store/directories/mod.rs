@@ -197,8 +197,11 @@ impl Directories {
         let partition = &mut table[slot];
         let before = partition.log.unreserved_bytes();
         let mut queue = out.queue(Owner::Log(slot));
-        let result = partition.log.completed(token, result, &mut queue);
         let index = partition.log.log_directory().index;
+        if let Some(free) = self.0[index].space.last_seen() {
+            partition.log.limit_reservations(free);
+        }
+        let result = partition.log.completed(token, result, &mut queue);
         result.map_err(|error| DirectoryFault(index, error))?;
         if let Some(to) = partition.log.take_stray() {
             let (from, to) = (partition.log.directory().to_string(), to.to_string());

@@ -7,6 +7,7 @@ mod machines;
 mod moves;
 mod overload;
 mod pacing;
+mod reservations;
 mod restarts;
 mod roles;
 mod rounds;
