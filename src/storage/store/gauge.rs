@@ -103,6 +103,8 @@ struct DiskRates {
     appended_bytes: u64,
     /// Set if waits of the longer kind in [`STRAINS`] covered a third of the time.
     has_long_waits: bool,
+    /// Set if waits of either kind covered two thirds of the time.
+    is_busy: bool,
 }
 
 impl DiskRates {
@@ -114,6 +116,7 @@ impl DiskRates {
             record_bytes: rate(work.record_bytes()),
             appended_bytes: rate(work.log_bytes + work.unlogged_bytes),
             has_long_waits: work.waited[1] >= time / 3,
+            is_busy: work.waited[0] >= time * 2 / 3,
         }
     }
 
@@ -170,7 +173,7 @@ pub struct DiskGauge {
     carried: u64,
     /// The number of consecutive periods.
     periods: u32,
-    /// Strained windows of writing once since the last long waits. A disk that is always busy never
+    /// Busy windows of writing once since the last long waits. A disk that is always busy never
     /// ends its shortage by being calm.
     prompt_windows: u32,
     next_trial: Instant,
@@ -247,7 +250,7 @@ impl DiskGauge {
         }
         self.prompt_windows = match self.pace.shortage {
             DiskShortage::Bytes if !window.has_long_waits => {
-                self.prompt_windows.saturating_add(is_strained.into())
+                self.prompt_windows.saturating_add(window.is_busy.into())
             }
             _ => 0,
         };
@@ -294,7 +297,9 @@ impl DiskGauge {
             _ if rates.record_bytes < FEW_BYTES => false,
             DiskShortage::Nothing => false,
             DiskShortage::Bytes => {
-                !self.plain.has_long_waits || was_carried || self.prompt_windows >= CALM_WINDOWS_MAX
+                !self.plain.has_long_waits
+                    || was_carried
+                    || self.prompt_windows >= PROMPT_PERIODS * WINDOWS_PER_PERIOD
             }
             DiskShortage::Operations => {
                 !rates.has_long_waits && exceeds(self.plain.operations, rates.operations, 100)
@@ -418,7 +423,9 @@ impl DiskGauge {
             // Large writes have now shown the disk's limit in bytes.
             (Bytes, Operations) if rates.has_long_waits => self.plain = rates,
             // This disk no longer sets the rate. Another replica's may, during a trial of its own.
-            (Nothing, Bytes) if before.has_long_waits && !rates.has_long_waits => {
+            (Nothing, Bytes)
+                if before.has_long_waits && !rates.has_long_waits && !rates.is_busy =>
+            {
                 self.next_trial = now.after(PAUSE_MIN);
                 return tried;
             }

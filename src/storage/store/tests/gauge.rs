@@ -179,6 +179,16 @@ fn a_stall_at_the_start_does_not_keep_a_busy_disk_from_logging() {
     let mut disk = ModelDisk::default();
     assert!(disk.run(2, FULL_SPEED, (200_000, 5000), Bytes) > 0);
     disk.is_prompt = true;
-    disk.run(35, FULL_SPEED, (600_000, 5000), Nothing);
+    disk.run(6, FULL_SPEED, (600_000, 5000), Nothing);
     assert!(disk.run(60, FULL_SPEED, (600_000, 5000), Nothing) >= 90);
+}
+
+#[test]
+fn a_trial_that_carries_less_on_a_busy_disk_is_lost_although_its_waits_are_shorter() {
+    let mut disk = ModelDisk::default();
+    (0..3).for_each(|_| disk.report(WINDOW, &logging()));
+    assert_eq!(disk.pace.shortage, Bytes);
+    disk.is_prompt = true;
+    disk.run(1, FULL_SPEED, (600_000, 500), Nothing);
+    assert_eq!(disk.pace.shortage, Nothing);
 }
