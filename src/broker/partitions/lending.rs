@@ -11,7 +11,7 @@ use crate::io::{Buffer, MemoryRange};
 /// Maximum size of the buffers that hold batch bodies for other shards. A larger body gets a buffer
 /// of its own size.
 const BODY_BUFFER_BYTES: usize = 1 << 20;
-/// Maximum number of buffers kept for reuse. Together they use at most a quarter of the limit.
+/// Maximum number of buffers kept for reuse. At their usual size they use a quarter of the limit.
 const BODY_BUFFERS_MAX: usize = 16;
 
 /// The lent memory of one kind of producer.
@@ -69,6 +69,10 @@ impl LentBuffers {
         {
             buffer.clear();
             return buffer;
+        }
+        if self.bodies.iter().map(Buffer::capacity).sum::<usize>() + bytes > self.bytes_max / 4 {
+            // Unreferenced buffers do not count as lent, so large ones must not pile up.
+            self.bodies.retain(|buffer| !buffer.is_unshared() || buffer.capacity() <= usual);
         }
         if self.bodies.len() >= BODY_BUFFERS_MAX {
             self.lent.extend(self.bodies.pop_front());
@@ -168,6 +172,15 @@ mod tests {
         drop(lending.of(false).copy(&vec![7; 2 * MIB]));
         let _waiting = lending.of(false).copy(&[7; 100]);
         assert!(lending.may_lend(MIB / 2, false));
+    }
+
+    #[test]
+    fn large_batches_that_come_one_by_one_leave_one_buffer() {
+        let mut lending = Lending::new(MIB);
+        let plain = lending.of(false);
+        drop([(); BODY_BUFFERS_MAX].map(|()| plain.copy(&[7; 16 << 10])));
+        (0..BODY_BUFFERS_MAX).for_each(|_| drop(plain.copy(&vec![7; MIB])));
+        assert_eq!(plain.bodies.iter().map(Buffer::capacity).sum::<usize>(), MIB);
     }
 
     #[test]
