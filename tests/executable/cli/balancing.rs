@@ -82,17 +82,18 @@ fn without_balancing_a_request_takes_two_messages_however_many_cores_there_are()
 
 #[test]
 fn transactions_lose_nothing_when_the_broker_is_killed_or_stopped_after_transfers() {
-    let options = ["--cores", "4", "--set", "group.initial.rebalance.delay.ms=0"];
-    let mut broker = Node::start_in(Folder::in_memory(), &options);
+    // Above four cores, the load gathers in a larger log than its partitions have after a start.
+    let options = |cores| ["--cores", cores, "--set", "group.initial.rebalance.delay.ms=0"];
+    let mut broker = Node::start_in(Folder::in_memory(), &options("6"));
     let load = ["verify", "--transactions", "--rate", "600", "--duration", "600"];
     let verify = Load::start(broker.command(&load));
-    for is_killed in [true, false, true] {
+    for (is_killed, next_cores) in [(true, "5"), (false, "4"), (true, "4")] {
         let transfers = || samples(&broker, "millstream_partition_transfers_total");
         eventually(transfers, |all| all.iter().any(|count| *count > 0.0));
         if !is_killed {
             broker.stop();
         }
-        broker.restart();
+        broker.restart_with(&options(next_cores));
     }
     verify.interrupt();
 }
