@@ -86,11 +86,13 @@ impl DiskWork {
     }
 
     /// The bytes of records that this work carries in the long run. Counting appended bytes would
-    /// flatter logging, whose segment writes come later.
+    /// flatter logging, whose segment writes come later. Those writes must not flatter the next way
+    /// of writing either, so the result is at most twice the appended bytes.
     fn record_bytes(&self) -> u64 {
         let (logged, unlogged) = (u128::from(self.log_bytes), u128::from(self.unlogged_bytes));
         let written = logged + u128::from(self.segment_bytes);
-        (written * (logged + unlogged) / (2 * logged + unlogged).max(1)) as u64
+        let appended = logged + unlogged;
+        (written * appended / (logged + appended).max(1)).min(2 * appended) as u64
     }
 }
 
@@ -140,6 +142,9 @@ impl DiskRates {
     }
 }
 
+/// A way of writing, and the rates with it.
+type MeasuredWay = (DiskShortage, DiskRates);
+
 fn exceeds(one: u64, other: u64, percent: u64) -> bool {
     one > other + other * percent / 100
 }
@@ -165,9 +170,11 @@ pub struct DiskGauge {
     /// Calm windows since the last one with hardly any load.
     loaded_windows: u32,
     /// During a trial: the previous shortage, and the rates with it.
-    rival: Option<(DiskShortage, DiskRates)>,
+    rival: Option<MeasuredWay>,
     /// The rates with which the disk was last strained without a shortage.
     plain: DiskRates,
+    /// The disk may have changed, or `plain` may be from a stall. From this time on it prevents no trial.
+    plain_expires: Instant,
     /// The recent mean of the bytes of records a second that the disk has carried without a shortage
     /// and without long waits.
     carried: u64,
@@ -275,17 +282,30 @@ impl DiskGauge {
                     && !exceeds(before.record_bytes, rates.record_bytes, 5)
             };
             if self.rival.take_if(keeps_up).is_none() {
-                let kept = self.rival.map_or(self.pace.shortage, |(shortage, _)| shortage);
+                let (rival, tried) = (self.rival, (self.pace.shortage, rates));
                 self.pace.shortage = self.decide(now, rates);
-                if kept == DiskShortage::Bytes
-                    && self.pace.shortage != kept
-                    && self.rival.is_none()
-                    && rates.has_long_waits
-                {
-                    // A dip in the load may have made writing once look bad, so check at once.
-                    self.next_trial = now;
+                if self.rival.is_none() {
+                    self.plan_next_trial(now, rival.unwrap_or(tried), tried);
                 }
             }
+        }
+    }
+
+    /// Adjusts the pause if writing once has just lost.
+    fn plan_next_trial(&mut self, now: Instant, kept: MeasuredWay, tried: MeasuredWay) {
+        use DiskShortage::{Bytes, Operations};
+        match (kept, tried) {
+            _ if self.pace.shortage == Bytes => {}
+            // Each such trial all but stops the producers.
+            ((Bytes, once), (Operations, logged)) | ((Operations, logged), (Bytes, once))
+                if exceeds(logged.record_bytes, once.record_bytes, 200) =>
+            {
+                self.pause = self.pause.max(PAUSE_MAX / 4);
+                self.extend_pause(now);
+            }
+            // A dip in the load may have made writing once look bad, so check at once.
+            ((Bytes, _), (_, rates)) if rates.has_long_waits => self.next_trial = now,
+            _ => {}
         }
     }
 
@@ -350,7 +370,7 @@ impl DiskGauge {
         let (current, rival) = (self.pace.shortage, self.rival.take());
         let has_few_operations = rates.operations < FEW_OPERATIONS;
         if current == Nothing {
-            self.plain = rates;
+            (self.plain, self.plain_expires) = (rates, now.after(PAUSE_MAX));
         }
         if rates.has_long_waits && now < self.packed_until {
             self.packed_until = now.after(PAUSE_MAX);
@@ -371,6 +391,7 @@ impl DiskGauge {
         let is_suspect = self.suspects_operations(rates);
         let may_lack_operations =
             is_suspect && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
+        let is_outdated = now >= self.plain_expires;
         let (tried, best) = match (rival, current) {
             (Some((Nothing, plain)), Bytes) if is_suspect && !rates.beats(plain) => {
                 (Operations, (Nothing, plain))
@@ -382,10 +403,14 @@ impl DiskGauge {
                 return current;
             }
             (None, _) if self.may_be_over(rates) => (Nothing, (current, rates)),
+            (None, Operations) if is_outdated && !rates.has_long_waits => {
+                (Nothing, (current, rates))
+            }
             (None, Nothing | Operations) if rates.yield_permille() < 900 => {
                 (Bytes, (current, rates))
             }
             (None, Nothing | Bytes) if may_lack_operations => (Operations, (current, rates)),
+            (None, Bytes) if is_outdated && rates.has_long_waits => (Operations, (current, rates)),
             (None, _) if current == Nothing || rates.beats(self.plain) => return current,
             (None, _) => (Nothing, (current, rates)),
         };
@@ -401,27 +426,26 @@ impl DiskGauge {
     /// them, since it is idle between rounds.
     fn suspects_operations(&self, rates: DiskRates) -> bool {
         let (plain, has_few) = (self.plain, rates.operations < FEW_OPERATIONS);
-        if self.pace.shortage != DiskShortage::Bytes {
+        // Few operations always leave a doubt, because `plain` may be from a stall.
+        if has_few || self.pace.shortage != DiskShortage::Bytes {
             return rates.has_long_waits && has_few;
         }
-        // A disk that is short of bytes takes no more of them in large writes.
+        // A disk that is short of bytes takes about as many in either way, and no more in large writes.
         let may_spare_bytes = exceeds(plain.bytes, rates.bytes, 40)
+            || exceeds(rates.bytes, plain.bytes, 100)
             || plain.bytes < plain.operations * SMALL_OPERATION_BYTES;
-        let spares_operations = !has_few && exceeds(plain.operations, rates.operations, 40);
+        let spares_operations = exceeds(plain.operations, rates.operations, 40);
         plain.has_long_waits && rates.has_long_waits && may_spare_bytes && !spares_operations
     }
 
-    fn end_trial(
-        &mut self,
-        now: Instant,
-        rival: (DiskShortage, DiskRates),
-        rates: DiskRates,
-    ) -> DiskShortage {
+    fn end_trial(&mut self, now: Instant, rival: MeasuredWay, rates: DiskRates) -> DiskShortage {
         use DiskShortage::{Bytes, Nothing, Operations};
         let ((previous, before), tried) = (rival, self.pace.shortage);
         match (previous, tried) {
             // Large writes have now shown the disk's limit in bytes.
-            (Bytes, Operations) if rates.has_long_waits => self.plain = rates,
+            (Bytes, Operations) if rates.has_long_waits => {
+                (self.plain, self.plain_expires) = (rates, now.after(PAUSE_MAX));
+            }
             // This disk no longer sets the rate. Another replica's may, during a trial of its own.
             (Nothing, Bytes)
                 if before.has_long_waits && !rates.has_long_waits && !rates.is_busy =>

@@ -2,6 +2,7 @@
 
 use super::DiskShortage::{Bytes, Nothing, Operations};
 use super::*;
+use crate::prng::Prng;
 
 const WINDOW: Duration = Duration::from_millis(200);
 const FULL_SPEED: u64 = 1 << 40;
@@ -114,10 +115,11 @@ fn many_logs_on_a_disk_with_thousands_of_operations_are_packed_and_stay_so() {
 }
 
 #[test]
-fn a_limit_in_bytes_is_confirmed_only_once() {
+fn a_limit_in_bytes_is_rarely_tested_again() {
     let mut disk = ModelDisk { has_many_logs: true, ..ModelDisk::default() };
     assert!(disk.run(3, FULL_SPEED, (60_000, 3000), Operations) > 0);
-    assert_eq!(disk.run(300, FULL_SPEED, (60_000, 3000), Bytes), 100);
+    assert_eq!(disk.run(70, FULL_SPEED, (60_000, 3000), Bytes), 100);
+    assert_eq!(disk.run(320, FULL_SPEED, (60_000, 3000), Bytes), 99);
 }
 
 #[test]
@@ -191,4 +193,63 @@ fn a_trial_that_carries_less_on_a_busy_disk_is_lost_although_its_waits_are_short
     disk.is_prompt = true;
     disk.run(1, FULL_SPEED, (600_000, 500), Nothing);
     assert_eq!(disk.pace.shortage, Nothing);
+}
+
+/// A strained window with these megabytes a second.
+fn stalling(operations: u64, [logged, unlogged, segments]: [u64; 3]) -> DiskWork {
+    let [log_bytes, unlogged_bytes, segment_bytes] =
+        [logged, unlogged, segments].map(|rate| rate * 200_000);
+    DiskWork { operations, rounds: 2, log_bytes, unlogged_bytes, segment_bytes, ..logging() }
+}
+
+#[test]
+fn a_slow_start_does_not_pass_for_the_limit_in_bytes() {
+    let mut disk = ModelDisk::default();
+    // The creation of files takes most of the disk's operations, and is not counted.
+    (0..3).for_each(|_| disk.report(WINDOW, &stalling(10, [12, 0, 0])));
+    assert!(disk.run(30, FULL_SPEED, (600_000, 300), Operations) >= 95);
+}
+
+#[test]
+fn the_segment_writes_of_logged_batches_do_not_win_a_trial_of_writing_once() {
+    let mut disk = ModelDisk::default();
+    let periods = [([2, 0, 0], Operations), ([22, 0, 1], Bytes), ([0, 3, 17], Operations)];
+    for (rates, expected) in periods {
+        (0..3).for_each(|_| disk.report(WINDOW, &stalling(60, rates)));
+        assert_eq!(disk.pace.shortage, expected);
+    }
+}
+
+/// A start, a stall or another program can make the first measurements say anything.
+#[test]
+fn no_misleading_start_keeps_the_gauge_wrong() {
+    let mut wrong = Vec::new();
+    for (load, limits, is_prompt, shortage) in [
+        (FULL_SPEED, (60_000, 3000), false, Bytes),
+        (FULL_SPEED, (12_000, 3000), false, Bytes),
+        (45_000, (60_000, 3000), false, Bytes),
+        (FULL_SPEED, (500_000, 50_000), true, Bytes),
+        (FULL_SPEED, (60_000, 300), false, Operations),
+        (FULL_SPEED, (600_000, 300), false, Operations),
+        (FULL_SPEED, (600_000, 1000), false, Operations),
+        (FULL_SPEED, (2_000_000, 3000), false, Operations),
+        (FULL_SPEED, (600_000, 5000), true, Nothing),
+        (20_000, (60_000, 3000), false, Nothing),
+    ] {
+        let stays_wrong = |seed: &u64| {
+            let (mut disk, mut prng) = (ModelDisk::default(), Prng::new(*seed));
+            for _ in 0..=prng.below(4) {
+                disk.is_prompt = prng.percent(25);
+                let limits = (5000 << prng.below(9), 50 << prng.below(9));
+                disk.run(1, FULL_SPEED, limits, shortage);
+            }
+            disk.is_prompt = is_prompt;
+            // Three of the longest pauses between trials.
+            disk.run(240, load, limits, shortage);
+            disk.run(80, load, limits, shortage) < 90
+        };
+        let seeds = Vec::from_iter((0..30).filter(stays_wrong));
+        wrong.extend(seeds.first().map(|seed| (load, limits, *seed, seeds.len())));
+    }
+    assert!(wrong.is_empty(), "load, limits, first seed, seeds: {wrong:?}");
 }
