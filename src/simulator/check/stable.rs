@@ -5,6 +5,14 @@ use crate::model::Key;
 use crate::protocol::messages::fetch::PartitionData;
 use crate::transactions::TransactionModel;
 
+/// Whether an open transaction may have begun below the log start offset. A replica that was copied
+/// after the deletion does not know of it, and has a higher last stable offset than the others.
+/// Kafka does the same: in `ProducerStateManager`, `onLogStartOffsetIncremented` keeps open
+/// transactions, and `truncateFullyAndStartAt` forgets them.
+pub(crate) fn is_held_by_deleted_records(data: &PartitionData<'_>) -> bool {
+    data.log_start_offset > 0 && data.last_stable_offset == data.log_start_offset
+}
+
 /// Checks a fetch response whose batches end at `read_to`. `known` is the last stable offset that
 /// was known when the request was sent.
 pub(crate) fn check(

@@ -128,7 +128,9 @@ impl CommittedCursor {
         take_batches(view, key, &data, &mut self.position)?;
         let model = &mut *view.model;
         let read_to = if self.position > from { self.position } else { 0 };
-        let result = stable::check(&mut model.transactions, key, &data, self.known_stable, read_to);
+        let may_decrease = model.cluster.is_some() && stable::is_held_by_deleted_records(&data);
+        let known = if may_decrease { 0 } else { self.known_stable };
+        let result = stable::check(&mut model.transactions, key, &data, known, read_to);
         model.judge("stable", result);
         if model.cleanup == Cleanup::CompactionAndExpiry {
             // Stop expecting markers for the batches of earlier fetches: compaction may have
