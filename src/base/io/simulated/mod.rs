@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use self::names::{Names, Node};
 use crate::io::{
     BLOCK_BYTES, Buffer, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind,
-    FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode,
+    FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode, resize_zeroed,
 };
 use crate::prng::Prng;
 
@@ -122,16 +122,15 @@ impl Inode {
     fn write(&mut self, position: usize, bytes: &[u8], durable: bool) {
         self.writes += 1;
         let end = position + bytes.len();
-        let first = position / SECTOR_BYTES;
-        let before: Vec<Sector> =
-            (first..end.div_ceil(SECTOR_BYTES)).map(|index| self.sector(index)).collect();
+        let (first, last) = (position / SECTOR_BYTES, end.div_ceil(SECTOR_BYTES));
+        let volatile = if durable { 0..0 } else { first..last };
+        let before: Vec<Sector> = volatile.map(|index| self.sector(index)).collect();
         if end > self.data.len() {
-            self.data.resize(end, 0);
+            resize_zeroed(&mut self.data, end);
         }
         self.data[position..end].copy_from_slice(bytes);
         if durable {
             self.durable_len = self.durable_len.max(end);
-            let last = end.div_ceil(SECTOR_BYTES);
             self.dirty.retain(|index, _| !(first..last).contains(index));
             return;
         }
@@ -141,7 +140,7 @@ impl Inode {
             let history = self
                 .dirty
                 .entry(index)
-                .or_insert_with(|| History { durable: old, versions: Vec::new() });
+                .or_insert_with(|| History { durable: old, versions: Vec::with_capacity(1) });
             history.versions.push((self.writes, new));
         }
     }
@@ -163,7 +162,7 @@ impl Inode {
     fn cut(&mut self, prng: &mut Prng) -> u64 {
         let mut lost = 0;
         if self.durable_len != self.data.len() && prng.percent(50) {
-            self.data.resize(self.durable_len, 0);
+            resize_zeroed(&mut self.data, self.durable_len);
         }
         for (index, history) in std::mem::take(&mut self.dirty) {
             let choice = prng.below(history.versions.len() as u64 + 1) as usize;
@@ -369,14 +368,14 @@ impl SimDisk {
                 self.reserve(inode, end)?;
                 let inode = self.inodes.get_mut(&inode).expect("open");
                 if end > inode.data.len() {
-                    inode.data.resize(end, 0);
+                    resize_zeroed(&mut inode.data, end);
                 }
                 Ok(DiskDone::Done)
             }
             DiskOp::SetLength { file, len } => {
                 let inode = self.inodes.get_mut(&inode_of(&file)).expect("open");
                 let len = usize::try_from(len).expect("small files");
-                inode.data.resize(len, 0);
+                resize_zeroed(&mut inode.data, len);
                 inode.dirty.retain(|index, _| index * SECTOR_BYTES < len);
                 Ok(DiskDone::Done)
             }

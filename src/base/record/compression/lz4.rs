@@ -8,6 +8,7 @@ use lz4_flex::block;
 use twox_hash::XxHash32;
 
 use super::{DecompressError, reserve};
+use crate::io::resize_zeroed;
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 /// Flags and block size as Kafka writes them: version 1, independent blocks, at most 64 KiB each.
@@ -155,7 +156,7 @@ impl Frame {
         let output_max = self.block_bytes_max.min(expansion);
         let output_bytes = output_max.min(room);
         reserve(out, output_bytes, bytes_max);
-        out.resize(start + output_bytes, 0);
+        resize_zeroed(out, start + output_bytes);
         let (before, output) = out.split_at_mut(start);
         let result = if self.has(INDEPENDENT) {
             block::decompress_into(content, output)
@@ -240,7 +241,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     for chunk in input.chunks(BLOCK_BYTES) {
         let length_at = out.len();
         let start = length_at + 4;
-        out.resize(start + block::get_maximum_output_size(chunk.len()), 0);
+        resize_zeroed(out, start + block::get_maximum_output_size(chunk.len()));
         let length = block::compress_into(chunk, &mut out[start..]).expect("there is room");
         out.truncate(start + length);
         let mut field = length as u32;

@@ -2,6 +2,7 @@
 //! 4-byte length prefixes. Some clients send a single raw block instead, which Kafka also accepts.
 
 use super::{DecompressError, reserve};
+use crate::io::resize_zeroed;
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The framing version and the minimum compatible version, both 1. Readers ignore them.
@@ -73,7 +74,7 @@ fn decompress_block(
     }
     let start = out.len();
     reserve(out, announced, bytes_max);
-    out.resize(start + announced, 0);
+    resize_zeroed(out, start + announced);
     let decoded = snap::raw::Decoder::new().decompress(block, &mut out[start..]);
     decoded.map(|_| ()).map_err(|_| DecompressError::Corrupt)
 }
@@ -85,7 +86,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     for block in input.chunks(BLOCK_BYTES) {
         let length_at = out.len();
         let start = length_at + 4;
-        out.resize(start + snap::raw::max_compress_len(block.len()), 0);
+        resize_zeroed(out, start + snap::raw::max_compress_len(block.len()));
         let length = encoder.compress(block, &mut out[start..]).expect("there is room");
         out.truncate(start + length);
         out[length_at..start].copy_from_slice(&(length as u32).to_be_bytes());

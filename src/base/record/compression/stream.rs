@@ -11,6 +11,7 @@
 use std::io::Read;
 
 use super::{Codec, DecompressError, gzip, lz4, snappy, zstd};
+use crate::io::resize_zeroed;
 
 /// Maximum number of bytes decompressed at a time, for codecs that can pause at any byte.
 const PIECE_BYTES: usize = 64 << 10;
@@ -103,7 +104,7 @@ impl<'a> Decompressor<'a> {
 
 /// Refills `buffer` from `stream`. Returns the start position of the new data, which is always 0.
 fn read(stream: &mut impl Read, buffer: &mut Vec<u8>) -> Result<usize, DecompressError> {
-    buffer.resize(PIECE_BYTES, 0);
+    resize_zeroed(buffer, PIECE_BYTES);
     let read = stream.read(buffer).map_err(|_| DecompressError::Corrupt)?;
     buffer.truncate(read);
     Ok(0)
