@@ -291,15 +291,6 @@ impl fmt::Debug for MemoryRange {
     }
 }
 
-/// Like `resize` with zeros. In an unoptimized build that writes one byte at a time, which would be
-/// most of the time of tests with compressed batches.
-pub(crate) fn resize_zeroed(bytes: &mut Vec<u8>, len: usize) {
-    if cfg!(debug_assertions) {
-        bytes.extend_from_slice(&vec![0; len.saturating_sub(bytes.len())]);
-    }
-    bytes.resize(len, 0);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

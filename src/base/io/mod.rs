@@ -8,7 +8,6 @@ pub use disk::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskRequest, DiskResult, EntryKind,
     FileHandle, FileName, FreeSpace, OpenFile, OpenMode,
 };
-pub(crate) use memory::resize_zeroed;
 pub use memory::{
     BLOCK_BYTES, Buffer, CONTIGUOUS_BYTES, MemoryRange, round_down_to_block, round_up_to_block,
 };

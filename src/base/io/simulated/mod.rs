@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use self::names::{Names, Node};
 use crate::io::{
     BLOCK_BYTES, Buffer, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind,
-    FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode, resize_zeroed,
+    FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode,
 };
 use crate::prng::Prng;
 
@@ -126,7 +126,7 @@ impl Inode {
         let volatile = if durable { 0..0 } else { first..last };
         let before: Vec<Sector> = volatile.map(|index| self.sector(index)).collect();
         if end > self.data.len() {
-            resize_zeroed(&mut self.data, end);
+            self.data.resize(end, 0);
         }
         self.data[position..end].copy_from_slice(bytes);
         if durable {
@@ -162,7 +162,7 @@ impl Inode {
     fn cut(&mut self, prng: &mut Prng) -> u64 {
         let mut lost = 0;
         if self.durable_len != self.data.len() && prng.percent(50) {
-            resize_zeroed(&mut self.data, self.durable_len);
+            self.data.resize(self.durable_len, 0);
         }
         for (index, history) in std::mem::take(&mut self.dirty) {
             let choice = prng.below(history.versions.len() as u64 + 1) as usize;
@@ -368,14 +368,14 @@ impl SimDisk {
                 self.reserve(inode, end)?;
                 let inode = self.inodes.get_mut(&inode).expect("open");
                 if end > inode.data.len() {
-                    resize_zeroed(&mut inode.data, end);
+                    inode.data.resize(end, 0);
                 }
                 Ok(DiskDone::Done)
             }
             DiskOp::SetLength { file, len } => {
                 let inode = self.inodes.get_mut(&inode_of(&file)).expect("open");
                 let len = usize::try_from(len).expect("small files");
-                resize_zeroed(&mut inode.data, len);
+                inode.data.resize(len, 0);
                 inode.dirty.retain(|index, _| index * SECTOR_BYTES < len);
                 Ok(DiskDone::Done)
             }

@@ -7,8 +7,7 @@ use core::hash::Hasher as _;
 use lz4_flex::block;
 use twox_hash::XxHash32;
 
-use super::{DecompressError, reserve};
-use crate::io::resize_zeroed;
+use super::{DecompressError, reserve, resize_zeroed};
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 /// Flags and block size as Kafka writes them: version 1, independent blocks, at most 64 KiB each.

@@ -175,5 +175,14 @@ fn reserve(out: &mut Vec<u8>, additional: usize, bytes_max: usize) {
     }
 }
 
+/// Like `resize` with zeros. An unoptimized `resize` writes one byte at a time, which would take most
+/// of the time of tests with compressed batches.
+fn resize_zeroed(bytes: &mut Vec<u8>, len: usize) {
+    if cfg!(debug_assertions) {
+        bytes.extend_from_slice(&vec![0; len.saturating_sub(bytes.len())]);
+    }
+    bytes.resize(len, 0);
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,7 @@
 //! Snappy. The Java client uses the xerial library's framing: a 16-byte header, then blocks with
 //! 4-byte length prefixes. Some clients send a single raw block instead, which Kafka also accepts.
 
-use super::{DecompressError, reserve};
-use crate::io::resize_zeroed;
+use super::{DecompressError, reserve, resize_zeroed};
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The framing version and the minimum compatible version, both 1. Readers ignore them.

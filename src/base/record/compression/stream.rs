@@ -10,8 +10,7 @@
 
 use std::io::Read;
 
-use super::{Codec, DecompressError, gzip, lz4, snappy, zstd};
-use crate::io::resize_zeroed;
+use super::{Codec, DecompressError, gzip, lz4, resize_zeroed, snappy, zstd};
 
 /// Maximum number of bytes decompressed at a time, for codecs that can pause at any byte.
 const PIECE_BYTES: usize = 64 << 10;
