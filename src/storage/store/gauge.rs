@@ -27,6 +27,10 @@ const FEW_BYTES: u64 = 4_000_000;
 /// The time until the next trial. It doubles with each trial.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
+/// How long the rates of logging are trusted: at first, and once they were measured again after that
+/// time. The first exceeds a pause, so that other trials get their turn.
+const TRUST_MIN: Duration = Duration::from_secs(90);
+const TRUST_MAX: Duration = Duration::from_secs(600);
 /// Operations of this mean size leave logging nothing to save.
 const LARGE_OPERATION_BYTES: u64 = 96 << 10;
 /// Operations below this mean size do not show how many bytes a disk could take.
@@ -173,15 +177,15 @@ pub struct DiskGauge {
     rival: Option<MeasuredWay>,
     /// The rates with which the disk was last strained without a shortage.
     plain: DiskRates,
-    /// The disk may have changed, or `plain` may be from a stall. From this time on it prevents no trial.
+    /// The disk may change, and `plain` may be from a stall.
     plain_expires: Instant,
     /// The recent mean of the bytes of records a second that the disk has carried without a shortage
     /// and without long waits.
     carried: u64,
     /// The number of consecutive periods.
     periods: u32,
-    /// Busy windows of writing once since the last long waits. A disk that is always busy never
-    /// ends its shortage by being calm.
+    /// Busy windows of writing once since the last long waits, minus the other windows. A disk that
+    /// is always busy never ends its shortage by being calm.
     prompt_windows: u32,
     next_trial: Instant,
     pause: Duration,
@@ -257,7 +261,7 @@ impl DiskGauge {
         }
         self.prompt_windows = match self.pace.shortage {
             DiskShortage::Bytes if !window.has_long_waits => {
-                self.prompt_windows.saturating_add(window.is_busy.into())
+                self.prompt_windows.saturating_add_signed(if window.is_busy { 1 } else { -1 })
             }
             _ => 0,
         };
@@ -297,7 +301,7 @@ impl DiskGauge {
         match (kept, tried) {
             _ if self.pace.shortage == Bytes => {}
             // Each such trial all but stops the producers.
-            ((Bytes, once), (Operations, logged)) | ((Operations, logged), (Bytes, once))
+            ((Operations, logged), (Bytes, once))
                 if exceeds(logged.record_bytes, once.record_bytes, 200) =>
             {
                 self.pause = self.pause.max(PAUSE_MAX / 4);
@@ -370,7 +374,7 @@ impl DiskGauge {
         let (current, rival) = (self.pace.shortage, self.rival.take());
         let has_few_operations = rates.operations < FEW_OPERATIONS;
         if current == Nothing {
-            (self.plain, self.plain_expires) = (rates, now.after(PAUSE_MAX));
+            self.measured_plain(now, rates, TRUST_MIN);
         }
         if rates.has_long_waits && now < self.packed_until {
             self.packed_until = now.after(PAUSE_MAX);
@@ -444,7 +448,8 @@ impl DiskGauge {
         match (previous, tried) {
             // Large writes have now shown the disk's limit in bytes.
             (Bytes, Operations) if rates.has_long_waits => {
-                (self.plain, self.plain_expires) = (rates, now.after(PAUSE_MAX));
+                let was_outdated = now >= self.plain_expires;
+                self.measured_plain(now, rates, if was_outdated { TRUST_MAX } else { TRUST_MIN });
             }
             // This disk no longer sets the rate. Another replica's may, during a trial of its own.
             (Nothing, Bytes)
@@ -470,6 +475,10 @@ impl DiskGauge {
             _ => tried == Nothing,
         };
         if wins_tie || rates.beats(before) { tried } else { previous }
+    }
+
+    fn measured_plain(&mut self, now: Instant, rates: DiskRates, trust: Duration) {
+        (self.plain, self.plain_expires) = (rates, now.after(trust));
     }
 
     fn extend_pause(&mut self, now: Instant) {

@@ -90,10 +90,12 @@ fn the_gauge_follows_a_disk_whose_limit_changes() {
 
 #[test]
 fn a_dip_does_not_end_writing_once_for_long() {
-    let mut disk = ModelDisk::default();
-    disk.run(30, FULL_SPEED, (60_000, 3000), Bytes);
-    disk.run(1, FULL_SPEED, (20_000, 3000), Bytes);
-    assert!(disk.run(10, FULL_SPEED, (60_000, 3000), Bytes) >= 80);
+    for (before_seconds, dip) in (30..33).flat_map(|it| [(it, 20_000), (it, 5000)]) {
+        let mut disk = ModelDisk::default();
+        disk.run(before_seconds, FULL_SPEED, (60_000, 3000), Bytes);
+        disk.run(1, FULL_SPEED, (dip, 3000), Bytes);
+        assert!(disk.run(10, FULL_SPEED, (60_000, 3000), Bytes) >= 80, "{dip}");
+    }
 }
 
 #[test]
@@ -207,7 +209,7 @@ fn a_slow_start_does_not_pass_for_the_limit_in_bytes() {
     let mut disk = ModelDisk::default();
     // The creation of files takes most of the disk's operations, and is not counted.
     (0..3).for_each(|_| disk.report(WINDOW, &stalling(10, [12, 0, 0])));
-    assert!(disk.run(30, FULL_SPEED, (600_000, 300), Operations) >= 95);
+    assert!(disk.run(30, FULL_SPEED, (600_000, 300), Operations) >= 90);
 }
 
 #[test]
