@@ -1,5 +1,5 @@
 //! The last stable offset never decreases and never exceeds the high watermark, and
-//! `read_committed` fetches stop at it.
+//! `read_committed` fetches stop at it. For the exception, see [`is_held_by_deleted_records`].
 
 use crate::model::Key;
 use crate::protocol::messages::fetch::PartitionData;

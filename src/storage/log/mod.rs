@@ -752,13 +752,13 @@ impl Log {
         sealing.chain(active).find_map(SegmentWriter::take_stray)
     }
 
-    /// Reserves disk space for future appends.
-    pub fn reserve(&mut self, queue: &mut DiskQueue<'_>) {
+    /// Reserves disk space for future appends of at least `bytes`.
+    pub fn reserve(&mut self, bytes: u64, queue: &mut DiskQueue<'_>) {
         self.pump(queue);
         if self.directory_state == Directory::Present
             && let Some(active) = &mut self.active
         {
-            active.writer.reserve_ahead(&self.directory, active.size.get(), queue);
+            active.writer.reserve_ahead(&self.directory, active.size.get() + bytes, queue);
         }
     }
 

@@ -67,9 +67,11 @@ pub(super) struct SegmentWriter {
     reserving: Option<u64>,
     /// Set if the last open, reservation or write found the device full.
     starved: bool,
-    /// Maximum bytes per disk space reservation. Lowered as the device fills up, to leave the
+    /// Maximum bytes per disk space reservation. Lowered when the device is full, to leave the
     /// remaining space to other segments.
     step_max: u64,
+    /// A second limit on a reservation: see [`SegmentWriter::limit_reservation`].
+    free_share: u64,
     submitted: u64,
     in_flight: VecDeque<InFlight>,
     next_write: u16,
@@ -114,6 +116,7 @@ impl SegmentWriter {
             reserving: None,
             starved: false,
             step_max: RESERVATION_BYTES_MAX,
+            free_share: RESERVATION_BYTES_MAX,
             submitted: whole,
             in_flight: VecDeque::new(),
             next_write: 0,
@@ -285,7 +288,7 @@ impl SegmentWriter {
     }
 
     fn reserve(&mut self, file: &FileHandle, end: u64, queue: &mut DiskQueue<'_>) {
-        let step = self.allocated.clamp(RESERVATION_BYTES_MIN, self.step_max);
+        let step = self.allocated.min(self.free_share).clamp(RESERVATION_BYTES_MIN, self.step_max);
         let ahead = self.allocated.saturating_sub(end);
         if self.reserving.is_some() || self.starved || ahead > step / 2 {
             return;
@@ -426,8 +429,10 @@ impl SegmentWriter {
     /// take at most half of the free space in one step, or a fixed small part of it each.
     pub(super) fn limit_reservation(&mut self, free: FreeSpace) {
         let parts = free.total_bytes / self.allocated.max(1);
-        let share = free.free_bytes / parts.saturating_mul(2).clamp(2, FREE_PARTS_MAX);
-        self.step_max = self.step_max.min(share).max(RESERVATION_BYTES_MIN);
+        self.free_share = free.free_bytes / parts.saturating_mul(2).clamp(2, FREE_PARTS_MAX);
+        if free.free_bytes == 0 {
+            self.step_max = RESERVATION_BYTES_MIN;
+        }
     }
 
     /// Allows new attempts after the device was full.

@@ -380,7 +380,7 @@ impl Store {
         let log = &mut self.table[slot].log;
         log.limit_reservations(FreeSpace::default());
         if borrows && !log.has_reserved(0) {
-            log.reserve(&mut self.out.queue(Owner::Log(slot)));
+            log.reserve(0, &mut self.out.queue(Owner::Log(slot)));
         }
         outcome
     }

@@ -257,7 +257,7 @@ impl Directories {
             // Too many appended bytes have no disk space reserved yet. Reserve space in this
             // partition's segment file, and make the append wait.
             let mut queue = out.queue(Owner::Log(slot));
-            table[slot].log.reserve(&mut queue);
+            table[slot].log.reserve(bytes as u64, &mut queue);
             // A partition without a segment cannot reserve; it waits until others have done so.
             return false;
         }

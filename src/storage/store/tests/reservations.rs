@@ -44,3 +44,16 @@ fn reservations_double_where_much_is_free() {
     let (_, steps) = load(1, TOTAL_BYTES, 16 << 20);
     assert!((8..=12).contains(&steps), "{steps}");
 }
+
+#[test]
+fn a_batch_larger_than_the_reserve_does_not_wait_for_an_idle_partition() {
+    let mut world = World::new();
+    world.store.set_metadata_generation(None);
+    let slots = [0, 1].map(|it| world.add_partition_with(it, settings()));
+    slots.iter().for_each(|slot| world.append_with_patience(*slot, 0, 100).unwrap());
+    world.disk.free =
+        FreeSpace { free_bytes: 6 << 20, total_bytes: 8 << 20, ..FreeSpace::default() };
+    world.now.instant = world.now.instant.after(Duration::from_secs(1));
+    world.settle();
+    world.append_with_patience(slots[0], 1, 200 * KIB).unwrap();
+}
