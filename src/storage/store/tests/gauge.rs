@@ -209,7 +209,7 @@ fn a_slow_start_does_not_pass_for_the_limit_in_bytes() {
     let mut disk = ModelDisk::default();
     // The creation of files takes most of the disk's operations, and is not counted.
     (0..3).for_each(|_| disk.report(WINDOW, &stalling(10, [12, 0, 0])));
-    assert!(disk.run(30, FULL_SPEED, (600_000, 300), Operations) >= 90);
+    assert!(disk.run(30, FULL_SPEED, (600_000, 300), Operations) >= 95);
 }
 
 #[test]
