@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::check::stable::StableBounds;
 use super::model::{Identity, Key};
 use crate::types::Uuid;
 
@@ -61,8 +62,7 @@ pub(super) struct TransactionModel {
     pub(super) ids: BTreeMap<&'static str, KnownId>,
     pub(super) all: Vec<KnownTransaction>,
     pub(super) of_record: BTreeMap<Identity, TransactionNumber>,
-    /// The highest last stable offset seen for each partition.
-    pub(super) stable: BTreeMap<Key, i64>,
+    pub(super) stable: BTreeMap<Key, StableBounds>,
     /// The highest high watermark seen for each partition.
     pub(super) high_watermarks: BTreeMap<Key, i64>,
     /// Set once the wall clocks of the nodes disagree.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::succeeded;
 use crate::check::index::AwaitedMarkers;
-use crate::check::{isolated, stable};
+use crate::check::isolated;
+use crate::check::stable::{self, StableBounds};
 use crate::client::View;
 use crate::client::consumer::{EARLIEST, SECTION_BYTES_MAX, intact_records, take_batches};
 use crate::client::scripted::{ResponseFrame, Round};
@@ -30,8 +31,8 @@ pub(super) struct CommittedCursor {
     /// Set if the last fetch reached the high watermark.
     pub(super) is_at_end: bool,
     is_out_of_range: bool,
-    /// The last stable offset that was known when the pending fetch was sent.
-    known_stable: i64,
+    /// The bounds that were known when the pending fetch was sent.
+    known_stable: StableBounds,
     awaited: AwaitedMarkers,
 }
 
@@ -44,7 +45,7 @@ impl CommittedCursor {
             position,
             is_at_end: false,
             is_out_of_range: false,
-            known_stable: 0,
+            known_stable: StableBounds::default(),
             awaited,
         }
     }
@@ -57,7 +58,8 @@ impl CommittedCursor {
         if self.is_out_of_range {
             return self.ask_start(round);
         }
-        self.known_stable = view.model.transactions.stable.get(&self.key).copied().unwrap_or(0);
+        self.known_stable =
+            view.model.transactions.stable.get(&self.key).copied().unwrap_or_default();
         let partitions = [FetchPartition {
             partition: self.key.1,
             fetch_offset: self.position,
@@ -128,8 +130,7 @@ impl CommittedCursor {
         take_batches(view, key, &data, &mut self.position)?;
         let model = &mut *view.model;
         let read_to = if self.position > from { self.position } else { 0 };
-        let may_decrease = model.cluster.is_some() && stable::is_held_by_deleted_records(&data);
-        let known = if may_decrease { 0 } else { self.known_stable };
+        let known = self.known_stable.lowest(&data, model.cluster.is_some());
         let result = stable::check(&mut model.transactions, key, &data, known, read_to);
         model.judge("stable", result);
         if model.cleanup == Cleanup::CompactionAndExpiry {
