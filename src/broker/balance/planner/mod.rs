@@ -40,6 +40,9 @@ const SATURATED_CPU: u32 = 950;
 const REPORT_INTERVALS: u32 = 10;
 const SETTLING_INTERVALS: u32 = 2;
 const PAUSE_INTERVALS: u32 = 10;
+/// While a disk is the limit, packing waits for shorter back-offs of the gathering shard. Any other
+/// target would need several checkpoints before the partitions could move on.
+const AWAITED_REFUSAL_INTERVALS: u32 = 4 * PAUSE_INTERVALS;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransferOrder {
@@ -343,7 +346,12 @@ impl Planner {
         if let Some(gathering) = gathering_shard(loads.len() as u16).map(ShardId::index)
             && steady.iter().any(|it| *it == gathering || loads[*it].has_disk_shortage)
         {
-            if !loads[gathering].is_steady && now < self.shards[gathering].settles_at {
+            let KnownShard { settles_at, refusal, .. } = self.shards[gathering];
+            let has_just_refused = now < refusal.until
+                && refusal.length
+                    < self.config.pause_max.min(self.config.interval * AWAITED_REFUSAL_INTERVALS)
+                && steady.iter().any(|it| loads[*it].has_disk_shortage);
+            if has_just_refused || (!loads[gathering].is_steady && now < settles_at) {
                 return Vec::new();
             }
             steady.retain(|it| *it != gathering);

@@ -181,3 +181,14 @@ fn the_loads_of_a_disk_at_its_limit_go_to_the_gathering_shard_together() {
     assert_eq!(first_plan(64, &heavy), [(0, 63, WHOLE)], "only one of them fits");
     assert_eq!(first_plan(64, &[steady(5, 0)]), [], "a lone load on a fast disk stays");
 }
+
+#[test]
+fn loads_go_to_a_small_log_only_if_the_gathering_shard_keeps_refusing() {
+    let mut planner = Planner::new(BalanceConfig::default(), 64);
+    let loads = [ShardLoad { has_disk_shortage: true, ..steady(5, 0) }; 2];
+    let plans = [1, 2, 4].map(|second| {
+        planner.refused(Instant::new(second * SECOND), shard_id(63));
+        plan(&mut planner, second * SECOND, &loads, true)
+    });
+    assert_eq!(plans, [vec![], vec![], vec![(1, 0, WHOLE)]]);
+}

@@ -27,6 +27,9 @@ const MEMORY_SHARE: usize = 4;
 /// Maximum extra memory that the target shard reserves in case nearly empty in-memory tails grow
 /// before the partitions are paused.
 const GROWTH_BYTES_MAX: usize = 1 << 20;
+/// A transfer asks for disk space for the growth of at most this many sources, split among all. The
+/// target accepts only a few MiB of unreserved bytes, and would refuse further sources.
+const GROWING_SOURCES_MAX: usize = 4;
 /// How long a transfer waits for a partition to become idle: a quarter of a measurement interval
 /// plus the time of four commits, but at most two intervals. A partition that is still busy then
 /// stays on its shard.
@@ -126,7 +129,7 @@ impl TransferHost<'_> {
         let room = TransferRoom {
             tail_bytes: 2 * (all.tail_bytes - left.tail_bytes) + growth_bytes,
             unreserved_bytes: 2 * (all.unreserved_bytes - left.unreserved_bytes)
-                + growth_bytes as u64,
+                + (growth_bytes / sources.div_ceil(GROWING_SOURCES_MAX)) as u64,
             directories,
         };
         let (ids, target): (Arc<[_]>, _) = (ids.into(), order.target);
