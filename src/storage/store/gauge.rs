@@ -300,9 +300,11 @@ impl DiskGauge {
         use DiskShortage::{Bytes, Operations};
         match (kept, tried) {
             _ if self.pace.shortage == Bytes => {}
-            // Each such trial all but stops the producers.
+            // Each such trial all but stops the producers. A disk that wrote as many bytes as before
+            // may only have been busy with the segments of logged batches.
             ((Operations, logged), (Bytes, once))
-                if exceeds(logged.record_bytes, once.record_bytes, 200) =>
+                if exceeds(logged.appended_bytes, once.appended_bytes, 250)
+                    && exceeds(logged.bytes, once.bytes, 25) =>
             {
                 self.pause = self.pause.max(PAUSE_MAX / 4);
                 self.extend_pause(now);

@@ -220,6 +220,7 @@ fn the_segment_writes_of_logged_batches_do_not_win_a_trial_of_writing_once() {
         (0..3).for_each(|_| disk.report(WINDOW, &stalling(60, rates)));
         assert_eq!(disk.pace.shortage, expected);
     }
+    assert_eq!(disk.run(30, FULL_SPEED, (600_000, 300), Bytes), 0, "the trial is repeated");
 }
 
 /// A start, a stall or another program can make the first measurements say anything.
