@@ -19,7 +19,7 @@ use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
 use crate::store::{DiskShortage, Owner, StoreConfig, StoreEvent};
 use crate::types::{Instant, Now, PartitionSequence};
-use crate::wal::{SLOT_NAMES, SlotWriter};
+use crate::wal::{SLOT_NAMES, SlotWriter, WalLimits};
 
 /// Maximum partitions whose segments are synced concurrently.
 const SYNCS_AT_ONCE: usize = 16;
@@ -29,6 +29,9 @@ const WRITTEN_SHARE: u64 = 16;
 /// An early checkpoint needs `first_checkpoint_bytes` for each 16 segments that it syncs. With fewer
 /// bytes, another log file is cheaper.
 const FIRST_CHECKPOINT_SYNCS: u64 = 16;
+/// A log of at least this many times `first_file_bytes` may be half full before a checkpoint. The other
+/// half must hold the file in use, a free file, and the commits during the checkpoint.
+const HALF_FILLED_FILES_MIN: u64 = 64;
 
 const TOKEN_SLOT: u32 = 0;
 const TOKEN_NAME: u32 = 1;
@@ -221,20 +224,23 @@ impl Committer {
         logged >= (written / WRITTEN_SHARE).max(syncs).min(config.checkpoint_bytes)
     }
 
-    /// Whether appends wait for a checkpoint, or the next one is due already while this one runs.
+    /// Whether appends wait for a checkpoint, or `checkpoint_bytes` were logged while this one runs.
     #[inline]
     pub(super) fn checkpoint_is_late(&self, lane: LaneIndex, config: &StoreConfig) -> bool {
         self.lacks_checkpoint(lane)
             || (!self.lanes[lane].checkpointer.is_idle()
-                && self.lanes.uncheckpointed_bytes(lane) >= self.checkpoint_bytes(lane, config))
+                && self.lanes.uncheckpointed_bytes(lane) >= config.checkpoint_bytes)
     }
 
     /// A checkpoint syncs each changed partition. A disk that is short of operations therefore lets
     /// a small log fill further than the usual eighth.
     fn checkpoint_bytes(&self, lane: LaneIndex, config: &StoreConfig) -> u64 {
         let is_small = config.checkpoint_bytes == config.wal.bytes_max / 8;
+        let WalLimits { bytes_max, first_file_bytes, .. } = config.wal;
+        let has_many_files =
+            bytes_max / first_file_bytes >= HALF_FILLED_FILES_MIN && !self.lanes.are_several();
         match self.lanes[lane].disk_pace.shortage {
-            DiskShortage::Operations if is_small => config.wal.bytes_max / 3,
+            DiskShortage::Operations if is_small => bytes_max / if has_many_files { 2 } else { 3 },
             _ => config.checkpoint_bytes,
         }
     }

@@ -190,6 +190,26 @@ fn a_disk_that_is_short_of_operations_gets_few_large_writes() {
 }
 
 #[test]
+fn a_large_log_is_half_full_before_a_checkpoint_if_operations_are_short() {
+    for (log_mib, expected_mib) in [(48, 16), (256, 128)] {
+        let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
+        let config = &mut world.store.config;
+        (config.wal.bytes_max, config.tail_bytes_max) = (log_mib << 20, 1 << 29);
+        (config.checkpoint_bytes, config.first_checkpoint_bytes) = (log_mib << 17, 4 << 20);
+        let checkpoints = |world: &World| world.store.figures().checkpoint_time.count();
+        let before = checkpoints(&world);
+        for sequence in 1..1000 {
+            assert_eq!(world.append_of(9, 0, sequence, &[7; 256 * KIB]), Outcome::Pending);
+            world.settle();
+            if checkpoints(&world) > before {
+                break;
+            }
+        }
+        assert_eq!(world.store.wal().written().1 >> 20, expected_mib);
+    }
+}
+
+#[test]
 fn a_stream_that_is_acknowledged_from_memory_is_written_once() {
     let (logged, _) = default_batches(with_real_sizes(Durability::Memory, DiskShortage::Nothing));
     assert!(logged <= 4, "{logged} %");
