@@ -112,15 +112,17 @@ class Broker:
     def allow(self, role, *options):
         """Without an authorizer no ACL is needed."""
 
-    def committed(self, group):
-        """What a group has committed, by partition; none when the broker does not say."""
+    def describe_group(self, group):
+        """The JSON of `groups describe`, or an empty object if the command fails."""
         asked = subprocess.run(
             [BINARY, "groups", "describe", group, "--json", "--bootstrap", self.bootstrap, *self.login.options()],
             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=False,
         )
-        if asked.returncode:
-            return {}
-        return {row["partition"]: row["committed"] for row in json.loads(asked.stdout)["offsets"]}
+        return {} if asked.returncode else json.loads(asked.stdout)
+
+    def committed(self, group):
+        """What a group has committed, by partition; none when the broker does not say."""
+        return {row["partition"]: row["committed"] for row in self.describe_group(group).get("offsets", [])}
 
     def create_topic(self, name, partitions, settings=()):
         """CreateTopics version 2."""

@@ -75,6 +75,9 @@ SHARERS = [("confluent", "share"), ("java", "share")]
 # A commit that it was about to do when it was frozen it does as a member of the next generation, and so
 # takes the group back. Kafka allows that too.
 NOT_FROZEN = {"kafka_go"}
+# If its session ends during a rebalance, this client joins under a new member id, keeps its old positions,
+# and commits them. Kafka accepts those commits too.
+NOT_FROZEN_IN_REBALANCE = {("franz_go", "classic")}
 CONSUMERS = [name for name in CLIENTS if name not in CANNOT_CONSUME]
 # These take lines: their data has no newlines.
 LINES_ONLY = {"console"}

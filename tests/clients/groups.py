@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from clients import JAVA, NOT_FROZEN, Failed, command_of, environment_of, produce
+from clients import JAVA, NOT_FROZEN, NOT_FROZEN_IN_REBALANCE, Failed, command_of, environment_of, produce
 from data import PARTITIONS
 from freezing import freeze
 
@@ -83,6 +83,18 @@ def wait_for(members, count, what):
     raise Failed(f"{len(seen)} of {count} records processed {what}: {words}")
 
 
+def wait_for_rebalance(broker, group, members):
+    """A cooperative group is also stable between its two rebalances, but a new member then has no partition."""
+    end = time.monotonic() + TIMEOUT_SECONDS
+    while time.monotonic() < end:
+        state = broker.describe_group(group)
+        owners = {row["member"] for row in state.get("offsets", [])}
+        if state.get("state") == "Stable" and all(owners) and len(owners) == members:
+            return
+        time.sleep(0.2)
+    raise Failed(f"the group does not settle with {members} members: {state}")
+
+
 class Commits:
     """Looks again and again how far a group has committed."""
 
@@ -136,6 +148,8 @@ def lives(team, broker, topic, data, scratch):
         third = join()
         fill()
         wait_for(members, 3 * data.count, "after the broker was killed")
+        if team[0] in NOT_FROZEN_IN_REBALANCE:
+            wait_for_rebalance(broker, topic, len([first, third, *others]))
         if team[0][0] not in NOT_FROZEN:
             first.freeze()
         fill()
