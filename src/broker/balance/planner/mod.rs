@@ -357,6 +357,10 @@ impl Planner {
             steady.retain(|it| *it != gathering);
             steady.insert(0, gathering);
         }
+        // On a disk at its limit, partitions come to rest only if most logs pause together. A shard
+        // that backs off therefore still joins the transfer of others.
+        let only_joins = |it: usize| loads[it].has_disk_shortage && !self.may_give(now, it);
+        steady.get_mut(1..).unwrap_or_default().sort_by_key(|it| only_joins(*it));
         let mut groups: Vec<(Vec<usize>, ShardLoad)> = Vec::new();
         for shard in steady {
             let has_room = |(shards, sum): &&mut (Vec<usize>, ShardLoad)| {
@@ -365,9 +369,10 @@ impl Planner {
                     && sum.busy_partitions <= PACKED_PARTITIONS_MAX
                     && !sum.has_enough_partitions
                     && self.may_take(now, shards[0])
+                    && (self.may_give(now, shard) || only_joins(shard) && shards.len() > 1)
                     && (loads[shard].has_disk_shortage || !self.are_apart(shard, shards[0]))
             };
-            match groups.iter_mut().find(has_room).filter(|_| self.may_give(now, shard)) {
+            match groups.iter_mut().find(has_room) {
                 Some((shards, sum)) => {
                     shards.push(shard);
                     *sum = sum.with(&loads[shard]);

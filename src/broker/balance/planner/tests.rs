@@ -192,3 +192,12 @@ fn loads_go_to_a_small_log_only_if_the_gathering_shard_keeps_refusing() {
     });
     assert_eq!(plans, [vec![], vec![], vec![(1, 0, WHOLE)]]);
 }
+
+#[test]
+fn a_shard_that_backs_off_on_a_disk_at_its_limit_joins_the_transfers_of_others() {
+    let mut planner = Planner::new(BalanceConfig::default(), 64);
+    let load = ShardLoad { has_disk_shortage: true, ..steady(5, 0) };
+    assert_eq!(plan(&mut planner, SECOND, &[load], false), [(0, 63, WHOLE)]);
+    assert_eq!(plan(&mut planner, SECOND, &[load], false), []);
+    assert_eq!(plan(&mut planner, SECOND, &[load; 2], false), [(1, 63, WHOLE), (0, 63, WHOLE)]);
+}

@@ -40,6 +40,9 @@ const PATIENCE_INTERVALS_MAX: u32 = 2;
 /// It does not apply to a transaction's verification, which may wait for a marker that the pause
 /// holds back.
 const SHORTAGE_INTERVALS: u32 = 6;
+/// The sources of a transfer take turns on that disk, so many of them get more time.
+const SOURCES_PER_INTERVAL: u32 = 4;
+const SHORTAGE_INTERVALS_MAX: u32 = 20;
 
 /// A replica with the state that its shard keeps outside the store.
 #[derive(Debug)]
@@ -209,7 +212,9 @@ impl TransferHost<'_> {
         if transfer.is_extended {
             return awaits_disk && now < end;
         }
-        let end = now.after(self.balancing.config().interval * SHORTAGE_INTERVALS);
+        let intervals = SHORTAGE_INTERVALS + (transfer.sources as u32 / SOURCES_PER_INTERVAL);
+        let end =
+            now.after(self.balancing.config().interval * intervals.min(SHORTAGE_INTERVALS_MAX));
         let transfer = self.balancing.outgoing.as_mut().expect("just seen");
         (transfer.gives_up_at, transfer.is_extended) = (Some(end), true);
         awaits_disk
