@@ -189,7 +189,9 @@ fn drawn_pace(run: u64, now: Now) -> DiskPace {
     let mut prng = Prng::new(run ^ (now.instant.get() >> 25));
     let shortage = [Nothing, Bytes, Bytes, Operations][prng.below(4) as usize];
     let gap = core::time::Duration::from_micros(30 << prng.below(7));
-    DiskPace { shortage, gap, wants_few_logs: shortage != Nothing, shares_syncs: false }
+    let maintenance_bytes_per_second = core::num::NonZeroU64::new(prng.below(2) << 20);
+    let wants_few_logs = shortage != Nothing;
+    DiskPace { shortage, gap, wants_few_logs, shares_syncs: false, maintenance_bytes_per_second }
 }
 
 /// A running broker.

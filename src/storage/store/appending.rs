@@ -293,7 +293,7 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        writer.earn_credit(bytes, is_maintained);
+        writer.count_batch(bytes, is_maintained, bytes >= self.config.sync_bytes);
         let (append, stored) =
             (PendingBatch { place, bytes, end, answer }, (&prepared.header, batch.body));
         writer.await_durable((slot, partition), append, Some(stored), early.then_some(now.instant));

@@ -4,21 +4,19 @@
 //! gauge therefore tries the other way of writing for a moment, and keeps it if the disk then takes
 //! more records.
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 
+use super::allowance::MaintenanceAllowance;
+use super::disk_work::{DiskRates, DiskWork, STRAINS, exceeds};
 use crate::config::DiskShortage;
 use crate::types::{Instant, ShardId};
 
 const WINDOW: Duration = Duration::from_millis(200);
 const WINDOW_MAX: Duration = Duration::from_secs(2);
-/// A window is *strained* if waits of at least these lengths cover these percentages of it. The
-/// first finds a disk that is always busy. The second finds one that uses up an allowance and then
-/// stalls, as throttled volumes do.
-pub(super) const STRAINS: [(Duration, u32); 2] =
-    [(Duration::from_millis(2), 80), (Duration::from_millis(12), 15)];
 /// Consecutive strained windows before a decision. A single stall, however long, spans fewer.
 const WINDOWS_PER_PERIOD: u32 = 3;
-/// Consecutive periods before a trial on a disk that is busy, but answers promptly.
+/// Consecutive periods before a trial on a disk that is busy, but answers promptly or takes large batches.
 const PROMPT_PERIODS: u32 = 4;
 /// A disk with fewer operations a second under strain may be short of them.
 const FEW_OPERATIONS: u64 = 600;
@@ -55,103 +53,12 @@ pub struct DiskPace {
     pub wants_few_logs: bool,
     /// Set by the driver if it can serve the syncs of many segments with one flush.
     pub shares_syncs: bool,
-}
-
-/// The work of one shard on one disk since its last report.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DiskWork {
-    pub(super) operations: u64,
-    /// The rounds that have begun.
-    pub(super) rounds: u32,
-    pub(super) log_bytes: u64,
-    pub(super) segment_bytes: u64,
-    /// Bytes of the batches that rounds began to sync in their segments.
-    pub(super) unlogged_bytes: u64,
-    /// The time covered by commits and rounds of at least each length in [`STRAINS`].
-    pub(super) waited: [Duration; 2],
-    pub(super) longest_wait: Duration,
-}
-
-impl DiskWork {
-    /// The work of a shard that was too busy to collect its disk results in time.
-    #[must_use]
-    pub fn without_waits(self) -> Self {
-        Self { waited: [Duration::ZERO; 2], longest_wait: Duration::ZERO, ..self }
-    }
-
-    fn add(&mut self, other: &Self) {
-        self.operations += other.operations;
-        self.rounds += other.rounds;
-        self.log_bytes += other.log_bytes;
-        self.segment_bytes += other.segment_bytes;
-        self.unlogged_bytes += other.unlogged_bytes;
-        self.waited = [0, 1].map(|kind| self.waited[kind] + other.waited[kind]);
-        self.longest_wait = self.longest_wait.max(other.longest_wait);
-    }
-
-    /// The bytes of records that this work carries in the long run. Counting appended bytes would
-    /// flatter logging, whose segment writes come later. Those writes must not flatter the next way
-    /// of writing either, so the result is at most twice the appended bytes.
-    fn record_bytes(&self) -> u64 {
-        let (logged, unlogged) = (u128::from(self.log_bytes), u128::from(self.unlogged_bytes));
-        let written = logged + u128::from(self.segment_bytes);
-        let appended = logged + unlogged;
-        (written * appended / (logged + appended).max(1)).min(2 * appended) as u64
-    }
-}
-
-/// A disk's work in each second.
-#[derive(Clone, Copy, Debug, Default)]
-struct DiskRates {
-    operations: u64,
-    bytes: u64,
-    record_bytes: u64,
-    appended_bytes: u64,
-    /// Set if waits of the longer kind in [`STRAINS`] covered a third of the time.
-    has_long_waits: bool,
-    /// Set if waits of either kind covered two thirds of the time.
-    is_busy: bool,
-}
-
-impl DiskRates {
-    fn of(work: &DiskWork, time: Duration) -> Self {
-        let rate = |count: u64| (u128::from(count) * 1_000_000 / time.as_micros().max(1)) as u64;
-        Self {
-            operations: rate(work.operations),
-            bytes: rate(work.log_bytes + work.segment_bytes),
-            record_bytes: rate(work.record_bytes()),
-            appended_bytes: rate(work.log_bytes + work.unlogged_bytes),
-            has_long_waits: work.waited[1] >= time / 3,
-            is_busy: work.waited[0] >= time * 2 / 3,
-        }
-    }
-
-    /// The bytes of records in each thousand bytes written.
-    fn yield_permille(self) -> u64 {
-        self.record_bytes * 1000 / self.bytes.max(1)
-    }
-
-    /// Whether the disk carries clearly more records than with `other`.
-    ///
-    /// A throttled disk works in bursts, so a short period may be a quarter off. If both wrote
-    /// about the same bytes, the share of records in them decides, which has no such error.
-    fn beats(self, other: Self) -> bool {
-        match exceeds(self.bytes, other.bytes, 40) || exceeds(other.bytes, self.bytes, 40) {
-            true => exceeds(self.record_bytes, other.record_bytes, 20),
-            false => {
-                self.record_bytes > other.record_bytes
-                    && exceeds(self.yield_permille(), other.yield_permille(), 10)
-            }
-        }
-    }
+    /// Limits each shard's compaction, scrubbing and moves, even if that shard has no commits.
+    pub maintenance_bytes_per_second: Option<NonZeroU64>,
 }
 
 /// A way of writing, and the rates with it.
 type MeasuredWay = (DiskShortage, DiskRates);
-
-fn exceeds(one: u64, other: u64, percent: u64) -> bool {
-    one > other + other * percent / 100
-}
 
 /// Consecutive strained windows, or those of a trial.
 #[derive(Debug, Default)]
@@ -166,6 +73,9 @@ pub struct DiskGauge {
     /// The shortage that the operator has set. Only the gap then follows the disk.
     fixed: Option<DiskShortage>,
     pace: DiskPace,
+    allowance: MaintenanceAllowance,
+    /// When a shard last reported an operation or a wait.
+    used_at: Instant,
     /// The current window's work, by shard.
     window: Vec<DiskWork>,
     window_begun: Instant,
@@ -209,35 +119,52 @@ impl DiskGauge {
         self.window.resize(self.window.len().max(shard.index() + 1), DiskWork::default());
         self.window[shard.index()].add(work);
         let time = now.since(self.window_begun.min(now));
+        if work.operations > 0 || !work.longest_wait.is_zero() {
+            self.used_at = now;
+        }
         if time >= WINDOW && work.operations > 0 && !self.awaits_rounds(time) {
-            let (mut all, mut is_strained) = (DiskWork::default(), false);
-            for one in self.window.drain(..) {
-                // Shards wait at the same time, so their waits do not add up.
-                let waited = [0, 1].map(|kind| all.waited[kind].max(one.waited[kind]));
-                all.add(&one);
-                all.waited = waited;
-                let mut kinds = one.waited.iter().zip(STRAINS);
-                is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
-            }
-            self.window_begun = now;
-            if self.fixed.is_none() {
-                self.continue_period(now, is_strained, &all, time);
-            }
-            if is_strained {
-                self.strained(&all)
-            } else {
-                self.calm(now, &all, time)
-            }
-            if self.pace.shortage == DiskShortage::Operations
-                && self.rival.is_none()
-                && DiskRates::of(&all, time).record_bytes >= FEW_BYTES
-            {
-                self.packed_until = now.after(PAUSE_MAX);
-            }
-            self.pace.wants_few_logs =
-                self.pace.shortage != DiskShortage::Nothing || now < self.packed_until;
+            self.end_window(now, time);
+        } else if now >= self.used_at.after(WINDOW_MAX) {
+            // A disk without producers ends no window.
+            (self.allowance, self.pace.maintenance_bytes_per_second) = Default::default();
         }
         self.pace
+    }
+
+    fn end_window(&mut self, now: Instant, time: Duration) {
+        let (mut all, mut is_strained, mut maintaining) = (DiskWork::default(), false, 0);
+        for one in self.window.drain(..) {
+            // Shards commit and wait at the same time, so neither adds up.
+            let waited = [0, 1].map(|kind| all.waited[kind].max(one.waited[kind]));
+            let commits = all.commits.max(one.commits);
+            all.add(&one);
+            (all.waited, all.commits) = (waited, commits);
+            let mut kinds = one.waited.iter().zip(STRAINS);
+            is_strained |= kinds.any(|(waited, (_, percent))| *waited >= time / 100 * percent);
+            maintaining += u64::from(one.maintenance_bytes > 0 || one.holds_maintenance);
+        }
+        self.window_begun = now;
+        let rates = DiskRates::of(&all, time);
+        // Maintenance gives way before a strain counts as a shortage.
+        let may_pass = is_strained && self.allowance.strained(rates) && self.rival.is_none();
+        if self.fixed.is_none() && !may_pass {
+            self.continue_period(now, is_strained, &all, time);
+        }
+        if is_strained {
+            self.strained(&all)
+        } else {
+            self.allowance.calm((time.as_millis() / WINDOW.as_millis()) as u64);
+            self.calm(now, &all, time)
+        }
+        if self.pace.shortage == DiskShortage::Operations
+            && self.rival.is_none()
+            && rates.record_bytes >= FEW_BYTES
+        {
+            self.packed_until = now.after(PAUSE_MAX);
+        }
+        self.pace.wants_few_logs =
+            self.pace.shortage != DiskShortage::Nothing || now < self.packed_until;
+        self.pace.maintenance_bytes_per_second = self.allowance.share(maintaining);
     }
 
     /// Whether the window is extended until a shard has finished a round in it. With a deep backlog
@@ -398,6 +325,8 @@ impl DiskGauge {
         let may_lack_operations =
             is_suspect && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
         let is_outdated = now >= self.plain_expires;
+        // Large batches are logged only at first. They are then written once without a shortage.
+        let may_settle = !rates.has_long_waits || rates.has_large_batches;
         let (tried, best) = match (rival, current) {
             (Some((Nothing, plain)), Bytes) if is_suspect && !rates.beats(plain) => {
                 (Operations, (Nothing, plain))
@@ -405,9 +334,7 @@ impl DiskGauge {
             (Some((Nothing, _)), Bytes) if may_lack_operations => (Operations, (Bytes, rates)),
             (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, _) if now < self.next_trial => return current,
-            (None, Nothing) if !rates.has_long_waits && self.periods < PROMPT_PERIODS => {
-                return current;
-            }
+            (None, Nothing) if may_settle && self.periods < PROMPT_PERIODS => return current,
             (None, _) if self.may_be_over(rates) => (Nothing, (current, rates)),
             (None, Operations) if is_outdated && !rates.has_long_waits => {
                 (Nothing, (current, rates))

@@ -15,10 +15,12 @@
 //! | `access.rs` | the shard's questions and settings |
 
 mod access;
+mod allowance;
 mod append;
 mod appending;
 mod background;
 mod directories;
+mod disk_work;
 mod figures;
 mod gauge;
 mod jobs;
@@ -65,8 +67,9 @@ use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX};
+pub use self::disk_work::DiskWork;
 pub use self::figures::StoreFigures;
-pub use self::gauge::{DiskGauge, DiskPace, DiskWork, SHARED_SYNCS_MIN};
+pub use self::gauge::{DiskGauge, DiskPace, SHARED_SYNCS_MIN};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;

@@ -484,10 +484,13 @@ impl LaneWriter<'_> {
         }
     }
 
-    /// Earns credit for background work. `is_maintained` means that the partition is compacted or
-    /// moving.
+    /// Counts a batch for the gauge, and earns credit for background work. `is_maintained` means that
+    /// the partition is compacted or moving.
     #[inline]
-    pub(crate) fn earn_credit(&mut self, bytes: usize, is_maintained: bool) {
+    pub(crate) fn count_batch(&mut self, bytes: usize, is_maintained: bool, is_large: bool) {
+        if is_large {
+            self.lane.meter.took_large_batch(bytes);
+        }
         self.lane.scheduler.appended(bytes, is_maintained);
     }
 

@@ -20,10 +20,10 @@ impl Committer {
         is_urgent: Option<impl Fn(u32) -> bool>,
         ready: &mut Vec<DiskRequest>,
     ) {
+        let hurries = |slot| is_urgent.as_ref().is_some_and(|it| it(slot));
         let is_awaited = |owner| match Owner::decode(owner) {
-            Owner::Log(slot) | Owner::Move(slot) => {
-                self.deferred.is_syncing(slot) || is_urgent.as_ref().is_some_and(|it| it(slot))
-            }
+            Owner::Log(slot) | Owner::Move(slot) => self.deferred.is_syncing(slot) || hurries(slot),
+            Owner::Compaction(slot) | Owner::Scrub(slot) => hurries(slot),
             _ => false,
         };
         for lane in self.lanes.iter_mut().filter(|lane| lane.scheduler().has_waiting()) {
@@ -62,8 +62,10 @@ impl Committer {
             let owner = Owner::decode(request.owner);
             table.request_sent(owner);
             match self.lanes.background_class(owner, &request, move_target, directories, table) {
-                Some((lane, class)) => self.lanes[lane].scheduler_mut().hold(class, request),
-                None => ready.push(request),
+                Some((lane, class)) if self.lanes[lane].scheduler().paces(class) => {
+                    self.lanes[lane].scheduler_mut().hold(class, request)
+                }
+                _ => ready.push(request),
             }
         }
     }
@@ -91,10 +93,10 @@ impl Lanes {
             || self.others.iter().any(|lane| lane.scheduler().has_waiting())
     }
 
-    /// The log whose scheduler paces a request, and the request's class. `None` for requests that
+    /// The log whose scheduler may pace a request, and the request's class. `None` for requests that
     /// go to the disk at once.
     fn background_class(
-        &self,
+        &mut self,
         owner: Owner,
         request: &DiskRequest,
         move_target: Option<usize>,
@@ -103,23 +105,45 @@ impl Lanes {
     ) -> Option<(LaneIndex, WorkClass)> {
         let beside =
             |slot| self.lane_beside(table.get(slot)?.log.log_directory().index, directories);
-        let (lane, class) = match owner {
+        let (source, target) = match owner {
+            _ if !loads_device(&request.op) => return None,
             Owner::Wal | Owner::Lane(_) if Wal::writes_zeros(request.token) => {
-                (LaneIndex::of(owner), WorkClass::Zeros)
+                return Some((LaneIndex::of(owner), WorkClass::Zeros));
             }
-            Owner::Log(slot) => (beside(slot)?, WorkClass::Segments),
-            Owner::Compaction(slot) | Owner::Scrub(slot) => (beside(slot)?, WorkClass::Maintenance),
+            Owner::Log(slot) => return Some((beside(slot)?, WorkClass::Segments)),
+            Owner::Compaction(slot) | Owner::Scrub(slot) => (beside(slot), None),
             // Pace only a move's writes. A read is charged by its requested length, which for a
             // small file is far more than the bytes actually read.
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
-                let target = move_target.and_then(|target| self.lane_beside(target, directories));
-                let mut both = beside(slot).into_iter().chain(target);
-                (both.find(|lane| self[*lane].scheduler().is_pacing())?, WorkClass::Maintenance)
+                (beside(slot), move_target.and_then(|it| self.lane_beside(it, directories)))
             }
             _ => return None,
         };
-        let is_paced = self[lane].scheduler().is_pacing() && loads_device(&request.op);
-        is_paced.then_some((lane, class))
+        Some((self.charge_maintenance(source, target, &request.op)?, WorkClass::Maintenance))
+    }
+
+    /// Counts a request of maintenance on the disks that it loads, and returns the log that paces it.
+    fn charge_maintenance(
+        &mut self,
+        source: Option<LaneIndex>,
+        target: Option<LaneIndex>,
+        op: &DiskOp,
+    ) -> Option<LaneIndex> {
+        let both = || source.into_iter().chain(target.filter(|_| target != source));
+        for lane in both() {
+            let bytes = self[lane].scheduler().cost(op);
+            self[lane].meter.maintained(bytes);
+        }
+        let target_allowance = target.and_then(|it| self[it].scheduler().allowance);
+        if let Some(source) = source {
+            let scheduler = self[source].scheduler_mut();
+            scheduler.target_allowance = target_allowance;
+            // Only this log earns the credit with which a limited move catches up with its appends.
+            if scheduler.allowance.or(target_allowance).is_some() {
+                return Some(source);
+            }
+        }
+        both().find(|lane| self[*lane].scheduler().is_pacing())
     }
 
     #[inline]

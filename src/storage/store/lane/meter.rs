@@ -1,7 +1,7 @@
 //! Counts a lane's disk work for the [`DiskGauge`](crate::store::DiskGauge).
 
 use crate::store::DiskWork;
-use crate::store::gauge::STRAINS;
+use crate::store::disk_work::STRAINS;
 use crate::types::Instant;
 
 #[derive(Debug, Default)]
@@ -16,6 +16,7 @@ impl LaneMeter {
     #[inline]
     pub(super) fn committed(&mut self, bytes: usize, begun: Instant, now: Instant) {
         self.work.operations += 2;
+        self.work.commits += 1;
         self.work.log_bytes += bytes as u64;
         self.waited(begun, now);
     }
@@ -24,6 +25,14 @@ impl LaneMeter {
     pub(super) fn wrote_segment(&mut self, bytes: u64) {
         self.work.operations += 1;
         self.work.segment_bytes += bytes;
+    }
+
+    pub(super) fn took_large_batch(&mut self, bytes: usize) {
+        self.work.large_batch_bytes += bytes as u64;
+    }
+
+    pub(super) fn maintained(&mut self, bytes: usize) {
+        self.work.maintenance_bytes += bytes as u64;
     }
 
     pub(super) fn round_begun(&mut self) {

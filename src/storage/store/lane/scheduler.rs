@@ -6,6 +6,7 @@
 //! and the device's response time. Requests may run in any order, so delaying one never affects
 //! correctness.
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -30,6 +31,8 @@ const MAINTENANCE_PIECE_SHARE: usize = 4;
 const MAINTENANCE_FLOOR: u64 = 4 << 20;
 /// While no commit is in flight, the fixed credit (`piece_bytes`) is granted at this interval.
 const GAP: Duration = Duration::from_millis(1);
+/// The interval while only an allowance holds requests back. It saves an idle core wake-ups.
+const ALLOWANCE_GAP: Duration = Duration::from_millis(4);
 /// After this long without a commit, background requests run at full speed.
 const IDLE: Duration = Duration::from_millis(100);
 /// A sync costs 1/4 of `piece_bytes` in credit; a read or write costs at least 1/16.
@@ -71,6 +74,10 @@ pub(super) struct DiskScheduler {
     shared_bytes: usize,
     /// Until this instant, maintenance gets only [`MAINTENANCE_FLOOR`] and its `earned_bytes`.
     pub(super) yields_until: Instant,
+    /// The bytes a second that maintenance gets at most, apart from its `earned_bytes`.
+    pub(super) allowance: Option<NonZeroU64>,
+    /// The allowance of the disk to which the last request of maintenance copied a partition.
+    pub(super) target_allowance: Option<NonZeroU64>,
     /// While the disk is short of operations: the gap between its rounds. Each request then costs a
     /// whole piece, and no write is split.
     pub(super) saving_gap: Option<Duration>,
@@ -79,6 +86,8 @@ pub(super) struct DiskScheduler {
     /// The device counts as busy with commits until this instant.
     busy_until: Instant,
     is_pacing: bool,
+    /// Also set without commits, while there is an `allowance`.
+    paces_maintenance: bool,
 }
 
 impl DiskScheduler {
@@ -97,16 +106,31 @@ impl DiskScheduler {
             earned_credit: 0,
             shared_bytes: 0,
             yields_until: Instant::new(0),
+            allowance: None,
+            target_allowance: None,
             saving_gap: None,
             last_grant: Instant::new(0),
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
             is_pacing: false,
+            paces_maintenance: false,
         }
     }
 
     pub(super) fn is_pacing(&self) -> bool {
         self.is_pacing
+    }
+
+    pub(super) fn paces(&self, class: WorkClass) -> bool {
+        if class == WorkClass::Maintenance { self.paces_maintenance } else { self.is_pacing }
+    }
+
+    fn lowest_allowance(&self) -> Option<NonZeroU64> {
+        self.allowance.into_iter().chain(self.target_allowance).min()
+    }
+
+    pub(super) fn holds_maintenance(&self) -> bool {
+        !self.queues[WorkClass::Maintenance as usize].is_empty()
     }
 
     #[inline]
@@ -140,9 +164,15 @@ impl DiskScheduler {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
         let mut granted =
             self.piece_bytes / MAINTENANCE_PIECE_SHARE + std::mem::take(&mut self.shared_bytes);
+        let at_rate = |rate: u64| {
+            let micros = now.since(self.last_grant).min(IDLE).as_micros() as u64;
+            (micros.saturating_mul(rate) / 1_000_000) as usize
+        };
+        if let Some(allowed) = self.lowest_allowance().map(|rate| at_rate(rate.get())) {
+            granted = if self.is_pacing { granted.min(allowed) } else { allowed };
+        }
         if now < self.yields_until {
-            let nanos = now.since(self.last_grant).min(IDLE).as_nanos() as u64;
-            granted = granted.min((nanos * MAINTENANCE_FLOOR / 1_000_000_000) as usize);
+            granted = granted.min(at_rate(MAINTENANCE_FLOOR));
         }
         let unspent = usize::try_from(self.maintenance_credit).unwrap_or(0);
         let kept = unspent.min(self.earned_credit).min(EARNED_KEPT_BYTES_MAX);
@@ -150,15 +180,18 @@ impl DiskScheduler {
         let maintenance = granted + self.earned_credit;
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
+        let gap = if self.paces_maintenance && !self.is_pacing { ALLOWANCE_GAP } else { GAP };
         (self.last_grant, self.next_grant) =
-            (now, now.after(self.saving_gap.map_or(GAP, |gap| gap.max(GAP))));
+            (now, now.after(self.saving_gap.unwrap_or(gap).max(gap)));
     }
 
     /// Updates the pacing state; call it at the end of each event loop turn. `is_late` means that
     /// background work has fallen behind, so nothing is held back.
     pub(super) fn tick(&mut self, now: Instant, is_committing: bool, is_late: bool) {
         let is_busy = is_committing || now < self.busy_until;
-        self.is_pacing = is_busy && !is_late && self.piece_bytes > 0;
+        let may_hold = !is_late && self.piece_bytes > 0;
+        self.is_pacing = may_hold && is_busy;
+        self.paces_maintenance = may_hold && (is_busy || self.lowest_allowance().is_some());
         if !is_committing && now >= self.next_grant {
             self.grant(0, now);
         }
@@ -171,8 +204,10 @@ impl DiskScheduler {
 
     /// Takes the requests that have credit.
     pub(super) fn release(&mut self, out: &mut Vec<DiskRequest>) {
-        if !self.is_pacing {
-            return self.queues.iter_mut().for_each(|queue| out.extend(queue.drain(..)));
+        for class in [WorkClass::Segments, WorkClass::Zeros, WorkClass::Maintenance] {
+            if !self.paces(class) {
+                out.extend(self.queues[class as usize].drain(..));
+            }
         }
         while self.log_credit > 0
             && let Some((class, mut request)) = self.next_of_log()
@@ -232,7 +267,7 @@ impl DiskScheduler {
         is_done
     }
 
-    fn cost(&self, op: &DiskOp) -> usize {
+    pub(super) fn cost(&self, op: &DiskOp) -> usize {
         let least = self.piece_bytes / TRANSFERS_PER_PIECE;
         match op {
             DiskOp::Write { bytes, .. } => bytes.len().max(least),

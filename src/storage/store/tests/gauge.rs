@@ -40,6 +40,7 @@ impl ModelDisk {
                 unlogged_bytes: bytes * (2 - copies),
                 waited: if self.is_prompt { [2 * wait, Duration::ZERO] } else { [wait; 2] },
                 longest_wait: wait / 2,
+                ..DiskWork::default()
             };
             self.report(WINDOW, &work);
             hits += u64::from(self.pace.shortage == expected);
@@ -255,4 +256,66 @@ fn no_misleading_start_keeps_the_gauge_wrong() {
         wrong.extend(seeds.first().map(|seed| (load, limits, *seed, seeds.len())));
     }
     assert!(wrong.is_empty(), "load, limits, first seed, seeds: {wrong:?}");
+}
+
+#[test]
+fn large_batches_cause_a_trial_only_if_they_stay_logged() {
+    for (later, expected) in [([3, 100, 100], Nothing), ([50, 0, 50], Bytes)] {
+        let mut disk = ModelDisk::default();
+        for rates in [[50, 10, 30]; 6].into_iter().chain([later; 6]) {
+            assert_eq!(disk.pace.shortage, Nothing);
+            let large_batch_bytes = (rates[0] + rates[1]) * 190_000;
+            disk.report(WINDOW, &DiskWork { large_batch_bytes, ..stalling(100, rates) });
+        }
+        assert_eq!(disk.pace.shortage, expected);
+    }
+}
+
+impl ModelDisk {
+    /// Logs 30 MB/s for a window, while `shards` other shards move partitions as fast as they may. The
+    /// disk is strained if those take more than `spare` MB/s. Returns their MB/s.
+    fn run_beside_moves(&mut self, shards: u16, spare: u64) -> u64 {
+        let allowed = self.pace.maintenance_bytes_per_second.map_or(u64::MAX, |it| it.get());
+        let each = allowed.min(400_000_000 / u64::from(shards));
+        for shard in 1..=shards {
+            let work = DiskWork { maintenance_bytes: each / 5, ..DiskWork::default() };
+            self.gauge.report(self.now, ShardId::new(shard), &work);
+        }
+        let (moved, work) =
+            (each * u64::from(shards) / 1_000_000, DiskWork { commits: 20, ..logging() });
+        self.report(WINDOW, &if moved > spare { work } else { work.without_waits() });
+        moved
+    }
+}
+
+#[test]
+fn the_moves_of_all_shards_take_what_a_disk_can_spare_and_cause_no_shortage() {
+    for shards in [1, 16] {
+        let mut disk = ModelDisk::default();
+        let rates = [(); 500].map(|()| {
+            assert_eq!(disk.pace.shortage, Nothing);
+            disk.run_beside_moves(shards, 40)
+        });
+        assert!(rates.iter().filter(|it| **it > 40).count() < rates.len() / 10, "{rates:?}");
+        assert!(rates.iter().all(|it| *it >= 20), "{rates:?}");
+        assert_eq!([(); 101].map(|()| disk.run_beside_moves(shards, 400))[100], 400);
+        assert_eq!(disk.pace, DiskPace::default());
+    }
+}
+
+#[test]
+fn moves_neither_starve_on_a_disk_at_its_limit_nor_hide_its_shortage() {
+    let mut disk = ModelDisk::default();
+    assert_eq!([(); 9].map(|()| disk.run_beside_moves(4, 0))[8], 16);
+    assert_eq!(disk.pace.shortage, Bytes);
+    disk.report(10 * WINDOW, &DiskWork::default());
+    assert_eq!(disk.pace.maintenance_bytes_per_second, None, "the producers have left");
+}
+
+#[test]
+fn a_stall_now_and_then_does_not_slow_a_move() {
+    let mut disk = ModelDisk::default();
+    for window in 0..100 {
+        assert_eq!(disk.run_beside_moves(1, if window % 10 == 0 { 0 } else { 400 }), 400);
+    }
 }

@@ -1,9 +1,12 @@
 //! Background work alongside commits, on a disk that completes requests one event loop turn later.
 
+use core::num::NonZeroU64;
+
 use super::*;
 
 const PIECE_BYTES: usize = 8 * KIB;
 const PARTITIONS: i32 = 8;
+const SECOND_DIRECTORY: Uuid = Uuid::from_halves(0, 7);
 const TURN: Duration = Duration::from_micros(200);
 
 /// Write statistics of the device.
@@ -25,7 +28,10 @@ struct Paced {
 
 impl Paced {
     fn new(piece_bytes: usize) -> Self {
-        let mut world = World::new_store();
+        Self::on(World::new_store(), piece_bytes)
+    }
+
+    fn on(mut world: World, piece_bytes: usize) -> Self {
         world.store = Store::new(StoreConfig {
             background_piece_bytes: piece_bytes,
             sync_bytes: ALWAYS_LOGGED,
@@ -40,7 +46,8 @@ impl Paced {
             },
             ..world.store.config.clone()
         });
-        world.store.open(world.now, vec![LogDirectory::only("data")]);
+        let second = LogDirectory { index: 1, id: SECOND_DIRECTORY, path: FileName::new("b") };
+        world.store.open(world.now, vec![LogDirectory::only("data"), second]);
         world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
         world.settle();
         world.store.recovered(&[]);
@@ -176,4 +183,29 @@ fn the_writes_of_a_batch_that_skips_the_log_need_no_credit() {
         it.world.store.partition(slot).durable_end().offset == end
     });
     assert!(is_durable, "by credit it would take hundreds of turns");
+}
+
+#[test]
+fn a_move_on_a_shard_without_commits_keeps_to_the_allowance_of_either_disk() {
+    for limited in [Some(0), Some(1), None] {
+        let mut it = Paced::on(World { has_two_devices: true, ..World::new_store() }, PIECE_BYTES);
+        let exchange = |it: &mut Paced| {
+            let mut kib = Vec::new();
+            it.world.store.pace_disks(it.world.now.instant, &mut |_, work| {
+                let allowance = NonZeroU64::new(100 << 10).filter(|_| Some(kib.len()) == limited);
+                kib.push(work.maintenance_bytes >> 10);
+                DiskPace { maintenance_bytes_per_second: allowance, ..DiskPace::default() }
+            });
+            kib
+        };
+        it.produce(5000);
+        (0..1000).for_each(|_| it.turn());
+        exchange(&mut it);
+        let id = it.world.store.partition(it.slots[0]).id;
+        it.world.store.want_move(id, Some(SECOND_DIRECTORY));
+        (0..5000).for_each(|_| it.turn());
+        let (kib, expected) =
+            (exchange(&mut it), if limited.is_some() { 90..900 } else { 1800..9000 });
+        assert!(expected.contains(&kib[0]) && expected.contains(&kib[1]), "{limited:?}: {kib:?}");
+    }
 }
