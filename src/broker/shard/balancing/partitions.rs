@@ -40,7 +40,7 @@ const PATIENCE_INTERVALS_MAX: u32 = 2;
 /// It does not apply to a transaction's verification, which may wait for a marker that the pause
 /// holds back.
 const SHORTAGE_INTERVALS: u32 = 6;
-/// The sources of a transfer take turns on that disk, so many of them get more time.
+/// Source shards share a slow disk, so a transfer waits one more interval per this many sources.
 const SOURCES_PER_INTERVAL: u32 = 4;
 const SHORTAGE_INTERVALS_MAX: u32 = 20;
 
