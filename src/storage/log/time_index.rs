@@ -93,6 +93,14 @@ impl TimeIndex {
         behind.checked_sub(1).map_or(base, |at| base.plus(i64::from(self.entries[at].1)))
     }
 
+    /// Whether the index can be that of a segment with this largest timestamp. Otherwise
+    /// [`TimeIndex::push`] would drop that timestamp, and the sealed segment would have a wrong one.
+    pub(super) fn leads_to(&self, base: Offset, largest: Option<(Timestamp, Offset)>) -> bool {
+        self.last(base).is_none_or(|(last, last_at)| {
+            largest.is_some_and(|(largest, at)| last == largest || (last < largest && last_at < at))
+        })
+    }
+
     /// The first entry's timestamp.
     pub fn first(&self) -> Option<Timestamp> {
         self.entries.first().map(|(timestamp, _)| Timestamp::new(*timestamp))

@@ -401,10 +401,7 @@ impl LogRecovery {
         // Entries are added to both indexes together, so drop time entries that lie after the last
         // offset entry.
         times.keep_to(offsets.entries().last().map(|entry| entry.0));
-        // The checkpoint stores the segment's largest timestamp. A time index with an even larger
-        // one does not match the segment, so discard it.
-        let largest = self.checkpoint.and_then(|checkpoint| checkpoint.largest);
-        if times.last(base).map(|it| it.0) > largest.map(|it| it.0) {
+        if !times.leads_to(base, self.checkpoint.and_then(|checkpoint| checkpoint.largest)) {
             *times = TimeIndex::default();
         }
         let believed = [

@@ -156,6 +156,24 @@ fn index_entries_behind_the_end_of_the_log_are_not_believed() {
         active.offsets.push(Offset::ZERO, Offset::new(10), Position::new(8192));
     }
 }
+
+/// The last entry of a sealed segment's time index decides its retention.
+#[test]
+fn a_foreign_time_index_does_not_hide_the_largest_timestamp() {
+    for (largest_at, first) in [(2, 500), (4, 500), (5, 400)] {
+        let (mut offsets, mut times) = (OffsetIndex::default(), TimeIndex::default());
+        offsets.push(Offset::ZERO, Offset::new(4), Position::new(2000));
+        times.push(Offset::ZERO, Timestamp::new(400), Offset::new(4));
+        let largest = Some((Timestamp::new(500), Offset::new(largest_at)));
+        let checkpoint = LogCheckpoint { largest, first_timestamp: None, ..synced_to(TWO_BLOCKS) };
+        let mut disk = AnsweringDisk::new(1 << 30);
+        let mut log = recovered(&mut disk, (checkpoint, Vec::new()), (&offsets, &times));
+        log.stop(None, &mut DiskQueue::new(0, &mut Vec::new()));
+        assert_eq!(log.checkpoint().largest, largest);
+        assert_eq!(log.checkpoint().first_timestamp, Some(Timestamp::new(first)));
+    }
+}
+
 /// The write-ahead log still has batches of a segment that was sealed before the broker was
 /// killed.
 #[test]
