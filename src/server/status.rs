@@ -45,7 +45,7 @@ pub struct Status {
     pub slow_directories: BTreeSet<String>,
 }
 
-pub(super) fn slow_directories(reports: &[Arc<CoreReport>]) -> BTreeSet<String> {
+fn slow_directories(reports: &[Arc<CoreReport>]) -> BTreeSet<String> {
     let devices = reports.iter().flat_map(|report| &report.shard.devices);
     devices.filter(|it| it.is_slow).map(|it| it.log_directory.to_string()).collect()
 }

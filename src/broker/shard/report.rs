@@ -18,7 +18,7 @@ use crate::node::ClusterNode;
 use crate::partition::{Partition, TierExtent};
 use crate::partitions::{PartitionService, ShardView};
 use crate::replication::ReplicationFigures;
-use crate::store::Skip;
+use crate::store::{DiskPace, Skip};
 use crate::types::{
     Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
 };
@@ -208,6 +208,7 @@ pub struct DeviceReport {
     pub is_slow: bool,
     /// The directory is missing or has failed.
     pub is_offline: bool,
+    pub pace: Option<DiskPace>,
 }
 
 /// The memory of a shard, in bytes.
@@ -377,6 +378,7 @@ impl Reporter<'_> {
             is_full: it.is_full,
             is_slow: conditions.of(self.view.identity.node, it.directory.id).gives_way(),
             is_offline: false,
+            pace: self.service.store().disk_pace(it.directory),
         });
         let brokers = self.view.image.brokers.values();
         let known = brokers.flat_map(|broker| &broker.log_directories);
@@ -386,6 +388,7 @@ impl Reporter<'_> {
             is_full: false,
             is_slow: false,
             is_offline: true,
+            pace: None,
         });
         devices.chain(offline).collect()
     }

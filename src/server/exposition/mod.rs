@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod cluster;
+mod devices;
 mod groups;
 mod kafka;
 mod objectives;
@@ -22,7 +23,6 @@ use super::client_metrics::{Families, Family};
 use super::figures::{BrokerPulse, ObjectiveFigures};
 use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
-use super::status::slow_directories;
 use crate::metrics::{Histogram, Metrics, Times};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::shard::Report;
@@ -180,34 +180,7 @@ fn write_storage(page: &mut Page, reports: &[Arc<CoreReport>]) {
     write_kinds(page, "millstream_wal_bytes", help, reports, |it| {
         [("live", it.wal_live_bytes), ("free", it.wal_free_bytes), ("files", it.wal_file_bytes)]
     });
-    write_devices(page, reports);
-}
-
-/// Writes the device metrics. Every core measures every device; the lowest free space is
-/// reported.
-fn write_devices(page: &mut Page, reports: &[Arc<CoreReport>]) {
-    let mut devices = BTreeMap::<&str, (Option<u64>, bool, bool)>::new();
-    for device in reports.iter().flat_map(|report| &report.shard.devices) {
-        let (free, full, offline) = devices.entry(&device.log_directory).or_default();
-        *free = [*free, device.free_bytes].into_iter().flatten().min();
-        *full |= device.is_full;
-        *offline |= device.is_offline;
-    }
-    let escape = |path: &str| path.replace('\\', "\\\\").replace('"', "\\\"");
-    let all = || devices.iter().map(|(path, device)| (escape(path), *device));
-    let free = all().filter_map(|(path, (free, ..))| Some((path, free?)));
-    let help = "Space on the device of a log directory.";
-    page.labeled("millstream_device_free_bytes", help, "log_directory", free);
-    let full = all().map(|(path, (_, full, _))| (path, u8::from(full)));
-    let help = "Whether produce is refused for lack of space there.";
-    page.labeled("millstream_device_full", help, "log_directory", full);
-    let offline = all().map(|(path, (.., offline))| (path, u8::from(offline)));
-    let help = "Whether a log directory is missing or has failed.";
-    page.labeled("millstream_log_directory_offline", help, "log_directory", offline);
-    let slow = slow_directories(reports);
-    let slow = devices.keys().map(|path| (escape(path), u8::from(slow.contains(*path))));
-    let help = "Whether the replicas there give way, because the device is slow or hung.";
-    page.labeled("millstream_device_slow", help, "log_directory", slow);
+    devices::write(page, reports.iter().flat_map(|report| &report.shard.devices));
 }
 
 fn write_placement(page: &mut Page, reports: &[Arc<CoreReport>]) {

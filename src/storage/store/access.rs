@@ -295,6 +295,11 @@ impl Store {
         }
     }
 
+    /// Returns `None` if the directory's disk has no write-ahead log, and therefore no gauge.
+    pub fn disk_pace(&self, directory: &LogDirectory) -> Option<DiskPace> {
+        self.committer.disk_pace(directory.index, &self.directories)
+    }
+
     pub fn has_disk_shortage(&self) -> bool {
         self.committer.has_disk_shortage()
     }

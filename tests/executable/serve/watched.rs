@@ -6,11 +6,23 @@ use std::os::unix::net::UnixDatagram;
 use millstream_testing::admin::{page, samples};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::{create_topic, metadata};
-use millstream_testing::waiting::PATIENCE;
+use millstream_testing::waiting::{PATIENCE, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::starting::{begun, started};
+
+#[test]
+fn the_metrics_name_the_bottleneck_of_a_disk() {
+    let folder = Folder::on_disk();
+    let broker = started(&folder, &["--set", "disk.bottleneck=operations"]);
+    let named = || -> Vec<String> {
+        let text = broker.metrics().unwrap();
+        let lines = text.lines().filter(|it| it.starts_with("millstream_device_bottleneck"));
+        lines.map(|it| it.rsplit_once("kind=").unwrap().1.to_owned()).collect()
+    };
+    eventually(named, |it| *it == ["\"bytes\"} 0", "\"operations\"} 1"]);
+}
 
 #[test]
 fn the_admin_port_counts_what_clients_do() {

@@ -509,6 +509,14 @@ impl Committer {
         }
     }
 
+    pub(crate) fn disk_pace(
+        &self,
+        directory: usize,
+        directories: &Directories,
+    ) -> Option<DiskPace> {
+        Some(self.lanes[self.lanes.lane_beside(directory, directories)?].disk_pace)
+    }
+
     pub(crate) fn has_disk_shortage(&self) -> bool {
         self.lanes.open().any(|lane| lane.disk_pace.wants_few_logs)
     }

@@ -207,5 +207,8 @@ fn a_move_on_a_shard_without_commits_keeps_to_the_allowance_of_either_disk() {
         let (kib, expected) =
             (exchange(&mut it), if limited.is_some() { 90..900 } else { 1800..9000 });
         assert!(expected.contains(&kib[0]) && expected.contains(&kib[1]), "{limited:?}: {kib:?}");
+        let store = &it.world.store;
+        let mut paces = store.directories().map(|it| store.disk_pace(it.directory).unwrap());
+        assert_eq!(paces.position(|it| it.maintenance_bytes_per_second.is_some()), limited);
     }
 }
