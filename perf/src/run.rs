@@ -178,6 +178,12 @@ pub(crate) fn check_turns(all: &[Measured]) -> Result<()> {
     }
 }
 
+/// Each round, counted from 1, begins one peer later. In a fixed order, the same peer would always
+/// meet the aftereffects of the previous workload, such as the discards of its files.
+fn turn_order(peers: usize, round: usize) -> impl Iterator<Item = usize> {
+    (0..peers).map(move |at| (at + round - 1) % peers)
+}
+
 /// Removes absolute paths, which mean nothing on other machines.
 fn without_paths(mut manifest: Manifest) -> Manifest {
     manifest.values_mut().for_each(|subject| subject.retain(|_, value| !value.starts_with('/')));
@@ -222,7 +228,7 @@ impl Measured {
     /// Runs a turn of each peer that has none for this round yet.
     fn take_turns(&mut self, round: usize, options: &RoundOptions, warm_up: WarmUp) -> Result<()> {
         let workload = &self.workload;
-        for at in 0..self.entrants.len() {
+        for at in turn_order(self.entrants.len(), round) {
             let Entrant { name, contender, takes_turns, turns } = &mut self.entrants[at];
             if !*takes_turns || turns.rounds.len() + turns.failures.len() >= round {
                 continue;
@@ -293,5 +299,14 @@ impl Measured {
         fs::write(directory.join(format!("{name}.md")), text)?;
         fs::write(directory.join(format!("{name}.svg")), chart(asks, &self.rounds()))?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_peer_begins_a_round_in_turn() {
+        let orders = [1, 2, 3, 4].map(|round| super::turn_order(3, round).collect::<Vec<_>>());
+        assert_eq!(orders, [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]]);
     }
 }

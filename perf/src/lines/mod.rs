@@ -98,10 +98,21 @@ fn pairings(args: &LinesArgs, lines: &[Line]) -> Result<Vec<(Pairing, bool)>> {
     let peer = args.peers.iter().find(|name| all.iter().all(|(it, _)| !it.has_peer(name)));
     let workload =
         args.workloads.iter().find(|name| all.iter().all(|(it, _)| it.workload != **name));
-    match peer.or(workload) {
-        Some(unused) => Err(format!("these lines do not use {unused}").into()),
-        None => Ok(all),
+    if let Some(unused) = peer.or(workload) {
+        return Err(format!("these lines do not use {unused}").into());
     }
+    if args.options.resume {
+        // A turn rewrites its workload's result files, which must keep the peers of other lines.
+        let lines = goals::select(&[])?;
+        let needed = goals::readings(&lines).into_iter().map(|it| it.of);
+        for pairing in needed.chain(lines.iter().flat_map(Line::shown)) {
+            let has_workload = all.iter().any(|(it, _)| it.workload == pairing.workload);
+            if has_workload && all.iter().all(|(it, _)| *it != pairing) {
+                all.push((pairing, false));
+            }
+        }
+    }
+    Ok(all)
 }
 
 /// Groups the pairings by workload, so that compared peers run back to back. Pairings that cannot
@@ -161,5 +172,23 @@ fn add_outcomes(outcomes: &mut Outcomes, measured: &Measured) {
         };
         let workload = measured.workload_name().to_owned();
         outcomes.insert(Pairing { workload, peer: peer.to_owned() }, outcome);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn a_resumed_line_keeps_the_peers_of_other_lines_without_turns() {
+        let words = ["lines", "no-regression", "--results", "r", "--resume"];
+        let matches = LinesArgs::augment_args(Command::new("lines")).get_matches_from(words);
+        let args = LinesArgs::from_arg_matches(&matches).unwrap();
+        let all = pairings(&args, &goals::select(&args.lines).unwrap()).unwrap();
+        let kafka = Pairing { workload: "transactions".to_owned(), peer: "kafka".to_owned() };
+        assert!(all.contains(&(kafka, false)));
+        assert!(all.iter().all(|(it, _)| it.workload != "long-run"));
     }
 }
