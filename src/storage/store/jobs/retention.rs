@@ -82,13 +82,13 @@ pub(crate) fn tiering_lack(partition: &Partition, now: Now) -> Option<Lack> {
     })
 }
 
-/// Whether the active segment of a tiered log must be sealed because all its records are deleted.
-/// Only the leader's retention moves the start of such a log, so a follower's segment would
-/// otherwise stay for ever (KAFKA-17020).
+/// Whether the active segment must be sealed because all its records are deleted. If the leader or
+/// DeleteRecords has moved the log start, retention finds nothing due, and the segment would stay
+/// for ever (KAFKA-17020 for tiered topics).
 pub(crate) fn has_spent_segment(partition: &StoredPartition) -> bool {
     let log = &partition.log;
     let is_spent = log.start_offset() == log.end_offset() && log.end().position.get() > 0;
-    is_spent && partition.settings.tiering.is_on() && !partition.has_claim(Claim::Truncation)
+    is_spent && !partition.has_claim(Claim::Truncation)
 }
 
 impl Retention {

@@ -300,6 +300,25 @@ fn a_shortening_before_its_commit_would_be_noticed() {
 }
 
 #[test]
+fn the_active_segment_is_removed_once_the_leader_has_deleted_all_records() {
+    for seed in 0..6 {
+        let mut follower = Follower::new(seed);
+        let (end, _) = follower.fetch(0, Content::default()).pop().unwrap();
+        while follower.step() {}
+        for (start, is_empty) in [(end - 1, false), (end, true)] {
+            assert!(follower.store.follow_log_start(0, Offset::new(start)));
+            for _ in 0..3 {
+                follower.now.instant = follower.now.instant.after(Duration::from_secs(3600));
+                while follower.step() {}
+            }
+            assert_eq!(follower.store.partition(0).log.size_bytes() == 0, is_empty, "{seed}");
+        }
+        follower.restart();
+        assert_eq!(follower.content(), (end, Vec::new()));
+    }
+}
+
+#[test]
 fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     let mut follower = Follower::new(1);
     let first = follower.fetch(0, Content::default()).pop().unwrap();
