@@ -48,13 +48,17 @@ impl Manifest {
     }
 
     /// Like [`Manifest::adopt`], with the segments of all leaders since that of the newest segment.
+    ///
+    /// `limit_epoch` is the epoch of the local record at `limit`. Its leader had the same log before
+    /// that offset, so the segments from that epoch on count too.
     pub(super) fn adopt_from_earlier_leaders(
         &mut self,
         unnamed: &[RemoteSegment],
         limit: Offset,
+        limit_epoch: Option<LeaderEpoch>,
     ) -> usize {
         let epoch = self.segments.last().map(|it| it.name.leader_epoch).unwrap_or_default();
-        self.adopt_since(epoch, unnamed, Some(limit))
+        self.adopt_since(limit_epoch.map_or(epoch, |it| it.min(epoch)), unnamed, Some(limit))
     }
 
     fn adopt_since(

@@ -225,6 +225,18 @@ fn only_segments_that_a_later_manifest_can_have_named_are_adopted() {
     assert!(adopted(&[(10, 20, 1)], None).is_empty());
 }
 
+/// The leader of epoch 4 has uploaded only a part of its predecessor's segments again.
+#[test]
+fn earlier_uploads_continue_later_ones_if_the_local_log_continues_their_epoch() {
+    let found = [(10, 20, 3), (10, 20, 4), (20, 30, 3)].map(unnamed);
+    for (local_epoch, expected) in [(Some(3), &[20, 30][..]), (Some(4), &[20]), (None, &[20])] {
+        let mut it = Manifest { leader_epoch: LeaderEpoch::new(4), ..manifest(&[0]) };
+        it.adopt(&found, None);
+        it.adopt_from_earlier_leaders(&found, Offset::new(30), local_epoch.map(LeaderEpoch::new));
+        assert_eq!(ends(&Manifest::decode(&it.encode()).unwrap().segments[1..]), expected);
+    }
+}
+
 #[test]
 fn an_unnamed_segment_is_garbage_only_if_others_have_its_offsets() {
     // It serves 10 to 20 and 30 to 50, and the local log ends at 60.

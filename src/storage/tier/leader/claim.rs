@@ -195,7 +195,8 @@ fn reach_local_log(
     // A leader that had the records itself may have claimed the earlier version. The uploads of the
     // leaders before it are committed records too, unless the log was cut since.
     if !may_skip && !facts.permits.cut && next.set_aside.is_empty() {
-        count += next.adopt_from_earlier_leaders(unnamed, start);
+        let epoch = facts.partition.epochs.epoch_at(start);
+        count += next.adopt_from_earlier_leaders(unnamed, start, epoch);
     }
     if count > 0 {
         notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
