@@ -60,6 +60,9 @@ impl ClusterWorld<'_> {
         let result = match expectation {
             Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
             Expectation::GivenWay(_) | Expectation::DiskEpisode => Ok(()),
+            Expectation::HealthBefore(fault) if fault.kind.loses_data() => {
+                self.check_health().and_then(|()| self.check_sessions())
+            }
             _ => self.check_health(),
         };
         if result.is_ok() && std::mem::take(&mut self.model.has_read) {
@@ -185,6 +188,17 @@ impl ClusterWorld<'_> {
         partitions_in(&image).try_for_each(|(id, state)| {
             healed::check_partition(state).map_err(|what| format!("{} {what}", self.name_of(id)))
         })
+    }
+
+    /// A fault that has just been repaired may still get brokers fenced. The disk that is lost next
+    /// could then have the last in-sync replica.
+    fn check_sessions(&self) -> Result<(), String> {
+        let soon = self.now + self.layout.session_millis * MILLISECOND / 3;
+        let expiring = self.layout.brokers().find(|index| {
+            let node = &self.nodes[*index];
+            node.shard(0).is_none_or(|it| !it.store().has_session(node.clock(soon).instant))
+        });
+        expiring.map_or(Ok(()), |it| Err(format!("broker {} renews no session", node_id(it))))
     }
 
     fn check_end(&mut self) -> Result<(), Violation> {

@@ -112,7 +112,7 @@ impl ClusterFaultKind {
     const EPISODES: [Self; 4] =
         [Self::CrawlingDisk, Self::HungDisk, Self::AllDisksCrawl, Self::DistantNode];
 
-    fn loses_data(self) -> bool {
+    pub(super) fn loses_data(self) -> bool {
         matches!(
             self,
             Self::EmptiedDisk | Self::RestoredDisk | Self::RottenSegment | Self::RottenFile
