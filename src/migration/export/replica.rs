@@ -84,6 +84,9 @@ impl StoredReplica {
         let mut times = TimeIndex::parse(&times, base, log.end_offset);
         // Kafka takes the segment's largest timestamp from the last entry.
         if let Some((timestamp, offset)) = log.largest.filter(|_| position > Position::ZERO) {
+            if !times.leads_to(base, log.largest) {
+                times = TimeIndex::default();
+            }
             times.push(base, timestamp, offset);
         }
         let aborted = (!aborted.is_empty()).then(|| AbortedTransaction::encode_index(aborted));

@@ -93,9 +93,9 @@ impl TimeIndex {
         behind.checked_sub(1).map_or(base, |at| base.plus(i64::from(self.entries[at].1)))
     }
 
-    /// Whether the index can be that of a segment with this largest timestamp. Otherwise
-    /// [`TimeIndex::push`] would drop that timestamp, and the sealed segment would have a wrong one.
-    pub(super) fn leads_to(&self, base: Offset, largest: Option<(Timestamp, Offset)>) -> bool {
+    /// Whether sealing can end this index with the segment's `largest` timestamp. If not, the index
+    /// belongs to another segment.
+    pub fn leads_to(&self, base: Offset, largest: Option<(Timestamp, Offset)>) -> bool {
         self.last(base).is_none_or(|(last, last_at)| {
             largest.is_some_and(|(largest, at)| last == largest || (last < largest && last_at < at))
         })
