@@ -170,9 +170,10 @@ pub(crate) fn take_rounds(
 }
 
 /// # Errors
-/// A turn failed.
+/// A turn of a selected peer failed.
 pub(crate) fn check_turns(all: &[Measured]) -> Result<()> {
-    match all.iter().flat_map(|it| &it.entrants).flat_map(|it| &it.turns.failures).count() {
+    let active = all.iter().flat_map(|it| &it.entrants).filter(|it| it.takes_turns);
+    match active.flat_map(|it| &it.turns.failures).count() {
         0 => Ok(()),
         failed => Err(format!("{failed} turns failed").into()),
     }
@@ -228,9 +229,11 @@ impl Measured {
     /// Runs a turn of each peer that has none for this round yet.
     fn take_turns(&mut self, round: usize, options: &RoundOptions, warm_up: WarmUp) -> Result<()> {
         let workload = &self.workload;
-        for at in turn_order(self.entrants.len(), round) {
-            let Entrant { name, contender, takes_turns, turns } = &mut self.entrants[at];
-            if !*takes_turns || turns.rounds.len() + turns.failures.len() >= round {
+        let active = (0..self.entrants.len()).filter(|at| self.entrants[*at].takes_turns);
+        let active: Vec<usize> = active.collect();
+        for at in turn_order(active.len(), round) {
+            let Entrant { name, contender, turns, .. } = &mut self.entrants[active[at]];
+            if turns.rounds.len() + turns.failures.len() >= round {
                 continue;
             }
             let warm_up_min = if contender.is_kafka() { warm_up.kafka_min } else { 0 };

@@ -107,7 +107,8 @@ fn pairings(args: &LinesArgs, lines: &[Line]) -> Result<Vec<(Pairing, bool)>> {
         let needed = goals::readings(&lines).into_iter().map(|it| it.of);
         for pairing in needed.chain(lines.iter().flat_map(Line::shown)) {
             let has_workload = all.iter().any(|(it, _)| it.workload == pairing.workload);
-            if has_workload && all.iter().all(|(it, _)| *it != pairing) {
+            let has_binary = args.released.is_some() || !pairing.peer.ends_with(RELEASED);
+            if has_workload && has_binary && all.iter().all(|(it, _)| *it != pairing) {
                 all.push((pairing, false));
             }
         }
