@@ -33,12 +33,11 @@ pub(super) fn write<'a>(page: &mut Page, reports: impl Iterator<Item = &'a Devic
     let help = "Whether the replicas there give way, because the device is slow or hung.";
     page.labeled("millstream_device_slow", help, LABEL, any(|it| it.is_slow));
 
-    let help =
-        "Bytes a second that a strained device allows each core for compaction, scrubs and moves.";
+    let help = "Each core's limit for compaction, scrubs and moves on a strained device.";
     let allowances = least(|it| Some(it.pace?.maintenance_bytes_per_second?.get()));
-    page.labeled("millstream_device_allowance_bytes", help, LABEL, allowances);
+    page.labeled("millstream_device_allowance_bytes_per_second", help, LABEL, allowances);
     let name = "millstream_device_bottleneck";
-    page.head(name, "gauge", "Whether the broker saves bytes or operations on the device.");
+    page.head(name, "gauge", "Whether the broker treats this as the device's bottleneck.");
     for (path, cores) in &devices {
         for (shortage, kind) in BOTTLENECKS {
             let paces = cores.iter().filter_map(|it| it.pace);
@@ -86,7 +85,7 @@ mod tests {
             [
                 r#"slow{log_directory="a"} 1"#,
                 r#"slow{log_directory="b\n"} 0"#,
-                r#"allowance_bytes{log_directory="a"} 7"#,
+                r#"allowance_bytes_per_second{log_directory="a"} 7"#,
                 r#"bottleneck{log_directory="a",kind="bytes"} 1"#,
                 r#"bottleneck{log_directory="a",kind="operations"} 0"#,
             ]

@@ -295,7 +295,7 @@ impl Store {
         }
     }
 
-    /// Returns `None` if the directory's disk has no write-ahead log, and therefore no gauge.
+    /// Returns `None` if the directory's write-ahead log is on another disk.
     pub fn disk_pace(&self, directory: &LogDirectory) -> Option<DiskPace> {
         self.committer.disk_pace(directory.index, &self.directories)
     }

@@ -127,7 +127,7 @@ def serve_from(cluster, store):
     uploaded = len(store.keys())
     for topic in (*traffic.topics, "large", "stored"):
         admin.delete(cluster, topic)
-    # On a slow store, node 4 was stopped during its probe. It never returns to that prefix.
+    # On a slow store, node 4 may be stopped during its probe. It never returns to that prefix.
     kept = re.compile(f"{BACKUP.pattern}|-mistyped/[^/]+/probe-4$")
     cluster.wait("an empty bucket", lambda: all(map(kept.search, store.keys())), 0.5)
     expect("secrets in logs", [node for node in cluster.live() if node.says(SECRET)], [])
