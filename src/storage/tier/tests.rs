@@ -87,7 +87,7 @@ fn adoption_follows_a_later_leader_that_began_within_a_segment() {
     let ends = |it: &Manifest| Vec::from_iter(it.segments.iter().map(|it| it.end_offset.get()));
     let mut claimed = Manifest { leader_epoch: LeaderEpoch::new(6), ..old.clone() };
     assert_eq!(claimed.adopt(&unnamed, None), 0);
-    assert_eq!(claimed.adopt_from_earlier_leaders(&unnamed, Offset::new(20)), 1);
+    assert_eq!(claimed.adopt_from_earlier_leaders(&unnamed, Offset::new(20), None), 1);
     let mut short = old.clone();
     assert_eq!((short.adopt(&unnamed[..3], None), ends(&short)), (2, vec![10, 20, 30]));
     assert_eq!((old.adopt(&unnamed, None), ends(&old)), (4, vec![10, 15, 25, 35, 45]));
