@@ -40,6 +40,7 @@ pub struct FollowerLog<'a> {
     pub leader_epoch: LeaderEpoch,
     pub start: Offset,
     pub end: Offset,
+    pub high_watermark: Offset,
     pub epochs: &'a LeaderEpochs,
     /// Records below this offset may have superseded older records that compaction has removed.
     pub compacted_end: Offset,
@@ -51,19 +52,20 @@ impl<'a> FollowerLog<'a> {
     /// in sync since startup and that no clean election can choose it.
     pub fn of(partition: &'a Partition, is_dispensable: bool) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
+        let high_watermark = partition.high_watermark().offset;
         // Compaction never touches the active segment. An interrupted run may have got as far as
         // that segment without advancing `first_dirty_offset`.
         let sealed_end = partition.end().place.segment_base_offset;
         // Compaction stops at the high watermark, but a crash may have set the high watermark back.
         // A dispensable replica can be copied again safely, so it assumes the worst: the log end.
-        let committed_end = if is_dispensable { end } else { partition.high_watermark().offset };
+        let committed_end = if is_dispensable { end } else { high_watermark };
         let compacted_end = match partition.settings.cleanup.compact {
             true => partition.first_dirty_offset.max(sealed_end.min(committed_end)),
             false => start,
         };
         let (leader_epoch, epochs) = (partition.leader_epoch, &partition.epochs);
         let lacks_space = partition.replica.lacks_space;
-        Self { leader_epoch, start, end, epochs, compacted_end, lacks_space }
+        Self { leader_epoch, start, end, high_watermark, epochs, compacted_end, lacks_space }
     }
 
     /// Returns the position to fetch from, normally the local log end offset.
@@ -87,9 +89,21 @@ impl<'a> FollowerLog<'a> {
     /// Returns the repair for a local log that diverges from the leader's. In the leader's log,
     /// `epoch` ends at offset `end`. If the local log lacks that epoch, one repair may not be
     /// enough, and the next fetch reports another divergence (KIP-279).
-    pub fn diverged(&self, epoch: LeaderEpoch, end: Offset) -> Option<LogRepair> {
+    pub fn diverged(
+        &self,
+        epoch: LeaderEpoch,
+        end: Offset,
+        leader_start: Offset,
+    ) -> Option<LogRepair> {
         let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
-        self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))
+        match self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))? {
+            // The leader knows no epochs before its log start, so the logs may diverge earlier.
+            // The producers must not keep the state of batches that were never committed.
+            LogRepair::Truncate(at) if self.high_watermark < at && at <= leader_start => {
+                Some(LogRepair::BeginAnew(at))
+            }
+            repair => Some(repair),
+        }
     }
 
     fn cut_at(&self, offset: Offset) -> Option<LogRepair> {

@@ -113,6 +113,7 @@ fn log(start: i64, end: i64, epochs: &LeaderEpochs) -> FollowerLog<'_> {
         leader_epoch: LeaderEpoch::new(9),
         start: Offset::new(start),
         end: Offset::new(end),
+        high_watermark: Offset::new(start),
         epochs,
         compacted_end: Offset::ZERO,
         lacks_space: false,
@@ -124,7 +125,8 @@ fn a_log_is_cut_where_either_side_ends_the_shared_epoch() {
     let epochs = [(1, 10), (3, 20), (5, 30)].map(|it| (LeaderEpoch::new(it.0), Offset::new(it.1)));
     let epochs = epochs.into_iter().collect();
     let log = log(10, 40, &epochs);
-    let diverged = |epoch, end| log.diverged(LeaderEpoch::new(epoch), Offset::new(end));
+    let diverged =
+        |epoch, end| log.diverged(LeaderEpoch::new(epoch), Offset::new(end), Offset::ZERO);
     for (epoch, end, cut) in [(5, 35, 35), (3, 38, 30), (3, 25, 25), (2, 28, 20), (0, 15, 10)] {
         assert_eq!(diverged(epoch, end), Some(LogRepair::Truncate(Offset::new(cut))));
     }
@@ -133,6 +135,18 @@ fn a_log_is_cut_where_either_side_ends_the_shared_epoch() {
     let ahead = Offset::new(41);
     assert_eq!(log.out_of_range(OffsetLookup::LogStart, ahead), Some(LogRepair::BeginAnew(ahead)));
     assert_eq!(log.out_of_range(OffsetLookup::LogEnd, ahead), None);
+}
+
+#[test]
+fn uncommitted_records_that_the_leader_cannot_compare_are_dropped() {
+    let epochs = [(LeaderEpoch::new(0), Offset::ZERO)].into_iter().collect();
+    let at = Offset::new(15);
+    let repair = |committed, leader_start| {
+        let log = FollowerLog { high_watermark: Offset::new(committed), ..log(0, 38, &epochs) };
+        log.diverged(LeaderEpoch::new(0), at, Offset::new(leader_start))
+    };
+    assert_eq!(repair(14, 15), Some(LogRepair::BeginAnew(at)));
+    assert_eq!([repair(15, 15), repair(14, 14)], [Some(LogRepair::Truncate(at)); 2]);
 }
 
 /// A batch of three records.
@@ -173,7 +187,7 @@ fn only_whole_ascending_batches_of_known_epochs_are_appended() {
 fn a_compacted_log_that_loses_committed_records_is_copied_again() {
     let epochs = [(LeaderEpoch::new(1), Offset::new(10))].into_iter().collect();
     let log = FollowerLog { compacted_end: Offset::new(30), ..log(10, 40, &epochs) };
-    let diverged = |end| log.diverged(LeaderEpoch::new(1), Offset::new(end));
+    let diverged = |end| log.diverged(LeaderEpoch::new(1), Offset::new(end), Offset::ZERO);
     assert_eq!(diverged(30), Some(LogRepair::Truncate(Offset::new(30))));
     assert_eq!(diverged(29), Some(LogRepair::BeginAnew(Offset::new(10))));
 }
@@ -241,7 +255,11 @@ fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_electe
         replica.appended(&prepared, parts.1, now);
     }
     let repair = |is_dispensable, end| {
-        FollowerLog::of(&replica, is_dispensable).diverged(LeaderEpoch::new(1), Offset::new(end))
+        FollowerLog::of(&replica, is_dispensable).diverged(
+            LeaderEpoch::new(1),
+            Offset::new(end),
+            Offset::ZERO,
+        )
     };
     assert_eq!(repair(true, 3), Some(LogRepair::BeginAnew(Offset::ZERO)));
     assert_eq!(repair(true, 6), Some(LogRepair::Truncate(Offset::new(6))));

@@ -346,8 +346,8 @@ impl FetcherHost<'_> {
         match ErrorCode::from_code(data.error_code) {
             // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
             Some(ErrorCode::None) if diverging.epoch >= 0 => {
-                let end = Offset::new(diverging.end_offset);
-                match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end) {
+                let [start, end] = [data.log_start_offset, diverging.end_offset].map(Offset::new);
+                match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end, start) {
                     Some(repair) => self.cut(id, slot, repair),
                     None => self.back_off(id, &"it reports a divergence outside this log"),
                 }
