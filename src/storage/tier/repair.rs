@@ -6,6 +6,7 @@ use super::{
     BucketError, Manifest, ObjectStore, ObjectVersion, PartitionKeys, Precondition, RemoteSegment,
     SegmentName,
 };
+use crate::log::LeaderEpochs;
 use crate::types::{LeaderEpoch, Offset};
 
 /// The writer of a manifest that an operator has released. Any leader may claim such a manifest.
@@ -36,6 +37,30 @@ impl Manifest {
             reached = segment.end_offset;
         }
         reached >= end
+    }
+
+    /// The parts of the unnamed segments that no later leader can have cut from the log.
+    ///
+    /// A leader that cuts the log uploads from there on, so the segments of earlier leaders count
+    /// only up to its first upload. Those of a leader whose epoch is in the `local` log count whole.
+    pub(super) fn uncut(
+        &self,
+        unnamed: &[RemoteSegment],
+        local: &LeaderEpochs,
+    ) -> Vec<RemoteSegment> {
+        let mut kept =
+            Vec::from_iter(unnamed.iter().copied().filter(|it| it.end_offset > self.end));
+        kept.sort_by_key(|it| (core::cmp::Reverse(it.name.leader_epoch), it.name.base_offset));
+        let mut cut = Offset::new(i64::MAX);
+        for uploads in kept.chunk_by_mut(|a, b| a.name.leader_epoch == b.name.leader_epoch) {
+            let first = uploads[0].name;
+            if local.entries().iter().all(|(epoch, _)| *epoch != first.leader_epoch) {
+                uploads.iter_mut().for_each(|it| it.end_offset = it.end_offset.min(cut));
+            }
+            cut = cut.min(first.base_offset);
+        }
+        kept.retain(RemoteSegment::is_possible);
+        kept
     }
 
     /// Appends the unnamed segments that continue the manifest, up to the offset `limit`. Returns

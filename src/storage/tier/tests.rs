@@ -238,6 +238,24 @@ fn earlier_uploads_continue_later_ones_if_the_local_log_continues_their_epoch() 
 }
 
 #[test]
+fn records_that_a_later_leader_may_have_cut_are_not_adopted() {
+    let adopted = |found: &[(i64, i64, i32)], local_epoch| {
+        let (mut it, start) = (manifest(&[0]), Offset::new(30));
+        let local_epoch = LeaderEpoch::new(local_epoch);
+        let found = Vec::from_iter(found.iter().copied().map(unnamed));
+        let uncut = it.uncut(&found, &[(local_epoch, start)].into_iter().collect());
+        it.adopt(&uncut, Some(start));
+        it.adopt_from_earlier_leaders(&uncut, start, Some(local_epoch));
+        ends(&Manifest::decode(&it.encode()).unwrap().segments[1..])
+    };
+    assert_eq!(adopted(&[(10, 20, 3), (20, 30, 4)], 5), [20, 30]);
+    assert_eq!(adopted(&[(10, 20, 3), (20, 30, 3), (15, 30, 4)], 5), [15, 30]);
+    let uploaded_again = [(10, 20, 3), (20, 30, 3), (10, 20, 4)];
+    assert_eq!(adopted(&uploaded_again, 5), [20]);
+    assert_eq!(adopted(&uploaded_again, 3), [20, 30]);
+}
+
+#[test]
 fn an_unnamed_segment_is_garbage_only_if_others_have_its_offsets() {
     // It serves 10 to 20 and 30 to 50, and the local log ends at 60.
     let mut holed = manifest(&[0; 5]);

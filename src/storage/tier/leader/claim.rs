@@ -190,11 +190,14 @@ fn reach_local_log(
         next.end = start;
     }
     // Before tiering was turned on, each replica applied retention by itself.
-    let may_skip = facts.permits.hole || start <= facts.partition.tier.untiered_start;
+    let was_untiered = start <= facts.partition.tier.untiered_start;
+    let may_skip = facts.permits.hole || was_untiered;
+    let uncut = facts.permits.cut.then(|| next.uncut(unnamed, &facts.partition.epochs));
+    let unnamed = uncut.as_deref().unwrap_or(unnamed);
     let mut count = next.adopt(unnamed, Some(start));
     // A leader that had the records itself may have claimed the earlier version. The uploads of the
     // leaders before it are committed records too, unless the log was cut since.
-    if !may_skip && !facts.permits.cut && next.set_aside.is_empty() {
+    if !was_untiered && next.set_aside.is_empty() {
         let epoch = facts.partition.epochs.epoch_at(start);
         count += next.adopt_from_earlier_leaders(unnamed, start, epoch);
     }
