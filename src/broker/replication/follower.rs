@@ -96,14 +96,10 @@ impl<'a> FollowerLog<'a> {
         leader_start: Offset,
     ) -> Option<LogRepair> {
         let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
-        match self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))? {
-            // The leader knows no epochs before its log start, so the logs may diverge earlier.
-            // The producers must not keep the state of batches that were never committed.
-            LogRepair::Truncate(at) if self.high_watermark < at && at <= leader_start => {
-                Some(LogRepair::BeginAnew(at))
-            }
-            repair => Some(repair),
-        }
+        let at = own.map_or(self.end, |(_, own_end)| own_end).min(end);
+        // The leader knows no epochs before its log start, so the logs may diverge earlier.
+        // The producers must not keep the state of batches that were never committed.
+        self.cut_at(if at <= leader_start { at.min(self.high_watermark) } else { at })
     }
 
     fn cut_at(&self, offset: Offset) -> Option<LogRepair> {

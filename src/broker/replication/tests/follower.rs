@@ -145,7 +145,7 @@ fn uncommitted_records_that_the_leader_cannot_compare_are_dropped() {
         let log = FollowerLog { high_watermark: Offset::new(committed), ..log(0, 38, &epochs) };
         log.diverged(LeaderEpoch::new(0), at, Offset::new(leader_start))
     };
-    assert_eq!(repair(14, 15), Some(LogRepair::BeginAnew(at)));
+    assert_eq!(repair(14, 15), Some(LogRepair::Truncate(Offset::new(14))));
     assert_eq!([repair(15, 15), repair(14, 14)], [Some(LogRepair::Truncate(at)); 2]);
 }
 

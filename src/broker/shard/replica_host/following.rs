@@ -262,12 +262,17 @@ impl FetcherHost<'_> {
     }
 
     fn log(&self, slot: u32) -> FollowerLog<'_> {
-        let (partition, own) = (self.service.partition(slot), self.view.identity.node);
-        let is_dispensable = !partition.replica.is_current
-            && self.view.image.partition(partition.id).is_some_and(|state| {
-                !state.in_sync_replicas.contains(&own) && !state.eligible_leaders.contains(&own)
-            });
+        let partition = self.service.partition(slot);
+        let is_dispensable = !partition.replica.is_current && !self.is_electable(partition.id);
         FollowerLog::of(partition, is_dispensable)
+    }
+
+    /// Whether a clean election can choose this replica.
+    fn is_electable(&self, id: TopicPartition) -> bool {
+        let (own, state) = (self.view.identity.node, self.view.image.partition(id));
+        state.is_none_or(|it| {
+            it.in_sync_replicas.contains(&own) || it.eligible_leaders.contains(&own)
+        })
     }
 
     /// How long a replica that lags behind the leader's high watermark `end` has to wait.
@@ -347,6 +352,8 @@ impl FetcherHost<'_> {
             // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
             Some(ErrorCode::None) if diverging.epoch >= 0 => {
                 let [start, end] = [data.log_start_offset, diverging.end_offset].map(Offset::new);
+                // An electable replica has all records that the leader has deleted.
+                let start = if self.is_electable(id) { Offset::ZERO } else { start };
                 match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end, start) {
                     Some(repair) => self.cut(id, slot, repair),
                     None => self.back_off(id, &"it reports a divergence outside this log"),
