@@ -26,6 +26,25 @@ fn first_of_run_across<'a>(
     }))
 }
 
+/// Whether the `local` log continues that of the segment's uploader.
+fn shares_log(segment: SegmentName, local: &LeaderEpochs) -> bool {
+    local.entries().iter().any(|(epoch, _)| *epoch == segment.leader_epoch)
+}
+
+/// Drops the segments that may contradict an earlier leader's, if the `local` log continues only
+/// that earlier leader's log. A second unclean election has then undone the first.
+pub(super) fn drop_disputed(segments: &mut Vec<RemoteSegment>, local: &LeaderEpochs) {
+    segments.sort_by_key(|it| it.name.leader_epoch);
+    let mut shared_end = Offset::ZERO;
+    segments.retain(|it| {
+        let is_shared = shares_log(it.name, local);
+        if is_shared {
+            shared_end = shared_end.max(it.end_offset);
+        }
+        is_shared || it.name.base_offset >= shared_end
+    });
+}
+
 impl Manifest {
     /// Whether each offset from `from` to `end` is below the log start or in a served segment.
     pub(super) fn covers(&self, from: Offset, end: Offset) -> bool {
@@ -54,7 +73,7 @@ impl Manifest {
         let mut cut = Offset::new(i64::MAX);
         for uploads in kept.chunk_by_mut(|a, b| a.name.leader_epoch == b.name.leader_epoch) {
             let first = uploads[0].name;
-            if local.entries().iter().all(|(epoch, _)| *epoch != first.leader_epoch) {
+            if !shares_log(first, local) {
                 uploads.iter_mut().for_each(|it| it.end_offset = it.end_offset.min(cut));
             }
             cut = cut.min(first.base_offset);

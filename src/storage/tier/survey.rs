@@ -8,7 +8,7 @@ use super::{
     RemoteSegment, SegmentMeta, SegmentName, perform,
 };
 use crate::planted::{Bug, planted};
-use crate::types::{Offset, Timestamp};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// Reads the metadata of each unnamed segment, with one request at a time.
 #[derive(Debug, Default)]
@@ -22,6 +22,16 @@ pub struct FolderSurvey {
     pub(super) is_partial: bool,
     /// The offsets that the segments in pages serve. No two ranges touch.
     paged_offsets: Vec<Range<Offset>>,
+    /// The same offsets, with the epoch of the leader that uploaded them.
+    paged_uploads: Vec<(Range<Offset>, LeaderEpoch)>,
+}
+
+/// The offsets of each run of segments that one leader has uploaded.
+fn uploads(segments: &[RemoteSegment]) -> impl Iterator<Item = (Range<Offset>, LeaderEpoch)> {
+    let runs = segments.chunk_by(|a, b| a.name.leader_epoch == b.name.leader_epoch);
+    runs.map(|run| {
+        (run[0].name.base_offset..run[run.len() - 1].end_offset, run[0].name.leader_epoch)
+    })
 }
 
 impl FolderSurvey {
@@ -60,6 +70,7 @@ impl FolderSurvey {
                 _ => survey.paged_offsets.push(it.name.base_offset..it.end_offset),
             }
         }
+        survey.paged_uploads = uploads(segments).collect();
         survey
     }
 
@@ -67,6 +78,16 @@ impl FolderSurvey {
     pub(super) fn covers(&self, root: &Manifest, from: Offset, end: Offset) -> bool {
         let paged = self.paged_offsets.iter().find(|it| it.contains(&from.max(root.start)));
         root.covers(paged.map_or(from, |it| it.end), end)
+    }
+
+    /// Whether an earlier leader's upload serves offsets of an unnamed segment. The manifest is
+    /// then an earlier version, and the later leader may have replaced those records.
+    pub(super) fn may_supersede(&self, root: &Manifest, segment: &RemoteSegment) -> bool {
+        let from = segment.name.base_offset.max(root.start);
+        self.paged_uploads.iter().cloned().chain(uploads(&root.segments)).any(|(offsets, epoch)| {
+            epoch < segment.name.leader_epoch
+                && from.max(offsets.start) < segment.end_offset.min(offsets.end)
+        })
     }
 
     /// Makes all requests, and blocks meanwhile.

@@ -256,6 +256,16 @@ fn records_that_a_later_leader_may_have_cut_are_not_adopted() {
 }
 
 #[test]
+fn uploads_of_the_local_logs_leaders_displace_those_of_later_leaders() {
+    for (local_epoch, expected) in [(2, &[30, 40][..]), (3, &[30, 25, 40]), (5, &[30, 25, 40])] {
+        let mut found = [(20, 25, 3), (20, 30, 2), (30, 40, 4)].map(unnamed).to_vec();
+        let local = [(LeaderEpoch::new(local_epoch), Offset::new(40))].into_iter().collect();
+        super::repair::drop_disputed(&mut found, &local);
+        assert_eq!(ends(&found), expected);
+    }
+}
+
+#[test]
 fn an_unnamed_segment_is_garbage_only_if_others_have_its_offsets() {
     // It serves 10 to 20 and 30 to 50, and the local log ends at 60.
     let mut holed = manifest(&[0; 5]);
@@ -273,6 +283,20 @@ fn an_unnamed_segment_is_garbage_only_if_others_have_its_offsets() {
     assert_eq!(ends(&sorted.unique), [25, 61]);
     assert_eq!([8, 9].map(|it| sorted.has_due_garbage(Instant::new(it))), [false, true]);
     assert_eq!([54, 55].map(|it| sorted.take_decidable(Offset::new(it))), [false, true]);
+}
+
+#[test]
+fn an_earlier_leaders_upload_does_not_make_a_later_one_garbage() {
+    let mut whole = manifest(&[0; 4]);
+    whole.raise_start(Offset::new(10));
+    let root = Manifest { segments: whole.segments[2..].to_vec(), ..whole.clone() };
+    let paged = FolderSurvey::of_paged(&[], root.clone(), &whole.segments[..2], &[]);
+    for (mut survey, root) in [(FolderSurvey::default(), whole), (paged, root)] {
+        survey.complete = [(0, 10, 3), (10, 20, 3), (20, 30, 1), (40, 50, 3)].map(unnamed).to_vec();
+        let sorted = Leftovers::sort(&survey, &root, Offset::new(60), Instant::new(9));
+        assert_eq!(ends(&sorted.unique), [20]);
+        assert_eq!(Vec::from_iter(sorted.garbage.iter().map(|it| it.base_offset.get())), [0, 20]);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::planted::{Bug, planted};
 use crate::tier::pages::ManifestTask;
-use crate::tier::repair::NO_WRITER;
+use crate::tier::repair::{NO_WRITER, drop_disputed};
 use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
 use crate::types::Offset;
 
@@ -181,6 +181,8 @@ fn reach_local_log(
     notes: &mut Vec<String>,
 ) -> Result<(), TierConflict> {
     let start = facts.partition.log.start_offset();
+    let (epochs, may_be_cut) = (&facts.partition.epochs, facts.permits.cut);
+    let knows_cuts = !(may_be_cut && next.is_closed);
     if next.is_closed {
         let later = unnamed.iter().filter(|it| it.end_offset > next.end);
         let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
@@ -192,14 +194,15 @@ fn reach_local_log(
     // Before tiering was turned on, each replica applied retention by itself.
     let was_untiered = start <= facts.partition.tier.untiered_start;
     let may_skip = facts.permits.hole || was_untiered;
-    let uncut = facts.permits.cut.then(|| next.uncut(unnamed, &facts.partition.epochs));
-    let unnamed = uncut.as_deref().unwrap_or(unnamed);
-    let mut count = next.adopt(unnamed, Some(start));
+    let mut unnamed = if may_be_cut { next.uncut(unnamed, epochs) } else { unnamed.to_vec() };
+    let mut count = next.adopt(&unnamed, Some(start));
     // A leader that had the records itself may have claimed the earlier version. The uploads of the
     // leaders before it are committed records too, unless the log was cut since.
-    if !was_untiered && next.set_aside.is_empty() {
-        let epoch = facts.partition.epochs.epoch_at(start);
-        count += next.adopt_from_earlier_leaders(unnamed, start, epoch);
+    if !was_untiered && knows_cuts && next.set_aside.is_empty() {
+        if may_be_cut {
+            drop_disputed(&mut unnamed, epochs);
+        }
+        count += next.adopt_from_earlier_leaders(&unnamed, start, epochs.epoch_at(start));
     }
     if count > 0 {
         notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));

@@ -283,7 +283,8 @@ fn a_missing_or_damaged_page_stops_the_sweep_and_is_rebuilt() {
         assert_eq!(it.whole(), it.flat);
         it.write(None, true);
         assert_eq!(it.whole(), it.flat);
-        assert_eq!(it.sweep().garbage.len(), if is_doubtful { 0 } else { 2 });
+        let (swept, expected) = (it.sweep(), usize::from(!is_doubtful));
+        assert_eq!((swept.garbage.len(), &swept.unique[..]), (expected, &others[..expected]));
     }
     assert!(needed >= 4, "{needed}");
 }
