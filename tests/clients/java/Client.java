@@ -103,6 +103,8 @@ public class Client {
             "enable.idempotence", true,
             "acks", "all",
             "linger.ms", 5,
+            // The delivery timeout includes the wait in the buffer, and must only detect a hang.
+            "buffer.memory", 4 << 20,
             "delivery.timeout.ms", 120_000);
         AtomicInteger acknowledged = new AtomicInteger();
         AtomicReference<Exception> failure = new AtomicReference<>();
@@ -150,11 +152,12 @@ public class Client {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(500))) {
                     out.write(line(record));
                     read++;
+                    end = System.nanoTime() + Duration.ofSeconds(60).toNanos();
                 }
             }
         }
         if (read < count) {
-            System.err.println("only " + read + " of " + count + " records within 60 s");
+            System.err.println("only " + read + " of " + count + " records, and then none for 60 s");
             System.exit(1);
         }
     }
