@@ -9,6 +9,7 @@ use super::{
     BucketDone, BucketOp, BucketResult, ChunkedObject, PartitionKeys, RangeRead, RemoteSegment,
     SegmentMeta, SegmentName,
 };
+use crate::io::MemoryRange;
 use crate::log::{Load, Log, Part, Parts, REMOTE_INDEX_INTERVAL_BYTES, ReadStep, SealedSegment};
 use crate::store::{LogQuery, ReadDone};
 use crate::types::{Offset, Position};
@@ -100,7 +101,7 @@ impl RemoteReader {
             return self.end(id, Err(problem));
         }
         self.views_bytes_max = read.views_bytes_max;
-        self.run(id, read);
+        self.run(id, read, None);
     }
 
     fn ask(&mut self, request: ReaderRequest, op: BucketOp) {
@@ -130,7 +131,8 @@ impl RemoteReader {
         None
     }
 
-    fn run(&mut self, id: u64, mut read: Box<RemoteRead>) {
+    /// `window` has the bytes that were last loaded for this read.
+    fn run(&mut self, id: u64, mut read: Box<RemoteRead>, window: Option<(Load, MemoryRange)>) {
         let [_, key] = read.keys.segment(read.segment.name);
         let Some(object) = self.load(&read.keys, read.segment) else {
             return self.loading.entry(key).or_default().push((id, read));
@@ -140,7 +142,16 @@ impl RemoteReader {
             self.views.get_mut(&key).expect("it is loaded");
         log.set_view_start(read.log_start);
         let bytes_per_second = read.bytes_per_second;
-        let (request, ranges) = match read.query.step(log) {
+        // A share fetch searches for each released range. With a request for each, it might never
+        // end within its time limit.
+        let mut step = read.query.step(log);
+        while let Ok(ReadStep::Load(load)) = step
+            && let Some(bytes) = window.as_ref().and_then(|it| part_of_window(it, load))
+        {
+            read.query.loaded(load, bytes);
+            step = read.query.step(log);
+        }
+        let (request, ranges) = match step {
             Ok(ReadStep::Done(mut done)) => match ranges_of(&mut done) {
                 ranges if ranges.is_empty() => return self.end(id, Ok(done)),
                 ranges => (ReaderRequest::Ranges(id, done), ranges),
@@ -176,7 +187,7 @@ impl RemoteReader {
                 let added = meta.map(|meta| self.add_view(&keys, &segment, meta));
                 for (id, read) in self.loading.remove(&key).unwrap_or_default() {
                     match &added {
-                        Ok(()) => self.run(id, read),
+                        Ok(()) => self.run(id, read, None),
                         Err(problem) => self.end(id, Err(problem.clone())),
                     }
                 }
@@ -185,8 +196,8 @@ impl RemoteReader {
                 self.end(id, Err(error.to_string()));
             }
             (ReaderRequest::Window(id, mut read, load), Ok(BucketDone::Bytes(bytes))) => {
-                read.query.loaded(load, bytes);
-                self.run(id, read);
+                read.query.loaded(load, bytes.clone());
+                self.run(id, read, Some((load, bytes)));
             }
             (ReaderRequest::Ranges(id, mut done), Ok(BucketDone::Parts(loaded))) => {
                 parts_of(&mut done).into_iter().zip(loaded).for_each(|(parts, it)| *parts = it);
@@ -236,6 +247,16 @@ impl RemoteReader {
     }
 }
 
+/// The window's bytes from the position of `load` on, if they are enough for it.
+fn part_of_window((loaded, bytes): &(Load, MemoryRange), load: Load) -> Option<MemoryRange> {
+    let (Load::Bytes { position: start, .. }, Load::Bytes { position, len, .. }) = (*loaded, load)
+    else {
+        return None;
+    };
+    let from = usize::try_from(position.get().checked_sub(start.get())?).ok()?;
+    (len > 0 && from + len <= bytes.len()).then(|| bytes.slice(from..bytes.len()))
+}
+
 /// The lists of parts in a result that are not empty. On a view, each is one range of the object.
 fn parts_of(done: &mut ReadDone) -> Vec<&mut Parts> {
     let mut all = match done {
@@ -258,13 +279,14 @@ fn ranges_of(done: &mut ReadDone) -> Vec<Range<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::MemoryRange;
-    use crate::log::{Read, ReadEnd, ReadLimits, RemoteIndexer};
+    use crate::log::{
+        Read, ReadEnd, ReadLimits, RemoteIndexer, RunLimits, RunSearch, WantedOffsets,
+    };
     use crate::record::{BatchBuilder, BatchOptions, NewRecord};
     use crate::tier::{CHUNK_BYTES, ClusterKeys, ObjectVersion};
     use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
-    /// Segments of 1 GiB, with one record in each batch.
+    /// Each batch has one record, so values of 16 KiB make segments of 1 GiB.
     const BATCHES: i64 = 1 << 16;
 
     struct Bench {
@@ -275,9 +297,9 @@ mod tests {
     }
 
     impl Bench {
-        fn new() -> Self {
+        fn new(value_bytes: usize) -> Self {
             let (mut builder, mut batch) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
-            let (timestamp, value) = (Timestamp::new(1), Some(&[0; 16 << 10][..]));
+            let (timestamp, value) = (Timestamp::new(1), Some(&[0; 16 << 10][..value_bytes]));
             builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
             let (mut header, mut indexer) =
                 (builder.finish(&mut batch).unwrap(), RemoteIndexer::default());
@@ -332,21 +354,27 @@ mod tests {
                 bytes_max: 1 << 20,
                 first_whole: true,
             };
+            self.read(segment, offset, LogQuery::Read(Read::new(limits)));
+        }
+
+        /// Returns the number of requests for the search.
+        fn read(&mut self, segment: u64, offset: i64, query: LogQuery) -> usize {
             let id = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex::new(0) };
             let read = RemoteRead {
                 keys: ClusterKeys(Uuid::ZERO).partition(id),
                 segment: self.segment(segment),
                 next: Some(self.segment(segment + 1)),
                 log_start: Offset::ZERO,
-                query: LogQuery::Read(Read::new(limits)),
+                query,
                 bytes_per_second: u64::MAX,
                 views_bytes_max: 4 << 20,
             };
             self.reader.start(0, Box::new(read));
-            let mut position = None;
+            let (mut position, mut searches) = (None, 0);
             while let Some(ReaderOutput::Ask(number, op)) = self.reader.outputs.pop_front() {
                 let done = match op {
                     BucketOp::Read(it) if it.is_for_search => {
+                        searches += 1;
                         BucketDone::Bytes(self.bytes(it.ranges[0].clone()))
                     }
                     BucketOp::Read(it) => {
@@ -361,12 +389,13 @@ mod tests {
                 self.reader.completed(number, Ok(done));
             }
             assert_eq!(position, Some(offset as u64 * self.batch.len() as u64));
+            searches
         }
     }
 
     #[test]
     fn many_readers_download_each_index_at_most_twice() {
-        let mut bench = Bench::new();
+        let mut bench = Bench::new(16 << 10);
         for round in 0..5 {
             (1..=12).for_each(|segment| bench.fetch(segment, 1000 + 63 * round));
         }
@@ -374,8 +403,19 @@ mod tests {
     }
 
     #[test]
+    fn one_request_finds_many_ranges_that_are_close_together() {
+        let wanted = (0..40).map(|it| {
+            let first = Offset::new(1 + 2 * it);
+            WantedOffsets { first, count: 1, end: first.plus(1), run_offsets: 1 }
+        });
+        let limits = RunLimits { bytes_max: 1 << 20, first_whole: true, read_committed: false };
+        let query = LogQuery::Runs(Box::new(RunSearch::new(wanted.collect(), limits)));
+        assert_eq!(Bench::new(10).read(1, 1, query), 1);
+    }
+
+    #[test]
     fn only_a_long_read_loads_the_next_index() {
-        let mut bench = Bench::new();
+        let mut bench = Bench::new(16 << 10);
         bench.fetch(1, BATCHES - 1500);
         assert!(bench.meta_gets * bench.meta.len() + 2 * CHUNK_BYTES as usize <= 4 << 20);
         (1..17).for_each(|round| bench.fetch(1, BATCHES - 1500 + 63 * round));
