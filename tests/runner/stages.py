@@ -30,7 +30,12 @@ NAMESPACES = "create network namespaces"
 # A stage stands after its needs.
 USUAL = [
     # It runs alone, because its tests have stages at idle priority.
-    Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner"),
+    Stage("runner", FOREGROUND, """
+        # Most users have only the system's Python.
+        for python in $(type -P python3 /usr/bin/python3 | uniq); do
+            "$python" -B -m unittest discover --start-directory tests/runner
+        done
+    """),
     Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
     Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
     Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),
