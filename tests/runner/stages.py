@@ -127,8 +127,8 @@ def timings(manual: str) -> dict[str, Timing]:
     budgets = {name: int(seconds) for name, seconds in re.findall(r"^\| `(\w+)` \| (\d+) s \|", manual, re.M)}
     if odd := budgets.keys() ^ {*STAGES, WHOLE}:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
-    # The foreground may leave the background no CPU time until it ends.
-    longest = budgets | {it.name: budgets[WHOLE] for it in USUAL if it.lane is BACKGROUND}
+    # The foreground may leave the background no CPU time until it ends, and the stages of the pool end together.
+    longest = budgets | {it.name: budgets[WHOLE] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
     return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}
 
 
