@@ -32,9 +32,7 @@ USUAL = [
     # It runs alone, because its tests have stages at idle priority.
     Stage("runner", FOREGROUND, """
         # Most users have only the system's Python.
-        for python in $(type -P python3 /usr/bin/python3 | uniq); do
-            "$python" -B -m unittest discover --start-directory tests/runner
-        done
+        PATH=/usr/bin:$PATH python3 -B -m unittest discover --start-directory tests/runner
     """),
     Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
     Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
