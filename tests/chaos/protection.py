@@ -16,8 +16,7 @@ AUTHORIZER = {
 }
 ALARM = r"(?i)warn.*(cannot connect to the node|cannot reach broker|login|certificate|TLS|denie|principal)"
 # Cases try wrong logins and forbidden requests, and a client that is rejected by mistake fails by itself.
-# A login also times out if a case freezes its node for that long.
-REJECTED_CLIENT = rf"(the login as|denied by the ACLs|SASL login in time).*={re.escape(host(254))}\b"
+REJECTED_CLIENT = rf"(the login as|denied by the ACLs).*={re.escape(host(254))}\b"
 
 
 @dataclasses.dataclass(frozen=True)
