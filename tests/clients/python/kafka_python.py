@@ -133,5 +133,23 @@ def transact(bootstrap, topic):
         steps[name](*arguments)
 
 
+def survive_resets():
+    """Version 3.0 lets an OSError of a new connection escape, which ends its metadata refreshes for good. The kernel
+    causes one by resetting the unaccepted connections of a killed broker, so no broker can avoid it."""
+    from kafka.net.manager import KafkaConnectionManager
+
+    build = KafkaConnectionManager._build_transport
+
+    async def build_or_fail(*arguments, **options):
+        try:
+            return await build(*arguments, **options)
+        except OSError as error:
+            raise kafka.errors.KafkaConnectionError(error) from error
+
+    KafkaConnectionManager._build_transport = build_or_fail
+
+
+if kafka.__version__.startswith("3.0."):
+    survive_resets()
 verbs = {"produce": produce, "consume": lambda b, t, n: consume(b, t, int(n)), "join": join, "transact": transact}
 verbs[sys.argv[1]](*sys.argv[2:])
