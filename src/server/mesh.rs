@@ -1,16 +1,20 @@
-//! One wait-free queue for each pair of cores.
+//! Carries messages between cores, in the order of each sender. A core has one inbox, into which
+//! the others put a batch for each turn. Memory and time are spent only on messages in flight, so
+//! neither grows with the number of pairs of cores.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
 
-use rtrb::{Consumer, Producer, RingBuffer};
+use hashbrown::hash_map::Entry;
 
 use super::socket::Socket;
 use super::wake::Waker;
 use crate::shard::{Message, TransferredConnection};
-use crate::types::ShardId;
+use crate::types::{Map, ShardId};
 
-/// Capacity of each queue. Further messages wait at the sender.
-const QUEUE_LEN: usize = 1024;
+/// A core keeps emptied batches for its own sends, with room for this many messages in total.
+const SPARE_MESSAGES_MAX: usize = 512;
 
 /// An item sent from one core to another.
 #[derive(Debug)]
@@ -19,92 +23,141 @@ pub(super) enum Mail {
     Connection(Box<Socket>, Box<TransferredConnection>),
 }
 
-/// A core's ends of all its queues.
+type MailBatch = VecDeque<Mail>;
+
+#[derive(Debug)]
+struct Inbox {
+    batches: Sender<(ShardId, MailBatch)>,
+    waker: Waker,
+}
+
+#[derive(Debug, Default)]
+struct SpareBatches {
+    batches: Vec<MailBatch>,
+    capacity: usize,
+}
+
+impl SpareBatches {
+    fn take(&mut self) -> MailBatch {
+        let batch = self.batches.pop().unwrap_or_default();
+        self.capacity -= batch.capacity();
+        batch
+    }
+
+    fn give(&mut self, batch: MailBatch) {
+        if self.capacity + batch.capacity() <= SPARE_MESSAGES_MAX {
+            self.capacity += batch.capacity();
+            self.batches.push(batch);
+        }
+    }
+}
+
+/// A core's connection to all others.
 #[derive(Debug)]
 pub(super) struct Mesh {
     shard: ShardId,
-    outgoing: Vec<Producer<Mail>>,
-    incoming: Vec<Consumer<Mail>>,
-    /// Buffered messages, indexed by receiving core: messages not yet pushed to that core's queue,
-    /// and messages from this core to itself.
-    waiting: Vec<VecDeque<Mail>>,
-    wakers: Vec<Waker>,
-    /// The sending core whose queue is polled first. This rotates for fairness, since an event loop
-    /// turn may end before all queues are empty.
-    next_sender: usize,
+    inboxes: Arc<[Inbox]>,
+    inbox: Receiver<(ShardId, MailBatch)>,
+    /// The messages of this turn, by receiver.
+    outgoing: Map<ShardId, MailBatch>,
+    /// The messages taken from the inbox, by sender. No batch is empty.
+    arrived: Map<ShardId, MailBatch>,
+    /// The keys of `arrived`. They rotate for fairness, since a turn may end before all messages are
+    /// handled.
+    senders: VecDeque<ShardId>,
+    spare: SpareBatches,
     /// Counts of messages sent to other cores, and of wakeups of those cores.
     pub(super) messages: u64,
     pub(super) wakeups: u64,
 }
 
 impl Mesh {
-    /// Creates the queues of all cores, one `Mesh` per waker.
+    /// Creates one `Mesh` per waker.
     pub(super) fn new(wakers: &[Waker]) -> Vec<Self> {
-        let count = wakers.len();
-        let mut meshes: Vec<Self> = (0..count)
-            .map(|index| Self {
-                shard: ShardId::new(u16::try_from(index).expect("few cores")),
-                outgoing: Vec::new(),
-                incoming: Vec::new(),
-                waiting: (0..count).map(|_| VecDeque::new()).collect(),
-                wakers: wakers.to_vec(),
-                next_sender: 0,
-                messages: 0,
-                wakeups: 0,
-            })
-            .collect();
-        for from in 0..count {
-            for to in 0..count {
-                let (producer, consumer) = RingBuffer::new(QUEUE_LEN);
-                meshes[from].outgoing.push(producer);
-                meshes[to].incoming.push(consumer);
-            }
-        }
-        meshes
+        let (senders, receivers): (Vec<_>, Vec<_>) = wakers.iter().map(|_| channel()).unzip();
+        let ends = senders.into_iter().zip(wakers.iter().cloned());
+        let inboxes: Arc<[Inbox]> = ends.map(|(batches, waker)| Inbox { batches, waker }).collect();
+        let mesh = |(index, inbox)| Self {
+            shard: ShardId::new(index),
+            inboxes: Arc::clone(&inboxes),
+            inbox,
+            outgoing: Map::default(),
+            arrived: Map::default(),
+            senders: VecDeque::new(),
+            spare: SpareBatches::default(),
+            messages: 0,
+            wakeups: 0,
+        };
+        (0..).zip(receivers).map(mesh).collect()
     }
 
     /// Buffers a message until [`Mesh::flush`].
     pub(super) fn send(&mut self, to: ShardId, message: Mail) {
-        self.messages += u64::from(to != self.shard);
-        self.waiting[to.index()].push_back(message);
+        if to == self.shard {
+            let mut batch = self.spare.take();
+            batch.push_back(message);
+            return self.arrive(to, batch);
+        }
+        self.messages += 1;
+        self.outgoing.entry(to).or_insert_with(|| self.spare.take()).push_back(message);
     }
 
-    /// Pushes buffered messages to their queues and wakes the receivers.
+    /// Delivers the buffered messages and wakes their receivers.
     pub(super) fn flush(&mut self) {
-        for (to, waiting) in self.waiting.iter_mut().enumerate() {
-            if waiting.is_empty() || to == self.shard.index() {
-                continue;
+        if self.outgoing.is_empty() {
+            return;
+        }
+        for (to, batch) in self.outgoing.drain() {
+            let Inbox { batches, waker } = &self.inboxes[to.index()];
+            // Sending fails only if that core has exited.
+            let _ = batches.send((self.shard, batch));
+            self.wakeups += u64::from(waker.wake_sleeper());
+        }
+    }
+
+    fn arrive(&mut self, from: ShardId, mut batch: MailBatch) {
+        match self.arrived.entry(from) {
+            Entry::Occupied(earlier) => {
+                earlier.into_mut().append(&mut batch);
+                self.spare.give(batch);
             }
-            while let Some(message) = waiting.pop_front() {
-                if let Err(rtrb::PushError::Full(message)) = self.outgoing[to].push(message) {
-                    waiting.push_front(message);
-                    break;
-                }
+            Entry::Vacant(first) => {
+                first.insert(batch);
+                self.senders.push_back(from);
             }
-            self.wakeups += u64::from(self.wakers[to].wake_sleeper());
+        }
+    }
+
+    /// Takes batches from the inbox. The limit keeps fast senders from holding the core here.
+    fn collect(&mut self) {
+        for _ in 0..self.inboxes.len() {
+            let Ok((from, batch)) = self.inbox.try_recv() else { return };
+            self.arrive(from, batch);
         }
     }
 
     /// The next message and its sender.
     pub(super) fn receive(&mut self) -> Option<(ShardId, Mail)> {
-        let own = self.shard.index();
-        for from in (self.next_sender..self.incoming.len()).chain(0..self.next_sender) {
-            let message = match from == own {
-                true => self.waiting[own].pop_front(),
-                false => self.incoming[from].pop().ok(),
-            };
-            if let Some(message) = message {
-                self.next_sender = from + 1;
-                return Some((ShardId::new(u16::try_from(from).expect("few cores")), message));
-            }
+        if self.senders.is_empty() {
+            self.collect();
         }
-        None
+        let from = self.senders.pop_front()?;
+        let Entry::Occupied(mut batch) = self.arrived.entry(from) else {
+            unreachable!("each listed sender has a batch")
+        };
+        let message = batch.get_mut().pop_front().expect("no batch is empty");
+        match batch.get().is_empty() {
+            true => self.spare.give(batch.remove()),
+            false => self.senders.push_back(from),
+        }
+        Some((from, message))
     }
 
-    /// Whether any message is waiting to be received or flushed.
-    pub(super) fn has_work(&self) -> bool {
-        self.waiting.iter().any(|waiting| !waiting.is_empty())
-            || self.incoming.iter().any(|queue| !queue.is_empty())
+    /// Whether any message is waiting to be received or flushed. Call it in each turn, so that new
+    /// senders join the rotation.
+    pub(super) fn has_work(&mut self) -> bool {
+        self.collect();
+        !self.senders.is_empty() || !self.outgoing.is_empty()
     }
 }
 
@@ -112,14 +165,40 @@ impl Mesh {
 mod tests {
     use super::*;
 
+    fn meshes(count: usize) -> Vec<Mesh> {
+        Mesh::new(&vec![Waker::new().unwrap(); count])
+    }
+
+    fn senders(mesh: &mut Mesh) -> Vec<usize> {
+        assert!(mesh.has_work());
+        core::iter::from_fn(|| mesh.receive()).map(|(from, _)| from.index()).collect()
+    }
+
     #[test]
     fn a_busy_sender_does_not_starve_the_others() {
-        let mut meshes = Mesh::new(&[(); 3].map(|()| Waker::new().unwrap()));
+        let mut meshes = meshes(3);
         for mesh in &mut meshes {
             (0..2).for_each(|_| mesh.send(ShardId::new(1), Mail::Message(Message::Serve)));
             mesh.flush();
         }
-        let senders = core::iter::from_fn(|| meshes[1].receive()).map(|(from, _)| from.index());
-        assert_eq!(senders.collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
+        assert_eq!(senders(&mut meshes[1]), [1, 0, 2, 1, 0, 2]);
+    }
+
+    #[test]
+    fn an_idle_core_keeps_a_bounded_amount_after_traffic_with_all_others() {
+        let mut meshes = meshes(64);
+        for _ in 0..3 {
+            for mesh in &mut meshes {
+                let receivers = (0..64 * 5).map(|it| ShardId::new(it % 64));
+                receivers.for_each(|to| mesh.send(to, Mail::Message(Message::Serve)));
+                mesh.flush();
+            }
+        }
+        for mesh in &mut meshes {
+            assert_eq!(senders(mesh).len(), 64 * 15);
+            assert!(!mesh.has_work() && mesh.arrived.is_empty());
+            let kept: usize = mesh.spare.batches.iter().map(VecDeque::capacity).sum();
+            assert!(kept <= SPARE_MESSAGES_MAX, "{kept}");
+        }
     }
 }

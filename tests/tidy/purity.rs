@@ -38,7 +38,6 @@ const BANNED: &[&[&str]] = &[
     &["rustix"],
     &["libc"],
     &["socket2"],
-    &["rtrb"],
     &["tokio"],
     &["tracing"],
 ];
