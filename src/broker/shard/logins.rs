@@ -116,6 +116,12 @@ impl Logins {
         self.plan();
     }
 
+    /// Extends the strangers' deadlines by a pause in which this node could not answer them.
+    pub(super) fn excuse(&mut self, now: Instant, pause: Duration) {
+        self.strangers.values_mut().for_each(|(opened, _)| *opened = opened.after(pause).min(now));
+        self.plan();
+    }
+
     /// Forgets a connection that has logged in or has closed.
     pub(super) fn forget(&mut self, connection: ConnectionId) {
         self.checks.remove(&connection);
@@ -368,5 +374,21 @@ impl TokenRequest {
             }
         };
         Some(encoded(now, ApiKey::SaslAuthenticate, bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_of_the_node_does_not_count_against_a_login() {
+        let second = |count: u64| Instant::new(count * 1_000_000_000);
+        let (mut logins, [before, after]) = (Logins::new(0), [1, 2].map(ConnectionId::new));
+        logins.opened(second(0), before);
+        logins.opened(second(50), after);
+        logins.excuse(second(50), Duration::from_secs(40));
+        let overdue = [69, 70, 79, 80].map(|it| logins.next_overdue(second(it)));
+        assert_eq!(overdue, [None, Some(before), None, Some(after)]);
     }
 }

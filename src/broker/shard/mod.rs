@@ -314,6 +314,11 @@ impl Shard {
         self.clock.was_suspended(time);
     }
 
+    /// Reports that the shard could not run for `time`, as in a frozen process.
+    pub fn was_paused(&mut self, now: Instant, time: Duration) {
+        self.logins.excuse(now, time);
+    }
+
     fn trust_clock(&mut self, now: Now) -> Now {
         if planted(Bug::BelieveClock) {
             return now;

@@ -69,6 +69,8 @@ const MESSAGES_PER_LOOK: u32 = 16;
 /// Minimum gain of the boot-time clock over the monotonic clock that counts as a suspension of the
 /// machine. Smaller differences arise because the clocks are read at slightly different times.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
+/// A turn that ends this much later than planned counts as a pause of the node.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Core {
     pub(super) shard: Shard,
@@ -122,6 +124,7 @@ struct Pump {
     next_complaint: Instant,
     /// Total suspension time of the machine at the last check.
     suspended: Duration,
+    last_turn: Instant,
     stop_seen: bool,
     exit: Option<Exit>,
     sending: Sending,
@@ -164,6 +167,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         accept_again: None,
         next_complaint: Instant::new(0),
         suspended: clock::suspended(clock::instant()),
+        last_turn: clock::instant(),
         stop_seen: false,
         exit: None,
         sending: Sending::new(limits),
@@ -231,6 +235,7 @@ impl Pump {
             self.turns.sum_nanos(),
             shares_syncs,
         );
+        self.look_for_pause(now, timeout);
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
             self.held = false;
@@ -349,6 +354,14 @@ impl Pump {
         if since >= SUSPENSION_MIN {
             self.suspended = suspended;
             self.core.shard.was_suspended(since);
+        }
+    }
+
+    fn look_for_pause(&mut self, now: Now, timeout: Option<Duration>) {
+        let elapsed = now.instant.since(std::mem::replace(&mut self.last_turn, now.instant));
+        let late = elapsed.saturating_sub(timeout.unwrap_or(Duration::MAX));
+        if late >= PAUSE_MIN {
+            self.core.shard.was_paused(now.instant, late);
         }
     }
 
