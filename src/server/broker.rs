@@ -15,11 +15,13 @@ use rustix::process::{Resource, getrlimit};
 use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
 use super::devices::DevicePaths;
+use super::driver::{DriverChoice, Drivers};
 use super::file::{Closer, RuntimeFile};
 use super::gauges::DiskGauges;
+use super::limit_totals::LimitTotals;
 use super::mesh::Mesh;
 use super::observer::Observer;
-use super::processors::{numa_node, pin, processors};
+use super::processors::{ThreadPlacement, bind};
 use super::pump::{self, Core, SendLimits};
 use super::read_pacer::PublishedLoad;
 use super::refusal::Refusal;
@@ -92,7 +94,7 @@ pub struct Broker {
     stop: Arc<AtomicBool>,
     wakers: Vec<Waker>,
     observer: Observer,
-    serving: Receiver<()>,
+    serving: Receiver<DriverChoice>,
     /// The data directory's lock, held as long as the broker runs.
     lock: File,
 }
@@ -107,7 +109,11 @@ impl Broker {
     /// # Panics
     ///
     /// Panics if the claim was made for a different number of shards.
-    pub fn start(configs: Vec<ShardConfig>, claim: Claim) -> Result<Self, StartError> {
+    pub fn start(
+        configs: Vec<ShardConfig>,
+        claim: Claim,
+        placement: &ThreadPlacement,
+    ) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
         let root = Some(configs[0].root.to_string().into());
@@ -115,22 +121,19 @@ impl Broker {
             .map_err(|it| StartError::Security(it.0))?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
-        let (workers, closer) = Workers::start(DevicePaths::of(&configs[0]), security.has_logins())
-            .map_err(StartError::Core)?;
+        let (paths, setting) = (DevicePaths::of(&configs[0]), configs[0].settings.threads.driver);
+        let drivers = Arc::new(Drivers::new(setting, configs.len(), paths.count()));
+        let (workers, closer) =
+            Workers::start(paths, security.has_logins()).map_err(StartError::Core)?;
         let bucket = start_bucket(&configs[0], closer)?;
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
-        let (rings, processors) = (configs.len(), processors());
-        // Pin threads only if there is one shard per processor. A CPU quota leads to fewer shards,
-        // and all such brokers on a machine would then crowd onto its first processors.
-        let is_pinned = rings == processors.len();
-        let pinned = processors.iter().filter(|_| is_pinned);
-        let numa_nodes: Arc<[u16]> = pinned.map(|it| numa_node(*it)).collect();
+        let numa_nodes: Arc<[u16]> = placement.numa_nodes.as_slice().into();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
         let (gauges, mut cores) = (DiskGauges::of(&configs[0]), Vec::new());
-        let meshes = Mesh::new(&wakers);
+        let (meshes, totals) = (Mesh::new(&wakers), LimitTotals::default());
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
         let figures = crate::figures::start(observer.clone()).map_err(StartError::Core)?;
@@ -143,19 +146,21 @@ impl Broker {
                 (Arc::clone(&stop), serving_sender.clone(), gauges.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
-            let (processor, bucket) = (is_pinned.then(|| processors[index]), bucket.clone());
+            let (cpus, bucket) = (placement.shards[index].clone(), bucket.clone());
+            let (drivers, totals) = (Arc::clone(&drivers), totals.clone());
             let config = ShardConfig { numa_nodes: Arc::clone(&numa_nodes), ..config };
             let run = move || {
-                processor.into_iter().for_each(pin);
+                bind(&cpus);
                 let limits = SendLimits::of(&config);
                 let shard = Shard::new(config);
                 let core = Core {
                     shard,
                     listeners,
                     slots,
-                    rings,
+                    drivers,
                     loads,
                     gauges,
+                    totals,
                     mesh,
                     waker,
                     door,
@@ -176,20 +181,29 @@ impl Broker {
         Ok(Self { cores, stop, wakers, observer, serving, lock })
     }
 
-    /// Waits until every shard accepts connections.
+    /// Waits until every shard accepts connections. Returns the slowest of their drivers, which
+    /// differ only if there was lockable memory for some of the rings.
     ///
     /// # Errors
     ///
     /// Fails if a shard exits first.
-    pub fn wait_until_serving(&mut self) -> Result<(), StartError> {
-        for _ in 0..self.cores.len() {
-            while self.serving.recv_timeout(std::time::Duration::from_millis(20)).is_err() {
-                if let Some(ended) = self.cores.iter().position(JoinHandle::is_finished) {
-                    return Err(self.why_ended(ended));
-                }
+    pub fn wait_until_serving(&mut self) -> Result<DriverChoice, StartError> {
+        let mut slowest = self.next_serving()?;
+        for _ in 1..self.cores.len() {
+            slowest = std::cmp::max_by_key(slowest, self.next_serving()?, |it| it.kind);
+        }
+        Ok(slowest)
+    }
+
+    fn next_serving(&mut self) -> Result<DriverChoice, StartError> {
+        loop {
+            if let Ok(choice) = self.serving.recv_timeout(std::time::Duration::from_millis(20)) {
+                return Ok(choice);
+            }
+            if let Some(ended) = self.cores.iter().position(JoinHandle::is_finished) {
+                return Err(self.why_ended(ended));
             }
         }
-        Ok(())
     }
 
     fn why_ended(&mut self, core: usize) -> StartError {

@@ -95,7 +95,11 @@ impl CachedPages {
         };
         let Some((start, bytes)) = map.pages(position, len) else { return };
         // SAFETY: the range is mapped and never accessed, and neither call modifies the file.
-        let _ = unsafe { madvise(start, bytes, Advice::LinuxPopulateRead) };
+        let populated = unsafe { madvise(start, bytes, Advice::LinuxPopulateRead) };
+        if populated == Err(rustix::io::Errno::INVAL) {
+            // Linux knows this advice since 5.14.
+            read(file, position, len);
+        }
         remember();
         // Unmap the pages, including neighbours that the kernel mapped too, so that they do not
         // count as this process's memory. They stay in the page cache.
@@ -126,7 +130,7 @@ pub(super) fn counting_device_reads<T>(read: impl FnOnce() -> T) -> (T, u64) {
     (read(), sectors().saturating_sub(before) * SECTOR_BYTES)
 }
 
-/// Loads a range into the page cache with `pread`, for a file that cannot be mapped.
+/// Loads a range into the page cache with `pread`, where a mapping cannot do it.
 fn read(file: BorrowedFd<'_>, position: u64, len: u64) {
     let mut piece = vec![0; PIECE_BYTES as usize];
     for at in (position..position + len).step_by(piece.len()) {

@@ -10,12 +10,14 @@ mod client_metrics;
 mod clock;
 mod connect;
 mod devices;
+mod driver;
 mod exposition;
 mod figures;
 mod file;
 mod freeing;
 mod gauges;
 mod lag;
+mod limit_totals;
 mod log;
 mod log_level;
 mod mesh;
@@ -47,6 +49,7 @@ pub use blocking::{for_ring, list_directory, perform};
 pub use broker::{Broker, StartError, Stopper};
 pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};
+pub use driver::{Driver, DriverChoice, DriverKind, Drivers};
 pub use figures::{
     ConnectedClient, FigureQuery, GroupFigures, GroupLag, HistoryPoint, NodeHistory,
     ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
@@ -56,6 +59,7 @@ pub use file::{Closer, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
 pub use log_level::follow_log_level;
 pub use observer::{CoreReport, Observer, SendCounts};
+pub use processors::ThreadPlacement;
 pub use refusal::Refusal;
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;

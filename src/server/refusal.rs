@@ -66,12 +66,17 @@ impl Refusal {
                 "allow it with `sysctl -w kernel.io_uring_disabled=0`",
             ),
             (Some(libc::EPERM | libc::EACCES), _) => (
-                "io_uring is forbidden, as by the seccomp profile of a container".to_owned(),
+                "io_uring is forbidden, as by a container's seccomp profile or by SELinux"
+                    .to_owned(),
                 "allow io_uring_setup, io_uring_enter and io_uring_register in the profile, or use \
                  `docker run --security-opt seccomp=unconfined`",
             ),
-            (Some(libc::ENOSYS | libc::EINVAL), _) => {
-                (format!("io_uring is missing or too old: {error}"), "install Linux 6.1 or later")
+            (Some(libc::ENOSYS), _) => (
+                "io_uring is missing, or hidden by a seccomp profile such as Podman's".to_owned(),
+                "allow its system calls in the profile, or install Linux 6.1 or later",
+            ),
+            (Some(libc::EINVAL), _) => {
+                ("this kernel's io_uring is too old".to_owned(), "install Linux 6.1 or later")
             }
             (Some(libc::EAGAIN), _) => (
                 "no more threads can be started".to_owned(),
@@ -99,7 +104,8 @@ mod tests {
             (libc::EMFILE, limits, "`ulimit -n` is 20", "LimitNOFILE="),
             (libc::EPERM, off, "kernel.io_uring_disabled=2", "sysctl"),
             (libc::EPERM, on, "seccomp", "seccomp=unconfined"),
-            (libc::ENOSYS, limits, "missing or too old", "6.1"),
+            (libc::ENOSYS, limits, "missing, or hidden", "profile"),
+            (libc::EINVAL, limits, "too old", "6.1"),
         ] {
             let refusal = Refusal::under(&io::Error::from_raw_os_error(errno), limits);
             assert!(refusal.cause.contains(cause), "{refusal:?}");

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{OwnedFd, RawFd};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
@@ -16,6 +16,7 @@ use slab::Slab;
 
 use super::devices::{RING_REQUESTS_MAX, RingShare};
 use super::file::RuntimeFile;
+use super::processors::separate_workers;
 use super::zero_copy::{Pinned, SendOutcome, ZeroCopySends};
 use crate::io::{
     Buffer, DiskDone, DiskError, DiskResult, FileHandle, MemoryRange, round_up_to_block,
@@ -112,8 +113,6 @@ pub struct Ring<T> {
     rearm: Vec<(u64, RawFd)>,
     watched: hashbrown::HashMap<u64, RawFd, foldhash::fast::FixedState>,
     finished: Vec<(T, DiskResult)>,
-    /// Buffer of zeros for emulating `fallocate`.
-    zeros: Option<MemoryRange>,
     /// Completions copied out of the completion queue, so that the queue is not borrowed while they
     /// are handled.
     arrived: Vec<cqueue::Entry>,
@@ -126,11 +125,12 @@ impl<T> Ring<T> {
     ///
     /// See [`Ring::one_of`].
     pub fn new() -> io::Result<Self> {
-        Self::one_of(1)
+        Self::one_of(1, true)
     }
 
     /// Creates an io_uring instance for the calling thread. `rings` is the number of instances that
-    /// the process creates in total.
+    /// the process creates in total. A *full* ring has the flags of Linux 6.1, which let the kernel
+    /// complete requests only when the core asks.
     ///
     /// Kernels such as 6.18 count rings against the user's locked memory limit. The rings are sized
     /// to take at most half of that limit together, so that a second broker can start. A ring is
@@ -139,12 +139,12 @@ impl<T> Ring<T> {
     /// # Errors
     ///
     /// Fails if the kernel rejects the ring; see [`Refusal`](super::Refusal).
-    pub fn one_of(rings: usize) -> io::Result<Self> {
+    pub fn one_of(rings: usize, is_full: bool) -> io::Result<Self> {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX);
         let mut entries = completion_entries(lockable / 2 / rings as u64);
         let start = std::time::Instant::now();
         loop {
-            match Self::with_entries(entries) {
+            match Self::with_entries(entries, is_full) {
                 Err(error) if error.raw_os_error() == Some(libc::ENOMEM) => {
                     if entries > COMPLETION_ENTRIES_MIN {
                         entries /= 2;
@@ -159,19 +159,23 @@ impl<T> Ring<T> {
         }
     }
 
-    fn with_entries(completion_entries: u32) -> io::Result<Self> {
-        let ring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_submit_all()
-            .setup_cqsize(completion_entries)
-            .build(submission_entries(completion_entries))?;
+    fn with_entries(completion_entries: u32, is_full: bool) -> io::Result<Self> {
+        let mut builder = IoUring::builder();
+        if is_full {
+            builder.setup_single_issuer().setup_defer_taskrun().setup_submit_all();
+        }
+        builder.setup_cqsize(completion_entries);
+        let ring = builder.build(submission_entries(completion_entries))?;
+        // Multishot polls have no feature bit. They came with resource tags, in Linux 5.13.
+        if !ring.params().is_feature_ext_arg() || !ring.params().is_feature_resource_tagging() {
+            return Err(io::Error::from_raw_os_error(libc::EINVAL));
+        }
         let mut enter_flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
         if ring.params().is_feature_no_iowait() {
             // Without this flag, the kernel would report a core's idle time as iowait.
             enter_flags |= EnterFlags::NO_IOWAIT;
         }
-        Ok(Self {
+        let mut ring = Self {
             ring,
             enter_flags,
             in_flight: Slab::new(),
@@ -181,9 +185,21 @@ impl<T> Ring<T> {
             rearm: Vec::new(),
             watched: hashbrown::HashMap::default(),
             finished: Vec::new(),
-            zeros: None,
             arrived: Vec::new(),
-        })
+        };
+        // A sandbox may allow the setup and forbid this call.
+        ring.enter(Some(Duration::ZERO))?;
+        separate_workers().into_iter().for_each(|cpus| ring.bind_workers(cpus));
+        Ok(ring)
+    }
+
+    /// Keeps the kernel's workers of this ring on `cpus`. If it refuses, they work where they are.
+    fn bind_workers(&self, cpus: &[usize]) {
+        // SAFETY: all zeros is the empty set.
+        let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
+        // SAFETY: the call only sets a bit, after a check of its bounds.
+        cpus.iter().for_each(|cpu| unsafe { libc::CPU_SET(*cpu, &mut set) });
+        let _ = self.ring.submitter().register_iowq_aff(&set);
     }
 
     /// Gives each of several devices its own part of the kernel's workers. By default a ring has only
@@ -263,7 +279,7 @@ impl<T> Ring<T> {
                 opcode::Fsync::new(Fd(RuntimeFile::raw(file))).flags(FsyncFlags::DATASYNC).build()
             }
             RingOp::Allocate { file, position, len } if request.by_zeros => {
-                let zeros = self.zeros.as_ref().expect("made when they were first needed");
+                let zeros = zeros_for_allocation();
                 let left = usize::try_from(*len).expect("64-bit") - request.done;
                 let count = u32::try_from(left.min(zeros.len())).expect("few");
                 opcode::Write::new(Fd(RuntimeFile::raw(file)), zeros.as_ptr(), count)
@@ -344,6 +360,8 @@ impl<T> Ring<T> {
         while !self.overflow.is_empty() {
             self.enter(Some(Duration::ZERO))?;
             timeout = Some(Duration::ZERO);
+            // Older kernels accept no submissions while the completion queue overflows.
+            self.collect(out);
             self.refill();
         }
         self.enter(timeout)?;
@@ -437,25 +455,7 @@ impl<T> Ring<T> {
             let name = self.take_request(key).name;
             return self.finished.push((name, Ok(DiskDone::Done)));
         }
-        self.make_zeros();
         self.submit_request(key);
-    }
-
-    /// Allocates the buffer of zeros, and logs a warning once per process.
-    fn make_zeros(&mut self) {
-        if self.zeros.is_none() {
-            let mut zeros = Buffer::with_capacity(ZEROS_BYTES);
-            zeros.extend_zeros(ZEROS_BYTES);
-            self.zeros = Some(zeros.range(0..ZEROS_BYTES));
-            static TOLD: Once = Once::new();
-            TOLD.call_once(|| {
-                tracing::warn!(
-                    target: "millstream::runtime::ring",
-                    "the file system has no fallocate: space for records is reserved by writing \
-                     zeros, so that they are written twice"
-                );
-            });
-        }
     }
 
     fn disk_completed(&mut self, key: usize, result: i32) {
@@ -516,6 +516,21 @@ impl<T> Drop for Ring<T> {
             std::mem::forget(std::mem::take(&mut self.in_flight));
         }
     }
+}
+
+/// The zeros that emulate `fallocate`. The first call logs a warning.
+pub(super) fn zeros_for_allocation() -> &'static MemoryRange {
+    static ZEROS: OnceLock<MemoryRange> = OnceLock::new();
+    ZEROS.get_or_init(|| {
+        tracing::warn!(
+            target: "millstream::runtime::ring",
+            "the file system has no fallocate: space for records is reserved by writing zeros, so \
+             that they are written twice"
+        );
+        let mut zeros = Buffer::with_capacity(ZEROS_BYTES);
+        zeros.extend_zeros(ZEROS_BYTES);
+        zeros.range(0..ZEROS_BYTES)
+    })
 }
 
 fn submission_entries(completion_entries: u32) -> u32 {

@@ -1,4 +1,4 @@
-//! Wakes a core that is blocked waiting on its io_uring.
+//! Wakes a core that is blocked waiting on its driver.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -25,7 +25,7 @@ impl Waker {
         Ok(Self(Arc::new(Inner { descriptor, asleep: AtomicBool::new(false) })))
     }
 
-    /// The eventfd that the core's io_uring polls. The poll fires on every write, so the eventfd
+    /// The eventfd that the core's driver polls. The poll fires on every write, so the eventfd
     /// never needs to be read.
     pub(super) fn descriptor(&self) -> RawFd {
         self.0.descriptor.as_raw_fd()

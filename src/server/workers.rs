@@ -12,6 +12,7 @@ use super::cached_pages::counting_device_reads;
 use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
 use super::devices::DevicePaths;
 use super::file::{Closer, RuntimeFile, run_closer};
+use super::processors::join_workers;
 use super::pump::{LoginDone, LoginPool, LoginWork};
 use super::ring::RingOp;
 use super::security::Security;
@@ -25,8 +26,10 @@ use crate::protocol::CallFailure;
 use crate::shard::{Input, SecurityTrial};
 use crate::types::ConnectionId;
 
-/// Threads per pool, shared by all cores.
+/// Minimum number of threads in a pool, which all cores share.
 const THREADS: usize = 4;
+/// The pool for CPU-bound jobs has a thread for this many of the workers' processors.
+const PROCESSORS_PER_JOB: usize = 4;
 
 #[derive(Debug)]
 pub(super) enum Work {
@@ -60,7 +63,7 @@ pub(super) enum Done {
         connection: u64,
         done: LoginDone,
     },
-    /// An allocation that the file system does not support. The ring writes zeros instead.
+    /// An allocation that the file system does not support. The driver writes zeros instead.
     ForRing {
         owner: u32,
         token: u32,
@@ -134,15 +137,17 @@ impl Workers {
         }
         let closer = closers.swap_remove(0);
         let start = |kind, threads| start_pool(kind, threads, &closer);
+        let processors = thread::available_parallelism().map_or(1, usize::from);
         // Logins may take half of the processors, so that the cores keep running during a flood.
-        let half = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
+        let half = processors.div_ceil(2);
         let logins = match has_logins {
             true => {
                 Some([start("login", half)?, start("identity", THREADS)?, start("node-login", 2)?])
             }
             false => None,
         };
-        let (paths, jobs) = (Arc::new(paths), start("job", THREADS)?);
+        let (paths, jobs) =
+            (Arc::new(paths), start("job", THREADS.max(processors / PROCESSORS_PER_JOB))?);
         Ok((Self { paths, disks, syncs, jobs, logins, lookups: Arc::default() }, closer))
     }
 
@@ -251,6 +256,7 @@ impl Door {
         let bell = self.bell();
         let spawned = slots.take_outgoing().and_then(|slot| {
             let attempt = move || {
+                join_workers();
                 let result = connect(address, &securing, slot);
                 bell.ring(Done::Connected { connection, result });
             };
@@ -270,7 +276,10 @@ impl Door {
             return;
         }
         let (shared, name) = (Arc::clone(lookups), host.clone());
-        let run = move || finish(&shared, NameLookup { result: look_up(&name), host: name });
+        let run = move || {
+            join_workers();
+            finish(&shared, NameLookup { result: look_up(&name), host: name });
+        };
         if let Err(error) = thread::Builder::new().name("lookup".to_owned()).spawn(run) {
             finish(lookups, NameLookup { host, result: Err(error.to_string()) });
         }

@@ -14,7 +14,7 @@ use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::request::Identity;
 use crate::shard::{
-    Effect, Exit, Input, LoginCheck, Message, Shard, ShardConfig, TransferredConnection,
+    Effect, Exit, Input, LimitUse, LoginCheck, Message, Shard, ShardConfig, TransferredConnection,
 };
 use crate::store::{CompactionLimits, DiskPace, DiskShortage, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
@@ -147,6 +147,7 @@ pub(super) fn shard_configs(
             root: root.clone(),
             log_directories: log_directories.clone(),
             last_run: None,
+            is_short_of_space: false,
             seed: prng.next_u64(),
             secrets: Default::default(),
             request_memory_bytes,
@@ -259,7 +260,10 @@ impl SimBroker {
         }
         self.handle(now, shard, Input::TurnEnded, disks, wishes);
         let mut effects = std::mem::take(&mut self.effects);
+        let others = self.shards.iter().flatten().filter(|it| it.id().get() != shard);
+        let others = others.map(Shard::limit_use).fold(LimitUse::default(), LimitUse::plus);
         if let Some(running) = self.shard(shard) {
+            running.share_limits(others);
             running.take_effects(&mut effects);
             // Simulate heavy load: tell the shard that this event loop turn ran out of time, so
             // that it defers requests to its backlog.

@@ -95,6 +95,8 @@ features! {
     SecondCluster "second-cluster" [0, 0, 45],
     /// One of several disks hangs or is very slow, under load.
     HungDisk "hung-disk" [40, 0, 0],
+    /// Each start cuts the earlier write-ahead logs, as it does on a full disk.
+    TightStarts "tight-starts" [20, 20, 15],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.

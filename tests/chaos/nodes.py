@@ -7,6 +7,7 @@ import signal
 import subprocess
 
 import sessions
+import without_ring
 from broker import BINARY
 from clients import JAVA, JAVA_SERVER, JVM, Failed
 from freezing import freeze
@@ -125,10 +126,13 @@ class Node(Machine):
 
     def start(self):
         self.kept = sessions.Kept()
+        # Node 3 has no io_uring. Earlier releases need it, and measurements run with the default settings.
+        lacks_ring = self.id == 3 and self.binary == BINARY and self.settings.get("memory.bytes")
+        prefix = [*self.prefix, *(without_ring.PREFIX if lacks_ring else ())]
         with open(self.log, "ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(
-                [*self.prefix, *self.command()], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                [*prefix, *self.command()], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 env=os.environ | self.environment, cwd=self.folder,
             )
 

@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import time
 
+import without_ring
 from logins import Login, login_at
 from ports import free_port
 
@@ -45,13 +46,16 @@ class Broker:
         self.directory = tempfile.mkdtemp(prefix="millstream-clients-")
         self.port = port or free_port()
         self.bootstrap = f"127.0.0.1:{self.port}"
-        self.process = None
+        self.process, self.starts = None, 0
         self.start()
 
     def start(self):
         self.log = open(f"{self.directory}.log", "ab")
+        # Every second run has no io_uring.
+        self.starts += 1
+        prefix = without_ring.PREFIX if self.starts % 2 == 0 else ()
         self.process = subprocess.Popen(
-            command(self.directory, self.port, self.settings),
+            [*prefix, *command(self.directory, self.port, self.settings)],
             stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log,
         )
         end = time.monotonic() + 60

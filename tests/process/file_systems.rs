@@ -29,8 +29,9 @@ pub fn a_file_system_without_direct_writes_serves(scratch: &Scratch) -> Result<S
     let (data, log) = (mount.folder.join("data"), scratch.path("broker.log"));
     let mut producer = [Producer::new(1, TOPIC, PARTITIONS, SHAPE, scratch.seed)];
     let (mut consumer, mut checked) = (Consumer::new(TOPIC, PARTITIONS), 0);
-    for is_killed in [true, false, false] {
-        let broker = Broker::start(&data, 1, &log)?;
+    for (run, is_killed) in (0..).zip([true, true, false, false]) {
+        let mut broker = Broker::spawn_as(&data, 1, &log, |it| crate::drivers::vary(it, run))?;
+        broker.wait_until_serving()?;
         ensure_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         producer[0].produce(broker.address, BATCHES)?;
         consumer.read_all(broker.address).map_err(text)?;

@@ -232,6 +232,35 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
     Ok(format!("{checked} comparisons and {BULKY_CHANGES} changes on a full disk"))
 }
 
+/// The reserve, of 16 MiB, has room for the new logs of only three cores.
+pub fn many_cores_start_on_a_full_disk(scratch: &Scratch) -> Result<String, String> {
+    const CORES: u16 = 12;
+    let (mut world, broker) = World::with_options(scratch, Kind::Xfs, LARGE_IMAGE_BYTES, &[])?;
+    broker.stop()?;
+    let (mut broker, mut checked) = (Broker::start(&world.directory(), CORES, &world.log)?, 0);
+    world.producers[0].produce(broker.address, BATCHES_BEFORE)?;
+    let logs = || std::fs::read_dir(world.directory().join("wal")).unwrap().flatten();
+    let complete = || logs().filter(|log| log.path().join("02.wal").exists()).count();
+    eventually(complete, |count| *count >= usize::from(CORES));
+    broker.kill()?;
+    let ballast = world.fill("ballast", 0)?;
+    broker = Broker::start(&world.directory(), CORES, &world.log)?;
+    for end in [Broker::kill, Broker::stop] {
+        checked += world.check(&broker, true)?;
+        end(broker)?;
+        broker = Broker::start(&world.directory(), CORES, &world.log)?;
+    }
+    checked += world.check(&broker, true)?;
+    let codes = delete_topics(broker.address, &[TOPIC]).map_err(text)?;
+    if codes != [0] {
+        return Err(format!("DeleteTopics got {codes:?}: {}", broker.last_words()));
+    }
+    std::fs::remove_file(ballast).map_err(text)?;
+    broker.stop()?;
+    world.mount.unmount()?;
+    Ok(format!("three starts with {CORES} cores, {checked} comparisons"))
+}
+
 /// On Btrfs every write needs new space, even an overwrite of a zero-filled file.
 pub fn a_full_btrfs_refuses_and_recovers(scratch: &Scratch) -> Result<String, String> {
     let (world, broker) = World::new(scratch, Kind::Btrfs)?;

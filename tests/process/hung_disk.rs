@@ -60,12 +60,26 @@ fn mount(scratch: &Scratch, name: &str, kind: Kind) -> Result<Mount, String> {
 }
 
 pub fn a_hung_disk_stops_no_other(scratch: &Scratch) -> Result<String, String> {
+    stops_no_other(scratch, |_| {})
+}
+
+pub fn a_hung_disk_stops_no_other_with_epoll(scratch: &Scratch) -> Result<String, String> {
+    stops_no_other(scratch, crate::drivers::forbid_ring)
+}
+
+fn stops_no_other(
+    scratch: &Scratch,
+    prepare: fn(&mut std::process::Command),
+) -> Result<String, String> {
     separate()?;
     let mounts = [mount(scratch, "a", Kind::Ext4)?, mount(scratch, "b", Kind::Xfs)?];
     let names = mounts.each_ref().map(|it| it.folder.join("data").display().to_string());
     let (directories, log) = (PathBuf::from(names.join(",")), scratch.path("broker.log"));
     let small = |command: &mut Command| _ = command.args(["--set", "memory.bytes=67108864"]);
-    let mut broker = Broker::spawn_as(&directories, 2, &log, small)?;
+    let mut broker = Broker::spawn_as(&directories, 2, &log, |command| {
+        small(command);
+        prepare(command);
+    })?;
     broker.wait_until_serving()?;
     let (address, mut topics) = (broker.address, ["one", "two"]);
     for topic in topics {

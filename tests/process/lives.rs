@@ -19,6 +19,7 @@ use rustix::fs::{SeekFrom, seek};
 use crate::Scratch;
 use crate::consumer::Consumer;
 use crate::disk::Disk;
+use crate::drivers::vary;
 use crate::mount::{Kind, Mount};
 use crate::producer::{Producer, Shape};
 
@@ -215,7 +216,7 @@ fn life(
 ) -> Result<Clients, String> {
     sum.ends += 1;
     let cores = CORES[prng.below(CORES.len() as u64) as usize];
-    let mut broker = Broker::spawn(&end.directory(), cores, log)?;
+    let mut broker = Broker::spawn_as(&end.directory(), cores, log, |it| vary(it, sum.ends))?;
     if prng.percent(20) {
         sum.in_start += 1;
         std::thread::sleep(Duration::from_millis(prng.below(60)));

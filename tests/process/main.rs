@@ -19,6 +19,7 @@ mod debian;
 mod descriptors;
 mod directories;
 mod disk;
+mod drivers;
 mod file_systems;
 mod full;
 mod history;
@@ -78,6 +79,7 @@ const TESTS: &[(&str, Test)] = &[
     ("every_released_format_is_opened", released::every_released_format_is_opened),
     ("commits_to_allocated_files_survive", lives::commits_to_allocated_files_survive),
     ("a_hung_disk_stops_no_other", hung_disk::a_hung_disk_stops_no_other),
+    ("a_hung_disk_stops_no_other_with_epoll", hung_disk::a_hung_disk_stops_no_other_with_epoll),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),
     ("the_log_is_written_past_the_cache", descriptors::the_log_is_written_past_the_cache),
     ("a_full_disk_refuses_and_recovers", full::a_full_disk_refuses_and_recovers),
@@ -100,6 +102,8 @@ const TESTS: &[(&str, Test)] = &[
         full::a_full_disk_of_a_controller_is_freed_by_a_deletion,
     ),
     ("a_start_on_a_full_disk_is_clear", full::a_start_on_a_full_disk_is_clear),
+    ("many_cores_start_on_a_full_disk", full::many_cores_start_on_a_full_disk),
+    ("the_start_names_its_driver", drivers::the_start_names_its_driver),
     ("a_damaged_snapshot_ends_the_start", damage::a_damaged_snapshot_ends_the_start),
     ("a_segment_that_cannot_be_read_is_told_of", damage::a_segment_that_cannot_be_read_is_told_of),
     ("the_unit_allows_every_system_call", sandbox::the_unit_allows_every_system_call),

@@ -188,13 +188,30 @@ pub enum Mode {
 pub struct FetchSessions {
     sessions: Map<i32, FetchSession>,
     sessions_max: usize,
+    /// The slots that only this shard may use.
+    own_slots: usize,
+    /// The slots from which all shards borrow.
+    common_slots: usize,
     /// Total memory of all sessions.
     bytes: usize,
 }
 
 impl FetchSessions {
-    pub fn new(sessions_max: usize) -> Self {
-        Self { sessions: Map::default(), sessions_max, bytes: 0 }
+    /// The sessions of one of `shards`, which have `slots` together. Half of the slots are divided
+    /// among the shards, because a shard can evict only its own sessions.
+    pub fn one_of(shards: usize, slots: usize) -> Self {
+        let own_slots = slots.div_ceil(2 * shards);
+        let common_slots = slots.saturating_sub(own_slots * shards);
+        let sessions_max = own_slots + common_slots;
+        Self { sessions: Map::default(), sessions_max, own_slots, common_slots, bytes: 0 }
+    }
+
+    pub fn borrowed(&self) -> usize {
+        self.sessions.len().saturating_sub(self.own_slots)
+    }
+
+    pub fn set_borrowed_by_others(&mut self, slots: usize) {
+        self.sessions_max = self.own_slots + self.common_slots.saturating_sub(slots);
     }
 
     pub fn len(&self) -> usize {
@@ -358,7 +375,7 @@ mod tests {
 
     impl World {
         fn new(sessions_max: usize) -> Self {
-            Self { sessions: FetchSessions::new(sessions_max), prng: Prng::new(1), now: 0 }
+            Self { sessions: FetchSessions::one_of(1, sessions_max), prng: Prng::new(1), now: 0 }
         }
 
         fn ask(
@@ -476,5 +493,17 @@ mod tests {
         world.now = 1000;
         assert_ne!(world.begin(1), 0);
         assert!(world.sessions.get_mut(large).is_none());
+    }
+
+    #[test]
+    fn a_shard_borrows_the_slots_that_the_others_leave() {
+        for (by_others, expected) in [(0, 496), (400, 96), (600, 8)] {
+            let mut world = World { sessions: FetchSessions::one_of(64, 1000), ..World::new(0) };
+            world.sessions.set_borrowed_by_others(by_others);
+            while !world.sessions.is_full() {
+                world.begin(1);
+            }
+            assert_eq!((world.sessions.len(), world.sessions.borrowed()), (expected, expected - 8));
+        }
     }
 }

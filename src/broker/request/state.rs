@@ -22,9 +22,9 @@ pub struct RequestState {
 }
 
 impl RequestState {
-    pub(crate) fn new(fetch_sessions_max: usize, secrets: SecretSource) -> Self {
+    pub(crate) fn new(sessions: FetchSessions, secrets: SecretSource) -> Self {
         Self {
-            sessions: FetchSessions::new(fetch_sessions_max),
+            sessions,
             subscriptions: Subscriptions::default(),
             shared_responses: SharedResponses::default(),
             authorizer: Authorizer::default(),

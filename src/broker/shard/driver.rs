@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::report::Reporter;
-use super::{Effect, Pulse, Report, ReportScope, Shard, Stage, TopicClient, pulse};
+use super::{Effect, LimitUse, Pulse, Report, ReportScope, Shard, Stage, TopicClient, pulse};
 use crate::balance::Placement;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
@@ -21,6 +21,17 @@ use crate::store::{Store, StoreFigures};
 use crate::types::{ConnectionId, Now, ShardId};
 
 impl Shard {
+    pub fn limit_use(&self) -> LimitUse {
+        LimitUse::new(self.service.store().running_jobs(), self.request_state.sessions.borrowed())
+    }
+
+    /// Takes the sum of the other shards' [`Shard::limit_use`].
+    pub fn share_limits(&mut self, others: LimitUse) {
+        let (jobs, sessions) = others.split();
+        self.service.store_mut().share_rates(jobs);
+        self.request_state.sessions.set_borrowed_by_others(sessions);
+    }
+
     /// Moves the connections with new bytes to send into `out`.
     pub fn take_flushes(&mut self, out: &mut Vec<ConnectionId>) {
         if self.effects.flushes.is_empty() {

@@ -38,6 +38,7 @@ mod refusals;
 mod replica_host;
 mod report;
 mod requests;
+mod shared_limits;
 mod start;
 mod throttle;
 mod tiering;
@@ -76,7 +77,7 @@ use crate::io::FileName;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::node::{Boot, ClusterNode, Director, Journal};
-use crate::partitions::{Answer, Outbound, PartitionService, ShardView, Topics};
+use crate::partitions::{Answer, FetchSessions, Outbound, PartitionService, ShardView, Topics};
 use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -99,6 +100,7 @@ pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
     Report, ReportScope, SharePartitionReport, ShareReport, Stage, TierReport, UnstablePartition,
 };
+pub use self::shared_limits::LimitUse;
 pub use self::trials::SecurityTrial;
 
 /// Batches in flight to other cores may use 1/4 of the request memory.
@@ -118,6 +120,8 @@ pub struct ShardConfig {
     pub log_directories: Vec<FileName>,
     /// When the broker last ran, if known; see [`TrustedClock::new`].
     pub last_run: Option<Timestamp>,
+    /// Set if the device of `root` lacks room for new write-ahead logs beside the earlier ones.
+    pub is_short_of_space: bool,
     /// Seed of the shard's random generator.
     pub seed: u64,
     /// The source of token ids. Its seed must come from the system.
@@ -191,6 +195,7 @@ fn director_of(config: &ShardConfig, prng: Prng) -> Director {
     let journal = Journal::new(root.clone(), config.shards);
     let mut boot = Boot::new(root, others, node, is_member, config.shards);
     boot.keeps_removed_topics = config.settings.tiering.is_some() && !is_member;
+    boot.is_short_of_space = config.is_short_of_space;
     Director::new(boot, journal, prng)
 }
 
@@ -203,7 +208,8 @@ impl Shard {
         let ShardConfig { shard, shards, settings, identity, store, secrets, .. } = config;
         let mut store = Store::new(StoreConfig { wal_id, shard, ..store });
         store.set_numa_node(config.numa_nodes.get(shard.index()).copied().unwrap_or(0));
-        let sessions = settings.network.fetch_sessions_max.div_ceil(usize::from(shards));
+        store.set_frugal(config.is_short_of_space);
+        let sessions = FetchSessions::one_of(shards.into(), settings.network.fetch_sessions_max);
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);
         let admission = AdmissionControl::new(windows, &settings.network);

@@ -8,10 +8,8 @@ use crate::partitions::ShardView;
 use crate::store::Store;
 use crate::types::{Now, TopicPartition, Uuid};
 
-/// Sets the store's copy rate to this core's share of the configured rate.
 pub(super) fn pace(view: &ShardView, store: &mut Store) {
-    let bytes_per_second = view.settings.storage.moved_bytes_per_second;
-    store.set_move_rate(bytes_per_second / u64::from(view.shards));
+    store.set_move_rate(view.settings.storage.moved_bytes_per_second);
 }
 
 /// Resumes the moves that a previous run left unfinished.

@@ -38,6 +38,7 @@ impl Shard {
     /// Makes each replica a leader or follower, and starts accepting connections.
     pub(super) fn serve(&mut self, now: Now) {
         self.view.serving = true;
+        self.service.store_mut().set_frugal(false);
         // In a cluster, the image now has this run's registration, and so all ACLs before it.
         self.request_state.authorizer.is_loading = false;
         if self.view.cluster.is_member {

@@ -1,4 +1,4 @@
-//! Measures a disk the way the broker uses it: direct I/O through io_uring, with the access
+//! Measures a disk the way the broker uses it: direct I/O through its driver, with the access
 //! patterns of the write-ahead log and of segments.
 
 use std::io;
@@ -10,12 +10,13 @@ use super::device::Cache;
 use super::{Finding, Grade};
 use crate::cli::json::Json;
 use crate::cli::units;
+use crate::config::DriverSetting;
 use crate::io::{
     BLOCK_BYTES, Buffer, DiskDone, DiskError, DiskOp, FileHandle, FileName, MemoryRange, OpenMode,
 };
 use crate::metrics::Histogram;
 use crate::prng::Prng;
-use crate::runtime::{Closer, Completion, Ring, for_ring, perform, run_closer};
+use crate::runtime::{Closer, Completion, Driver, Drivers, for_ring, perform, run_closer};
 
 /// Maximum size of the test file. The file takes at most a quarter of the free space.
 const FILE_BYTES: u64 = 256 << 20;
@@ -72,7 +73,8 @@ pub(super) fn measure(place: &Path) -> io::Result<DiskFigures> {
     let synced = open(OpenMode::DirectSync);
     // Unlink the file now, so that it disappears however the process ends.
     perform(DiskOp::Remove { path: path.clone() }, &closer).map_err(failed)?;
-    Probe { ring: Ring::new()?, file, synced: synced?, file_bytes }.run()
+    let (driver, _) = Drivers::new(DriverSetting::Auto, 1, 1).open()?;
+    Probe { driver, file, synced: synced?, file_bytes }.run()
 }
 
 fn failed(error: DiskError) -> io::Error {
@@ -80,7 +82,7 @@ fn failed(error: DiskError) -> io::Error {
 }
 
 struct Probe {
-    ring: Ring<Instant>,
+    driver: Driver<Instant>,
     file: FileHandle,
     /// The same file, opened so that a write completes only when it is durable.
     synced: FileHandle,
@@ -138,16 +140,16 @@ impl Probe {
             (Instant::now() + PART, Histogram::default(), Vec::new());
         let mut at = 0;
         loop {
-            while self.ring.in_flight() < depth && Instant::now() < end {
+            while self.driver.in_flight() < depth && Instant::now() < end {
                 let Some(op) = next(at) else { break };
                 let op = for_ring(op).expect("reads, writes and syncs");
-                self.ring.start(Instant::now(), op);
+                self.driver.start(Instant::now(), op);
                 at += 1;
             }
-            if self.ring.in_flight() == 0 {
+            if self.driver.in_flight() == 0 {
                 return Ok(times);
             }
-            self.ring.turn(None, &mut completions)?;
+            self.driver.turn(None, &mut completions)?;
             for completion in completions.drain(..) {
                 let Completion::Disk(begun, result) = completion else { continue };
                 result.map_err(failed)?;

@@ -10,10 +10,9 @@ use rustix::system::uname;
 
 use super::Finding;
 use crate::cli::{serve, units};
-use crate::runtime::{Refusal, Ring};
+use crate::config::DriverSetting;
+use crate::runtime::{DriverChoice, Drivers, Refusal};
 
-/// Oldest kernel version with all the io_uring features that the broker uses.
-const KERNEL_MIN: (u32, u32) = (6, 1);
 /// Recommended file descriptor limit: enough for tens of thousands of connections plus segment
 /// files.
 const DESCRIPTORS_WANTED: u64 = 65_536;
@@ -48,19 +47,17 @@ fn text(root: &Path, path: &str) -> Option<String> {
     fs::read_to_string(root.join(path)).ok().map(|text| text.trim().to_owned())
 }
 
+/// The version says little, because distributions backport features. [`ring`] tries them.
 fn kernel(release: &str) -> Finding {
-    let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    let found = format!("Linux {release}");
-    match version >= KERNEL_MIN {
-        true => Finding::good("kernel", found),
-        false => Finding::bad("kernel", found, "install Linux 6.1 or later"),
-    }
+    Finding::good("kernel", format!("Linux {release}"))
 }
 
 fn ring(cores: u16) -> Finding {
-    match Ring::<()>::one_of(usize::from(cores.max(1))) {
-        Ok(_) => Finding::good("io_uring", "available"),
+    match Drivers::new(DriverSetting::Auto, usize::from(cores.max(1)), 0).open::<()>() {
+        Ok((_, DriverChoice { refusal: None, .. })) => Finding::good("io_uring", "available"),
+        Ok((_, DriverChoice { kind, refusal: Some(Refusal { cause, remedy }) })) => {
+            Finding::slow("io_uring", format!("{cause}: the driver is {}", kind.name()), remedy)
+        }
         Err(error) => {
             let Refusal { cause, remedy } = Refusal::of(&error);
             Finding::bad("io_uring", cause, remedy)
@@ -81,7 +78,7 @@ fn descriptors(limit: u64) -> Finding {
 }
 
 /// Reports the locked memory limit, always graded good. The io_uring rings shrink to fit the limit,
-/// and the separate `io_uring` check fails if the limit is too low even for that.
+/// and the separate `io_uring` check says if the limit is too low even for that.
 fn locked_memory(limit: Option<u64>) -> Finding {
     let limit = limit.map_or_else(|| "unlimited".to_owned(), units::bytes);
     Finding::good("locked memory", limit)
@@ -223,7 +220,7 @@ mod tests {
             assert_eq!(finding.grade, Grade::Slow, "{finding:?}");
             assert!(finding.remedy.as_ref().unwrap().contains(remedy), "{finding:?}");
         }
-        assert_eq!(kernel("5.15.0-91-generic").grade, Grade::Bad);
+        assert_eq!(kernel("5.15.0-91-generic").grade, Grade::Good);
     }
 
     #[test]

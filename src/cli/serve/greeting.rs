@@ -10,10 +10,19 @@ use super::start::Start;
 use crate::cli::output::print;
 use crate::cli::units;
 use crate::config::{ClusterSettings, Durability, LogFormat};
+use crate::runtime::{DriverChoice, ThreadPlacement};
 
 const SESSION: &str = "broker.session.timeout.ms";
 /// Line of the startup banner shown if a machine check was graded slow.
 const SLOWER: &str = "  tuning       `millstream check` says what would make this machine faster";
+
+/// How the broker runs on this machine.
+pub(super) struct MachineUse {
+    pub(super) driver: DriverChoice,
+    pub(super) placement: ThreadPlacement,
+    /// Set if a check of the machine was graded slow.
+    pub(super) is_slow: bool,
+}
 
 /// The output style of startup and shutdown messages.
 #[derive(Clone, Copy, Debug)]
@@ -49,17 +58,20 @@ impl Voice {
         start: &Start,
         all: &OpenListeners,
         admin: Option<SocketAddr>,
-        is_slow: bool,
+        machine: &MachineUse,
         took: Duration,
     ) {
         let open = &all.for_clients;
         match self {
-            Self::Sentences => greeting(start, all, admin, is_slow, took),
+            Self::Sentences => greeting(start, all, admin, machine, took),
             Self::Port => open.iter().for_each(|open| say(&format!("{}\n", open.port))),
             Self::Events => tracing::info!(
                 version = env!("CARGO_PKG_VERSION"),
                 node = start.settings.node_id.get(),
                 cores = start.cores,
+                driver = machine.driver.kind.name(),
+                driver_advice = machine.driver.refusal.as_ref().map(tracing::field::display),
+                processors = %machine.placement,
                 host = open.first().map(|open| &*open.host),
                 port = open.first().map(|open| open.port),
                 listeners = open.iter().map(Open::to_string).collect::<Vec<_>>().join(","),
@@ -105,7 +117,7 @@ fn greeting(
     start: &Start,
     all: &OpenListeners,
     admin: Option<SocketAddr>,
-    is_slow: bool,
+    machine: &MachineUse,
     took: Duration,
 ) {
     let (mut text, open) = (String::new(), &all.for_clients);
@@ -140,11 +152,13 @@ fn greeting(
         cluster_lines(start, all),
         format!("  data         in {}", start.directories()),
         format!("  durability   writes are {acknowledged}"),
+        format!("  driver       {}", machine.driver),
+        format!("  processors   {}", machine.placement),
         format!("  admin port   {watched}"),
         console.map_or(String::new(), |admin| {
             format!("  console      at {scheme}://{}/", browsable(admin))
         }),
-        if is_slow { SLOWER.to_owned() } else { String::new() },
+        if machine.is_slow { SLOWER.to_owned() } else { String::new() },
     ];
     let hints = [
         "Try next, in another terminal:".to_owned(),

@@ -27,7 +27,7 @@ use clap::Args;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 pub use self::failure::ServeError;
-use self::greeting::Voice;
+use self::greeting::{MachineUse, Voice};
 use self::listeners::OpenListeners;
 pub(super) use self::machine::{cores, memory_bytes, raise_descriptor_limit};
 pub(super) use self::options::PORT_STEP;
@@ -36,7 +36,7 @@ use self::start::Start;
 use super::check::{self, Grade};
 use crate::config::{LogFormat, OperationSettings};
 use crate::migration::RESTORE_MARK;
-use crate::runtime::{Admin, Broker, Claim, Observer, Site, StartError};
+use crate::runtime::{Admin, Broker, Claim, Observer, Site, StartError, ThreadPlacement};
 use crate::web::Console;
 
 /// Run a broker
@@ -160,25 +160,28 @@ fn serve(
         voice.notice(&finding.to_notice());
     }
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
+    let placement = ThreadPlacement::begin(start.cores.into(), &start.settings.threads)
+        .map_err(ServeError::Request)?;
+    placement.warning.iter().for_each(|warning| voice.notice(warning));
     let (claim, open) = claim(&mut start, voice)?;
     open.warnings.iter().for_each(|warning| voice.notice(warning));
     let directories = takeover::prepare(&mut start, voice)?;
     let (start, settings) = (&start, &start.settings);
-    let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
+    let mut broker = Broker::start(shards::configs(start, &open.identity), claim, &placement)?;
     signals.stop_on(broker.stopper());
     leaders::log_in_as(settings);
     crate::client::silence_notices();
     let admin = admin(&settings.operation, broker.observer(), voice);
-    match broker.wait_until_serving() {
-        Ok(()) => {}
+    let driver = match broker.wait_until_serving() {
+        Ok(driver) => driver,
         Err(StartError::Stopped) => {
             voice.early_end();
             return Ok(());
         }
         Err(error) => return Err(error.into()),
-    }
+    };
     directories.complete(voice);
-    voice.greet(start, &open, admin, is_slow, begun.elapsed());
+    voice.greet(start, &open, admin, &MachineUse { driver, placement, is_slow }, begun.elapsed());
     service::ready(broker.observer());
     broker.wait()?;
     voice.end();

@@ -14,7 +14,7 @@ use crate::config::{BrokerSettings, Properties};
 use crate::membership::EnforcementGap;
 use crate::metadata::Image;
 use crate::migration::{NodeDirectories, NodeLayers, Objections, Obstacle, ObstacleKind};
-use crate::runtime::{Refusal, Ring, Security};
+use crate::runtime::{Drivers, Refusal, Security, ThreadPlacement};
 use crate::store::{META_PROPERTIES, WAL_DIRECTORY};
 use crate::tier::ClusterKeys;
 use crate::types::ClusterId;
@@ -75,7 +75,8 @@ pub(super) fn rehearse(
     found.obstacles.extend(cluster.and_then(|it| unknown_acls(settings, it)));
     found.obstacles.extend(try_bucket(start).err());
     let threads = SHARED_THREADS + settings.tiering.as_ref().map_or(0, |_| BUCKET_THREADS);
-    if let Err(error) = try_kernel(start.cores.into(), threads) {
+    found.obstacles.extend(ThreadPlacement::check(&settings.threads).err().map(of_setting));
+    if let Err(error) = try_kernel(start, threads) {
         let Refusal { cause, remedy } = Refusal::of(&error);
         found.obstacles.push(Obstacle::new(ObstacleKind::Machine, cause, remedy));
     }
@@ -134,9 +135,11 @@ fn load_security(mut settings: BrokerSettings) -> Result<(), String> {
     Security::start(&Arc::new(settings)).map(drop).map_err(|error| error.0)
 }
 
-/// Holds the rings, descriptors and threads of a node at the same time.
-fn try_kernel(cores: usize, shared_threads: usize) -> io::Result<()> {
-    let _rings = (0..cores).map(|_| Ring::<()>::one_of(cores)).collect::<io::Result<Vec<_>>>()?;
+/// Holds the drivers, descriptors and threads of a node at the same time.
+fn try_kernel(start: &Start, shared_threads: usize) -> io::Result<()> {
+    let (cores, devices) = (usize::from(start.cores), start.all_directories().len());
+    let drivers = Drivers::new(start.settings.threads.driver, cores, devices);
+    let _open = (0..cores).map(|_| drivers.open::<()>()).collect::<io::Result<Vec<_>>>()?;
     let descriptors = 0..SHARED_DESCRIPTORS + DESCRIPTORS_PER_CORE * cores;
     let descriptors = descriptors.map(|_| rustix::io::fcntl_dupfd_cloexec(io::stderr(), 0));
     let _descriptors = descriptors.collect::<Result<Vec<_>, _>>()?;
@@ -163,9 +166,7 @@ fn low_file_size_limit(settings: &BrokerSettings) -> Option<Obstacle> {
 }
 
 fn lack_of_space(start: &Start) -> Option<Obstacle> {
-    let space = rustix::fs::statvfs(&start.root).ok().filter(|it| it.f_blocks > 0)?;
-    let (free, needed) =
-        (space.f_bavail.saturating_mul(space.f_frsize), shards::first_bytes(start));
+    let (free, needed) = (shards::free_bytes(start)?, shards::first_bytes(start));
     (free < needed).then(|| {
         let (root, free, needed) = (&start.root, units::bytes(free), units::bytes(needed));
         let problem = format!("{root} has {free} free, and the write-ahead logs need {needed}");

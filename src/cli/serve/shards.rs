@@ -73,6 +73,10 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
         CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes - requests };
     let tail_bytes_min = all.of(ShardId::FIRST, cores, gathering).tail_bytes;
     let balance = BalanceConfig { tail_bytes_min, ..BalanceConfig::default() };
+    // Each new log begins with three files, and the earlier logs stay until the first checkpoint.
+    let wanted = 2 * first_bytes(start) + storage.disk_reserve_bytes;
+    let is_short_of_space =
+        start.last_run.is_some() && free_bytes(start).is_some_and(|free| free < wanted);
     let config = |shard| {
         let share = all.of(ShardId::new(shard), cores, gathering);
         let (wal, tail_bytes_max) = (wal_limits(storage, share), share.tail_bytes);
@@ -86,6 +90,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             root: root.clone(),
             log_directories: others.clone(),
             last_run: start.last_run,
+            is_short_of_space,
             seed: dice.next_u64(),
             secrets: SecretSource::new(system_seed()),
             request_memory_bytes: requests / cores,
@@ -117,6 +122,12 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
 pub(super) fn first_bytes(start: &Start) -> u64 {
     let limits = wal_limits(&start.settings.storage, CoreShare::default());
     2 * limits.first_file_bytes * u64::from(start.cores)
+}
+
+/// The free space of the first log directory, if its file system reports one.
+pub(super) fn free_bytes(start: &Start) -> Option<u64> {
+    let space = rustix::fs::statvfs(&start.root).ok().filter(|it| it.f_blocks > 0)?;
+    Some(space.f_bavail.saturating_mul(space.f_frsize))
 }
 
 fn system_seed() -> [u8; 32] {

@@ -15,6 +15,7 @@ use crate::config::{
     BrokerSettings, Listener, MAINTENANCE, Machine, Notice, Properties, RUNS_STANDALONE, Resolved,
     SecurityProtocol, SettingError, SettingErrors, Sources,
 };
+use crate::runtime::ThreadPlacement;
 use crate::types::{ClusterId, Timestamp};
 
 const NOT_ALONE: &str = "not started: with these settings a new node would serve as a cluster of its \
@@ -87,7 +88,7 @@ impl Start {
         }
         notices.extend(take_cluster_id(&mut settings, Path::new(&root)));
         let cores = match settings.cores {
-            0 => machine::cores(),
+            0 => ThreadPlacement::default_shards(machine::cores().into(), &settings.threads) as u16,
             cores => cores.try_into().unwrap_or(u16::MAX),
         };
         let last_run = last_written(Path::new(&root));

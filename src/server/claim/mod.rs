@@ -147,9 +147,13 @@ fn lock(root: &str) -> Result<File, StartError> {
         }
         Err(error) => return Err(failed(error.into())),
     }
-    file.set_len(0).map_err(failed)?;
-    writeln!(file, "{}", std::process::id()).map_err(failed)?;
-    Ok(file)
+    // The process id only serves an error message, so a full disk must not prevent the start.
+    let is_full =
+        |error: &io::Error| matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT));
+    match file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())) {
+        Err(error) if !is_full(&error) => Err(failed(error)),
+        _ => Ok(file),
+    }
 }
 
 /// The process id of the lock's holder, if known.

@@ -27,13 +27,15 @@ use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
 use super::connect::{ConnectFailure, OpenedSocket, Securing};
+use super::driver::{Driver, DriverChoice, DriverKind, Drivers};
 use super::figures::FigureQueue;
 use super::gauges::DiskGauges;
+use super::limit_totals::LimitTotals;
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
 use super::observer::Question;
 use super::read_pacer::PublishedLoad;
-use super::ring::{Completion, Ring};
+use super::ring::Completion;
 use super::security::Security;
 use super::shared_sync::SharedSyncs;
 use super::slots::Slots;
@@ -47,7 +49,7 @@ use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Map, Now, ShardId, Timestamp};
 
-/// Tokens that identify the waker and the listening sockets in io_uring completions. Connection
+/// Tokens that identify the waker and the listening sockets in the completions. Connection
 /// tokens start after the last listener's token.
 const TOKEN_WAKER: u64 = 0;
 const TOKEN_FIRST_LISTENER: u64 = 1;
@@ -76,18 +78,18 @@ pub(super) struct Core {
     pub(super) shard: Shard,
     pub(super) listeners: Vec<ListeningSocket>,
     pub(super) slots: Arc<Slots>,
-    /// Number of cores, each of which has its own ring.
-    pub(super) rings: usize,
+    pub(super) drivers: Arc<Drivers>,
     /// Each core's write-ahead log activity, which is used to pace disk reads.
     pub(super) loads: Arc<[PublishedLoad]>,
     pub(super) gauges: DiskGauges,
+    pub(super) totals: LimitTotals,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
     pub(super) door: Door,
     /// Set when the process is asked to stop.
     pub(super) stop: Arc<AtomicBool>,
     /// Signalled once the shard accepts connections.
-    pub(super) serving: Sender<()>,
+    pub(super) serving: Sender<DriverChoice>,
     /// Status queries from an `Observer`, such as the admin port's.
     pub(super) questions: Receiver<Question>,
     /// Queue to the client metrics thread. Pushes are dropped when it is full.
@@ -103,7 +105,8 @@ type Name = (u32, u32);
 
 struct Pump {
     core: Core,
-    ring: Ring<Name>,
+    driver: Driver<Name>,
+    choice: DriverChoice,
     sockets: Map<u64, Socket>,
     /// Connections that may have bytes to read, without duplicates.
     ready: VecDeque<u64>,
@@ -145,15 +148,16 @@ struct Pump {
 ///
 /// # Errors
 ///
-/// Fails if the ring cannot be created or stops working.
+/// Fails if the driver cannot be created or stops working.
 pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
     let log = Log::new(core.shard.id());
-    let mut ring = Ring::one_of(core.rings)?;
-    ring.share_among(core.door.devices());
+    let (driver, choice) = core.drivers.open()?;
+    let limits = if choice.kind == DriverKind::FullRing { limits } else { limits.copying() };
     let next_connection = TOKEN_FIRST_LISTENER + core.listeners.len() as u64;
     let mut pump = Pump {
         core,
-        ring,
+        driver,
+        choice,
         sockets: Map::default(),
         ready: VecDeque::new(),
         next_connection,
@@ -180,7 +184,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         published: Published::default(),
         lookups: VecDeque::new(),
     };
-    pump.ring.watch_readable(TOKEN_WAKER, pump.core.waker.descriptor());
+    pump.driver.watch_readable(TOKEN_WAKER, pump.core.waker.descriptor());
     pump.core.shard.handle(clock::now(), Input::Start);
     pump.carry_out(clock::now());
     loop {
@@ -203,7 +207,7 @@ impl Pump {
             }
         }
         let mut completions = std::mem::take(&mut self.completions);
-        self.ring.turn(timeout, &mut completions)?;
+        self.driver.turn(timeout, &mut completions)?;
         if self.was_long {
             self.collect_all(&mut completions)?;
         }
@@ -237,6 +241,8 @@ impl Pump {
         );
         self.look_for_pause(now, timeout);
         self.core.shard.handle(now, Input::TurnEnded);
+        self.core.totals.exchange(&mut self.core.shard);
+        self.core.totals.locked_bytes.exchange(self.driver.pinned_by_sends().locked_bytes as u64);
         if self.held && self.core.shard.may_accept() {
             self.held = false;
             self.accepting |= self.listening;
@@ -259,7 +265,7 @@ impl Pump {
         let (end, mut known) = (clock::instant().after(PHASE_MAX), 0);
         while completions.len() > known && clock::instant() < end {
             known = completions.len();
-            self.ring.turn(Some(Duration::ZERO), completions)?;
+            self.driver.turn(Some(Duration::ZERO), completions)?;
         }
         Ok(())
     }
@@ -335,11 +341,11 @@ impl Pump {
 
     fn has_work(&mut self) -> bool {
         let stop = self.core.stop.load(Ordering::SeqCst) && !self.stop_seen;
-        stop || self.accepting || self.core.mesh.has_work() || self.core.door.has_work()
+        self.core.mesh.has_work() || stop || self.accepting || self.core.door.has_work()
     }
 
     fn timeout(&mut self) -> Option<Duration> {
-        if !self.ready.is_empty() || self.has_work() {
+        if self.has_work() || !self.ready.is_empty() {
             return Some(Duration::ZERO);
         }
         let deadlines = self.core.shard.deadline().into_iter().chain(self.accept_again);
@@ -421,7 +427,7 @@ impl Pump {
                 }
             }
             Done::Login { connection, done } => return self.login_done(now, connection, done),
-            Done::ForRing { owner, token, op } => return self.ring.start((owner, token), op),
+            Done::ForRing { owner, token, op } => return self.driver.start((owner, token), op),
             Done::FileSystemSynced { device, result } => {
                 return self.file_system_synced(now, device, result);
             }
@@ -431,7 +437,7 @@ impl Pump {
     }
 
     fn watch(&mut self, token: u64, socket: Socket) {
-        self.ring.watch_readable(token, socket.raw());
+        self.driver.watch_readable(token, socket.raw());
         self.sockets.insert(token, socket);
     }
 
@@ -450,7 +456,7 @@ impl Pump {
 
     fn hand_over(&mut self, token: u64, to: ShardId, state: Box<TransferredConnection>) {
         if let Some(socket) = self.sockets.remove(&token) {
-            self.ring.unwatch(token);
+            self.driver.unwatch(token);
             self.core.mesh.send(to, Mail::Connection(Box::new(socket), state));
         }
     }
@@ -461,7 +467,7 @@ impl Pump {
         for (token, listener) in (TOKEN_FIRST_LISTENER..).zip(&mut self.core.listeners) {
             if listener.is_for_controller == is_for_controller {
                 listener.is_accepting = true;
-                self.ring.watch_readable(token, listener.socket.as_raw_fd());
+                self.driver.watch_readable(token, listener.socket.as_raw_fd());
             }
         }
     }
@@ -611,7 +617,7 @@ impl Pump {
     fn close(&mut self, token: u64) {
         if let Some(mut socket) = self.sockets.remove(&token) {
             socket.finish(&mut self.sending.tls);
-            self.ring.unwatch(token);
+            self.driver.unwatch(token);
             if socket.has_slot {
                 self.core.slots.give_back();
             }
@@ -643,7 +649,7 @@ impl Pump {
             // of their inodes. One on a hung disk would then block those on the others.
             DiskOp::Allocate { .. } if self.core.door.devices() > 1 => op,
             op => match for_ring(op) {
-                Ok(op) => return self.ring.start((owner, token), op),
+                Ok(op) => return self.driver.start((owner, token), op),
                 Err(op) => op,
             },
         };
@@ -693,14 +699,14 @@ impl Pump {
             Effect::Listen => {
                 self.listen(false);
                 // The receiver is gone only if the process is exiting.
-                let _ = self.core.serving.send(());
+                let _ = self.core.serving.send(self.choice.clone());
             }
             Effect::StopListening if self.listening => {
                 self.listening = false;
                 self.accepting = false;
                 self.accept_again = None;
                 for (token, _) in (TOKEN_FIRST_LISTENER..).zip(&self.core.listeners) {
-                    self.ring.unwatch(token);
+                    self.driver.unwatch(token);
                 }
             }
             Effect::StopListening => {}

@@ -177,7 +177,7 @@ impl Pump {
                     Transport::Handshaking(Box::new(handshake)),
                 );
                 if matches!(state, HandshakeState::NeedsRoom) {
-                    self.ring.watch_writable(token, socket.raw());
+                    self.driver.watch_writable(token, socket.raw());
                 }
                 if matches!(
                     (before, state),

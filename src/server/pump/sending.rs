@@ -11,6 +11,7 @@ use crate::clock;
 use crate::connection::{Outbox, Piece};
 use crate::file::RuntimeFile;
 use crate::io::{FileHandle, MemoryRange};
+use crate::limit_totals::SharedTotal;
 use crate::observer::SendCounts;
 use crate::read_pacer::{PublishedLoad, ReadPacer};
 use crate::ring::error_from;
@@ -58,17 +59,16 @@ pub(crate) struct SendLimits {
 
 impl SendLimits {
     /// Computes one core's limits. Pinned memory must be bounded, because a client that stops
-    /// reading keeps a zero-copy send pinned indefinitely. All cores together pin at most:
-    /// - a quarter of the memory in which one core keeps its partitions' newest records;
-    /// - a quarter of `ulimit -l`. The io_uring queues may take another half of that limit.
+    /// reading keeps a zero-copy send pinned indefinitely. A core pins at most a quarter of the
+    /// memory for its newest records. All cores draw on one quarter of `ulimit -l`; the io_uring
+    /// queues may take another half of that limit.
     pub(crate) fn of(config: &ShardConfig) -> Self {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
-        let share = |bytes: usize| bytes / 4 / usize::from(config.shards);
         let pinned_max = Pinned {
             // A zero-copy send can also pin response buffers, which count as request memory. Cap
             // the pinned bytes at 1/8 of that memory too.
-            buffer_bytes: share(config.store.tail_bytes_max).min(config.request_memory_bytes / 8),
-            locked_bytes: share(lockable),
+            buffer_bytes: (config.store.tail_bytes_max / 4).min(config.request_memory_bytes / 8),
+            locked_bytes: lockable / 4,
         };
         let with_lanes =
             config.log_directories.iter().filter(|_| config.settings.storage.has_wal_lanes);
@@ -82,6 +82,11 @@ impl SendLimits {
             },
             paced_devices: devices.filter(|_| config.settings.paces_cold_reads).collect(),
         }
+    }
+
+    /// The limits for a driver without zero-copy sends.
+    pub(super) fn copying(self) -> Self {
+        Self { pinned_max: Pinned::default(), ..self }
     }
 
     fn paces(&self, file: &FileHandle) -> bool {
@@ -163,9 +168,16 @@ impl Sending {
 
     /// The memory ranges at the front of `outbox` for a zero-copy send. `None` if they are too
     /// small to be worth it, or if they would exceed the pinning limit together with the already
-    /// `pinned` memory.
-    fn zero_copy_ranges(&self, outbox: &Outbox, pinned: Pinned) -> Option<Vec<MemoryRange>> {
-        let room = self.limits.pinned_max.without(pinned);
+    /// `pinned` memory and the other cores' `locked` bytes.
+    fn zero_copy_ranges(
+        &self,
+        outbox: &Outbox,
+        pinned: Pinned,
+        locked: &mut SharedTotal,
+    ) -> Option<Vec<MemoryRange>> {
+        let mut room = self.limits.pinned_max.without(pinned);
+        let by_others = locked.exchange(pinned.locked_bytes as u64) as usize;
+        room.locked_bytes = room.locked_bytes.saturating_sub(by_others);
         let bytes_max = ZERO_COPY_BYTES_MAX.min(room.locked_bytes).min(room.buffer_bytes);
         if bytes_max.min(outbox.pinned_bytes() as usize) < ZERO_COPY_BYTES_MIN {
             return None;
@@ -240,7 +252,7 @@ impl Pump {
         }
         match outcome {
             SendOutcome::Released { .. } => {}
-            SendOutcome::Blocked => self.ring.watch_writable(token, socket.raw()),
+            SendOutcome::Blocked => self.driver.watch_writable(token, socket.raw()),
             SendOutcome::NoMemory | SendOutcome::Failed => {
                 socket.blocked = false;
                 self.flush(now, token, false);
@@ -268,11 +280,14 @@ impl Pump {
             if may_pin
                 && !self.was_long
                 && socket.zero_copy_tries > 0
-                && let Some(ranges) =
-                    self.sending.zero_copy_ranges(outbox, self.ring.pinned_by_sends())
+                && let Some(ranges) = self.sending.zero_copy_ranges(
+                    outbox,
+                    self.driver.pinned_by_sends(),
+                    &mut self.core.totals.locked_bytes,
+                )
             {
                 socket.blocked = true;
-                return self.ring.send(token, socket.descriptor(), ranges);
+                return self.driver.send(token, socket.descriptor(), ranges);
             }
             let moved = if !matches!(outbox.pieces().next(), Some(Piece::File { .. })) {
                 socket.send(outbox, &mut self.sending.tls)
@@ -296,7 +311,7 @@ impl Pump {
                 }
                 Moved::Blocked => {
                     socket.blocked = true;
-                    return self.ring.watch_writable(token, socket.raw());
+                    return self.driver.watch_writable(token, socket.raw());
                 }
                 Moved::Cold { file, position, len } => {
                     socket.blocked = true;

@@ -19,13 +19,13 @@ impl Pump {
         }
         match device.filter(|it| self.core.gauges.has_shortage(*it)) {
             Some(device) => self.syncs.gather(device, (name, file)),
-            None => self.ring.start(name, RingOp::Sync { file }),
+            None => self.driver.start(name, RingOp::Sync { file }),
         }
     }
 
     pub(super) fn start_syncs(&mut self, now: Now) {
         self.syncs.take_steps(now.instant, |step| match step {
-            SyncStep::Alone((name, file)) => self.ring.start(name, RingOp::Sync { file }),
+            SyncStep::Alone((name, file)) => self.driver.start(name, RingOp::Sync { file }),
             SyncStep::Shared { device, through: (_, file) } => {
                 self.core.door.order(Work::SyncFileSystem { device, file })
             }

@@ -52,6 +52,7 @@ pub(super) struct ClusterLayout {
     pub(super) has_transactions: bool,
     pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
+    pub(super) has_tight_starts: bool,
     pub(super) balances_replicas: bool,
     pub(super) is_tiered: bool,
     /// If set, healthy disks are alike, and a slow follower rarely leaves for its lag.
@@ -157,6 +158,7 @@ impl ClusterLayout {
             has_transactions: plan.has(Feature::Transactions),
             is_secured: plan.has(Feature::Security),
             balance: balancing::config(plan),
+            has_tight_starts: plan.has(Feature::TightStarts),
             balances_replicas: plan.has(Feature::ReplicaBalancing),
             is_tiered: plan.has(Feature::Tiering),
             has_slow_replicas: plan.has(Feature::SlowReplicas),

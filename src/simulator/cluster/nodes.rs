@@ -159,6 +159,7 @@ impl ClusterWorld<'_> {
         for config in &mut configs {
             config.identity = self.layout.identity(index, is_standalone);
             config.balance = self.layout.balance;
+            config.is_short_of_space = self.layout.has_tight_starts;
             config.store.checkpoint_interval *= 2 * CLUSTER_PACE as u32;
             config.store.retention_interval *= CLUSTER_PACE as u32;
             config.store.compaction.backoff *= 2 * CLUSTER_PACE as u32;

@@ -502,7 +502,10 @@ impl World {
         self.refused_before = self.disks.counts().refused_full;
         self.shards = 1 + self.prng.below(3) as u16;
         let mut configs = shard_configs(self.shards, &mut self.prng, &self.settings);
-        configs.iter_mut().for_each(|it| it.balance = balancing::config(self.config.plan));
+        for config in &mut configs {
+            config.balance = balancing::config(self.config.plan);
+            config.is_short_of_space = self.config.plan.has(Feature::TightStarts);
+        }
         self.broker = Some(SimBroker::new(configs));
         self.expect_replicas();
         self.expect_hangs();

@@ -6,7 +6,9 @@ use super::directories::DirectoryFault;
 use super::jobs::retention::{LOOKS_PER_TURN, find_expired, has_spent_segment, tiering_lack};
 use super::jobs::truncation::TruncationWant;
 use super::output::JobOutput;
-use super::{AppendError, DeleteError, Deletion, Owner, Reply, Store, StoreEvent, StoreFault};
+use super::{
+    AppendError, DeleteError, Deletion, JobCounts, Owner, Reply, Store, StoreEvent, StoreFault,
+};
 use crate::io::DiskResult;
 use crate::log::{CompactionWork, Expired};
 use crate::partition::Producers;
@@ -218,6 +220,22 @@ impl Store {
         let partition = &self.table[slot];
         let start = leader_start.min(partition.high_watermark().offset);
         start <= partition.log.start_offset() || self.move_log_start(slot, start, None)
+    }
+
+    /// A count of one for each job that this shard has work for.
+    pub fn running_jobs(&self) -> JobCounts {
+        JobCounts {
+            scrubs: self.scrubber.has_work().into(),
+            moves: self.moves.is_running().into(),
+            compactions: self.compactor.compacting().is_some().into(),
+        }
+    }
+
+    /// Divides each job's rate between this shard and the `others` that run the job.
+    pub fn share_rates(&mut self, others: JobCounts) {
+        self.scrubber.share_with(others.scrubs);
+        self.moves.share_with(others.moves);
+        self.compactor.share_with(others.compactions);
     }
 
     /// Continues the current compaction, or looks for the next one.

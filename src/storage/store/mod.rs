@@ -73,6 +73,7 @@ pub use self::gauge::{DiskGauge, DiskPace, SHARED_SYNCS_MIN};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;
+pub use self::jobs::rate::JobCounts;
 pub use self::jobs::removal::{DELETED_SUFFIX, STRAY_SUFFIX, is_name_aside, name_aside};
 pub use self::jobs::transfers::{TransferRoom, TransferredPartition};
 pub use self::layout::{

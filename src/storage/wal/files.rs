@@ -95,6 +95,11 @@ pub(super) struct Files {
     preparing: Option<Preparing>,
     /// Set if the device had no space for another file. [`Files::prepare`] tries again.
     starved: bool,
+    /// While this is set, no second file is made as long as the first has room. Other shards may
+    /// need the device's last space for their first.
+    pub(super) is_frugal: bool,
+    /// Set if a file was not made for that reason.
+    pub(super) is_postponed: bool,
     /// Disk bytes available for new files.
     spare: u64,
     /// Bytes of previous runs' logs that startup would replay in addition to this one.
@@ -134,6 +139,8 @@ impl Files {
             live: VecDeque::new(),
             preparing: None,
             starved: false,
+            is_frugal: false,
+            is_postponed: false,
             // Assume unlimited space until the first free space check. If the device is full,
             // creating a file fails, which is handled too.
             spare: u64::MAX,
@@ -392,6 +399,11 @@ impl Files {
         if self.preparing.is_some() || self.starved || self.removing {
             return;
         }
+        self.is_postponed =
+            self.is_frugal && self.slots.len() == 1 && self.has_place(wanted, Urgency::MakesRoom);
+        if self.is_postponed {
+            return;
+        }
         let needed = wanted + BLOCK_BYTES as u64;
         let holds = |slot: &Slot| slot.bytes >= needed;
         let large_enough = self.slots.iter().flatten().filter(|slot| holds(slot)).count();
@@ -648,6 +660,15 @@ mod tests {
         world.prepare();
         world.fill();
         assert_eq!(world.prepare(), [64 * KIB; 4]);
+    }
+
+    #[test]
+    fn a_frugal_log_makes_its_second_file_only_when_the_first_is_full() {
+        let mut world = World::new();
+        world.files.is_frugal = true;
+        assert_eq!(world.prepare(), [64 * KIB]);
+        while world.files.reserve(COMMIT, Urgency::MakesRoom).is_some() {}
+        assert!(world.prepare().len() > 1);
     }
 
     #[test]

@@ -522,12 +522,17 @@ impl Wal {
         self.files.recycle(generation)
     }
 
+    /// While set, the log makes no file in advance.
+    pub fn set_frugal(&mut self, is_frugal: bool) {
+        self.files.is_frugal = is_frugal;
+    }
+
     /// Sets the disk bytes available for new files, and retries creating any that did not fit.
     pub fn retry_files(&mut self, spare: u64, queue: &mut DiskQueue<'_>) {
         self.files.set_spare(spare);
         if core::mem::take(&mut self.lacks_directory) {
             self.create(queue);
-        } else if self.files.is_starved() {
+        } else if self.files.is_starved() || self.files.is_postponed {
             self.files.prepare(self.wanted_bytes, queue);
         }
     }

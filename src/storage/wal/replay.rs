@@ -108,6 +108,8 @@ pub struct Replayed {
     pub commits_bytes: u64,
     /// Whether the WAL has any file for commits.
     pub has_files: bool,
+    /// Files with bytes that no later replay needs, and the length to which each may be cut.
+    pub trimmable: Vec<(FileName, u64)>,
 }
 
 #[derive(Debug)]
@@ -283,6 +285,8 @@ impl Replay {
             self.files.push(File { path, handle, len, identity, first_lsn });
         } else if block.iter().any(|byte| *byte != 0) {
             self.headless.push((handle, len));
+        } else {
+            self.result.trimmable.push((path, 0));
         }
         Ok(())
     }
@@ -337,7 +341,8 @@ impl Replay {
             return Err(ReplayError::NoCheckpoint { directory: self.directory.clone() });
         }
         let first = self.first_generation();
-        self.files.retain(|file| file.identity.generation >= first);
+        let recycled = self.files.extract_if(.., |file| file.identity.generation < first);
+        self.result.trimmable.extend(recycled.map(|file| (file.path, 0)));
         self.files.sort_by_key(|file| file.identity.generation);
         let Some(oldest) = self.files.first() else { return Ok(self.next_headless()) };
         self.expected = oldest.first_lsn;
@@ -401,6 +406,9 @@ impl Replay {
     /// proves that the missing entry was durable, and so is corrupt rather than torn.
     fn commits_ended(&mut self, at: usize) -> Result<bool, ReplayError> {
         self.position += at as u64;
+        // One more block stays, so that a file without commits has more than its header.
+        let (file, kept) = (&self.files[self.current], self.position + BLOCK_BYTES as u64);
+        self.result.trimmable.extend((kept < file.len).then(|| (file.path.clone(), kept)));
         if let Some(next) = self.files.get(self.current + 1) {
             if next.first_lsn != self.expected {
                 return Err(self.corrupt("entries are missing before the next file"));
@@ -600,6 +608,9 @@ mod tests {
             let replayed = replay(LIMITS.first_file_bytes, &torn).unwrap();
             let entries = if torn == whole { 23 } else { 3 };
             assert_eq!(replayed.entries.len(), entries, "cut at {end}");
+            let [(_, kept)] = replayed.trimmable[..] else { panic!("{:?}", replayed.trimmable) };
+            let trimmed = replay(kept, &torn[..kept as usize]).unwrap();
+            assert_eq!((trimmed.entries.len(), trimmed.trimmable.len()), (entries, 0));
         }
     }
 

@@ -18,6 +18,7 @@ mod manual;
 mod moves;
 mod offsets;
 mod pipelined;
+mod processors;
 mod restore;
 mod settings;
 mod share_delivery;

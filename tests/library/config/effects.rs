@@ -12,6 +12,8 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("admin.listen", "127.0.0.1:1", &[]),
     ("advertised.listeners", "PLAINTEXT://h:1", &[]),
     ("broker.id", "5", &[]),
+    ("shard.cpus", "2-3", &[]),
+    ("worker.cpus", "0", &[]),
     (
         "config.providers",
         "env",

@@ -34,6 +34,7 @@ const OWN: &[&str] = &[
     "disk.bottleneck",
     "disk.reserve.bytes",
     "fetch.cold.pacing.enable",
+    "io.driver",
     "latency.objectives",
     "log.format",
     "log.level",
@@ -62,6 +63,7 @@ const OWN: &[&str] = &[
     "sasl.jaas.file",
     "scrub.bytes.per.second",
     "scrub.interval.ms",
+    "shard.cpus",
     "socket.send.zero.copy.enable",
     "super.users",
     "transactional.id.expiration.min.ms",
@@ -69,6 +71,7 @@ const OWN: &[&str] = &[
     "wal.commit.bytes.max",
     "wal.file.bytes",
     "wal.lanes.enable",
+    "worker.cpus",
 ];
 
 /// Settings that Kafka has from 4.4 on.

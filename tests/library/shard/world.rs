@@ -463,6 +463,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         root: root.clone(),
         log_directories: Vec::new(),
         last_run: None,
+        is_short_of_space: false,
         seed: 1,
         secrets: Default::default(),
         request_memory_bytes: 64 << 20,

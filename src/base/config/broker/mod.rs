@@ -17,6 +17,7 @@ mod sharing;
 mod solitude;
 mod sources;
 mod storage;
+mod threads;
 mod tiering;
 mod unread;
 
@@ -39,6 +40,7 @@ pub use self::security::{
 pub use self::sharing::{DeadLetterTopics, ShareCoordinatorSettings, ShareGroups};
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, DiskShortage, StorageSettings, Validation};
+pub use self::threads::{DriverSetting, ThreadSettings, parse_cpus};
 pub use self::tiering::{BucketLocation, CloudApi, CloudSettings, TIERING_SYSTEM, TieringSettings};
 pub use self::unread::UnreadSetting;
 use super::alteration::fitting;
@@ -73,6 +75,7 @@ pub struct BrokerSettings {
     pub cores: u32,
     /// Whether partitions and connections move between cores according to load.
     pub balances_cores: bool,
+    pub threads: ThreadSettings,
     pub sends_zero_copy: bool,
     pub paces_cold_reads: bool,
     /// The listeners for clients.
@@ -266,6 +269,7 @@ impl BrokerSettings {
             node_id,
             rack: Some(reader.text("broker.rack")?).filter(|rack| !rack.is_empty()),
             cores: reader.whole("cores")?,
+            threads: threads::read(&reader)?,
             balances_cores: reader.boolean("core.balancing.enable")?,
             paces_cold_reads: reader.boolean("fetch.cold.pacing.enable")?,
             sends_zero_copy: reader.boolean("socket.send.zero.copy.enable")?,

@@ -104,6 +104,8 @@ impl Sources<'_> {
     /// Computes the defaults that depend on the machine or on another setting.
     fn computed(&self, given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
         let told = given.get("cores").and_then(|cores| cores.text.trim().parse().ok());
+        let named = || super::parse_cpus(&given.get("shard.cpus")?.text)?.len().try_into().ok();
+        let told = told.filter(|cores| *cores > 0).or_else(named);
         let memory_bytes = self.machine.default_memory_bytes(told.unwrap_or(0));
         let mut computed = following::defaults(given);
         computed.insert("memory.bytes", memory_bytes.to_string());

@@ -125,6 +125,16 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          `millstream cluster maintenance`, and refused in a configuration file."),
     row("cores", Int, Some("0"), between(0, 1024), ReadOnly, Effective,
         "The number of CPU cores to use, with one thread on each; 0 means all cores."),
+    row("shard.cpus", Text, Some(""), Any, ReadOnly, Effective,
+        "The processors that each get a shard, such as 2-15,18, which may be isolated; if \
+         empty, the broker chooses by the machine's topology."),
+    row("worker.cpus", Text, Some(""), Any, ReadOnly, Effective,
+        "The processors of all threads besides the shards, such as 0-1; if empty, the broker \
+         chooses by the machine's topology."),
+    row("io.driver", Text, Some("auto"), OneOf(&["auto", "io_uring", "io_uring_plain", "epoll"]),
+        ReadOnly, Effective,
+        "How the broker waits for disks and sockets; auto takes the fastest driver that the kernel \
+         allows, and with another value the broker starts only with that driver."),
     row("core.balancing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether the broker concentrates a light load on a few cores and spreads it as it grows; \
          if false, partitions and connections stay on their initial cores."),

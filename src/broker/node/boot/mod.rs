@@ -8,6 +8,7 @@ mod lanes;
 mod restoration;
 mod strays;
 mod survey;
+mod trimming;
 
 use core::fmt;
 use std::collections::{BTreeSet, VecDeque};
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use self::directories::Others;
 use self::strays::Strays;
 use self::survey::Survey;
+use self::trimming::Trimming;
 use super::journal::JournalStart;
 use super::temporary;
 use crate::consensus::METADATA_DIRECTORY;
@@ -73,9 +75,11 @@ enum BootRequest {
     ListUnowned,
     RemoveRestored,
     ReadFormatted,
+    /// Opens or cuts a file of an earlier write-ahead log.
+    Trim,
 }
 
-const BOOT_REQUESTS: [BootRequest; 21] = [
+const BOOT_REQUESTS: [BootRequest; 22] = [
     BootRequest::ListRoot,
     BootRequest::ReadMeta,
     BootRequest::WriteMeta,
@@ -97,6 +101,7 @@ const BOOT_REQUESTS: [BootRequest; 21] = [
     BootRequest::ListUnowned,
     BootRequest::RemoveRestored,
     BootRequest::ReadFormatted,
+    BootRequest::Trim,
 ];
 
 /// A write-ahead log of a previous run.
@@ -155,6 +160,7 @@ pub struct Boot {
     shards: u16,
     /// Set if deleted topics may still have objects in a bucket, which are found by their ids.
     pub keeps_removed_topics: bool,
+    pub is_short_of_space: bool,
     outputs: VecDeque<BootOutput>,
     replayed: Vec<(u64, Result<Replayed, DiskError>)>,
     replays_missing: u16,
@@ -194,6 +200,7 @@ pub struct Boot {
     /// On a standalone broker without a journal: the carried records of Kafka's format step.
     formatted: Vec<CarriedRecord>,
     survey: Survey,
+    trimming: Trimming,
     /// If startup had to change the metadata image: the state with which it resumes once the
     /// snapshot of that image is durable.
     amended: Option<(Arc<Image>, Sources)>,
@@ -232,6 +239,7 @@ impl Boot {
             is_member,
             shards,
             keeps_removed_topics: false,
+            is_short_of_space: false,
             replays_missing: 0,
             recoveries_missing: shards,
             drains_missing: shards,
@@ -258,6 +266,7 @@ impl Boot {
             image: None,
             formatted: Vec::new(),
             survey: Survey::default(),
+            trimming: Trimming::default(),
             amended: None,
             strays: Strays::default(),
             term: 1,
@@ -394,6 +403,7 @@ impl Boot {
             (BootRequest::Tidy, _) => return,
             (BootRequest::RemoveRestored, _) => return self.sync_root(BootRequest::Tidy),
             (BootRequest::ReadFormatted, result) => return self.formatted_read(result),
+            (BootRequest::Trim, result) => return self.trim_answered(result),
             (_, Ok(done)) => done,
             (BootRequest::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
             (BootRequest::ReadOwner | BootRequest::ReadMarker, Err(_)) => {

@@ -52,7 +52,11 @@ impl Boot {
             return self.lanes_replayed(now, logs);
         }
         let logs = logs.into_iter().map(|(id, log)| (id, log.expect("an error ends the start")));
-        let mut sources = match Sources::of(logs.collect(), now) {
+        let mut logs = Vec::from_iter(logs);
+        if self.is_short_of_space {
+            logs.iter_mut().for_each(|(_, log)| self.trimming.files.append(&mut log.trimmable));
+        }
+        let mut sources = match Sources::of(logs, now) {
             Ok(sources) => sources,
             Err(damaged) => return self.fail(damaged),
         };

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{BOOT_DISK, BOOT_REQUESTS, Boot, BootOutput};
+use super::{BOOT_DISK, BOOT_REQUESTS, Boot};
 use crate::io::{DiskError, DiskResult, FileName};
 use crate::log::{Finding, LogSurvey};
 use crate::metadata::Image;
@@ -117,7 +117,7 @@ impl Boot {
         if self.survey.running.is_empty()
             && let Some((image, sources)) = self.survey.rest.take()
         {
-            self.outputs.push_back(BootOutput::Surveyed { image, sources: Box::new(sources) });
+            self.trim_logs(image, sources);
         }
     }
 }

@@ -13,7 +13,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 impl ReplicaHost<'_> {
     pub(in crate::shard) fn begin_scrubbing(&mut self, now: Now) {
         let settings = &self.view.settings.replication;
-        let rate = settings.scrub_bytes_per_second.div_ceil(self.view.shards.into());
+        let rate = settings.scrub_bytes_per_second;
         self.service.store_mut().begin_scrubbing(now.instant, rate, settings.scrub_interval);
     }
 

@@ -30,6 +30,8 @@ const OF_ONE_NODE: &[&str] = &[
     "node.id",
     "process.roles",
     "sasl.jaas.file",
+    "shard.cpus",
+    "worker.cpus",
     MAINTENANCE,
     VERSION,
     RATES[0],

@@ -4,7 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::time_for;
+use super::rate::{JobPace, rate_beside};
 use crate::config::CompactionSettings;
 use crate::io::{DiskOp, DiskResult};
 use crate::log::{
@@ -25,25 +25,25 @@ const MAP_SHARE: usize = 8;
 /// Kafka's largest duration, which means that `max.compaction.lag.ms` is unlimited.
 const NO_LAG_MAX: Duration = Duration::from_millis(i64::MAX as u64);
 
-/// One shard's share of the `log.cleaner.*` limits.
+/// The `log.cleaner.*` limits for one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactionLimits {
     pub enabled: bool,
     /// Memory limit of the key map.
     pub map_bytes_max: usize,
-    /// Limit on bytes read plus bytes written.
+    /// The whole broker's limit on bytes read plus bytes written.
     pub bytes_per_second: u64,
     /// The pause when there is nothing to compact.
     pub backoff: Duration,
 }
 
 impl CompactionLimits {
-    /// Divides the broker's limits among `cores` shards. `tail_bytes_max` also caps the key map.
+    /// Divides the key map's memory among `cores` shards. `tail_bytes_max` also caps it.
     pub fn share(settings: &CompactionSettings, cores: usize, tail_bytes_max: usize) -> Self {
         Self {
             enabled: settings.enabled,
             map_bytes_max: (settings.map_bytes_max / cores).min(tail_bytes_max / MAP_SHARE),
-            bytes_per_second: settings.bytes_per_second / cores as u64,
+            bytes_per_second: settings.bytes_per_second,
             backoff: settings.backoff,
         }
     }
@@ -70,6 +70,7 @@ struct RunningCompaction {
     /// Set once the compaction is abandoned: the temporary files still to remove.
     giving_up: Option<VecDeque<DiskOp>>,
     begun: Instant,
+    pace: JobPace,
     /// Set if the partition has been removed from the store. A new replica may have the same `id`
     /// and `slot` by now.
     is_orphaned: bool,
@@ -82,8 +83,8 @@ impl RunningCompaction {
     }
 
     /// The earliest time at which the rate limit lets the compaction continue.
-    fn next_turn(&self, limits: &CompactionLimits) -> Instant {
-        self.begun.after(time_for(self.compaction.bytes(), limits.bytes_per_second))
+    fn next_turn(&self) -> Instant {
+        self.pace.next_turn(self.compaction.bytes())
     }
 }
 
@@ -190,11 +191,21 @@ pub(crate) struct Compactor {
     served: BTreeSet<TopicPartition>,
     /// Segments replaced since startup.
     replaced: u64,
+    /// The other shards with which this one shares the rate.
+    other_shards: u32,
     /// Partitions whose last compaction was skipped or failed, with the reason.
     skipped: BTreeMap<TopicPartition, Skip>,
 }
 
 impl Compactor {
+    pub(crate) fn share_with(&mut self, other_shards: u32) {
+        self.other_shards = other_shards;
+    }
+
+    fn rate(&self, limits: &CompactionLimits) -> u64 {
+        rate_beside(self.other_shards, limits.bytes_per_second)
+    }
+
     /// Schedules the first search for work one backoff after `now`.
     pub(crate) fn begin(&mut self, now: Instant) {
         self.looked = Some(now);
@@ -203,7 +214,8 @@ impl Compactor {
     pub(crate) fn deadline(&self, limits: &CompactionLimits) -> Option<Instant> {
         match &self.under_way {
             Some(under_way) if under_way.is_asking => None,
-            Some(under_way) => Some(under_way.next_turn(limits)),
+            Some(under_way) if !under_way.pace.has_rate(self.rate(limits)) => Some(Instant::new(0)),
+            Some(under_way) => Some(under_way.next_turn()),
             None if !limits.enabled => None,
             None => {
                 Some(self.looked.map_or(Instant::new(0), |looked| looked.after(limits.backoff)))
@@ -320,6 +332,8 @@ impl Compactor {
             is_asking: false,
             giving_up: None,
             begun: now.instant,
+            // `advance` sets the rate.
+            pace: JobPace::new(now.instant, 0),
             is_orphaned: false,
         });
     }
@@ -332,10 +346,13 @@ impl Compactor {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        let limits = config.compaction;
+        let rate = self.rate(&config.compaction);
+        if let Some(it) = &mut self.under_way {
+            it.pace.set_rate(rate, it.compaction.bytes(), now.instant);
+        }
         while let Some(under_way) = &mut self.under_way
             && !under_way.is_asking
-            && under_way.next_turn(&limits) <= now.instant
+            && under_way.next_turn() <= now.instant
         {
             let slot = under_way.slot;
             if under_way.is_orphaned {

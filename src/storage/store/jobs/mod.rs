@@ -6,16 +6,9 @@
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod moves;
+pub(super) mod rate;
 pub(super) mod removal;
 pub(super) mod retention;
 pub(super) mod scrubbing;
 pub(super) mod transfers;
 pub(super) mod truncation;
-
-use core::time::Duration;
-
-/// The time that `bytes` take at a limited rate.
-fn time_for(bytes: u64, bytes_per_second: u64) -> Duration {
-    let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(bytes_per_second.max(1));
-    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
-}

@@ -9,7 +9,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::time_for;
+use super::rate::{JobPace, rate_beside};
 use crate::io::DiskResult;
 use crate::log::{Log, LogDirectory, Relocation, RelocationError};
 use crate::planted::{Bug, planted};
@@ -59,8 +59,7 @@ struct RunningMove {
     /// Set while waiting for segments to be sealed, or for a commit.
     awaits_log: bool,
     begun: Instant,
-    /// When the current rate limit took effect, and the bytes copied before that.
-    paced: Option<(Instant, u64)>,
+    pace: JobPace,
 }
 
 impl RunningMove {
@@ -86,9 +85,8 @@ impl RunningMove {
 
     /// The earliest time at which the rate limit lets the copy continue.
     fn next_turn(&mut self, bytes_per_second: u64, now: Instant) -> Instant {
-        let bytes = self.bytes();
-        let (since, before) = *self.paced.get_or_insert((now, bytes));
-        since.after(time_for(bytes - before, bytes_per_second))
+        self.pace.set_rate(bytes_per_second, self.bytes(), now);
+        self.pace.next_turn(self.bytes())
     }
 }
 
@@ -101,6 +99,8 @@ pub(crate) struct Moves {
     /// When to continue the current move or begin the next, unless a disk result does so earlier.
     next_turn: Instant,
     bytes_per_second: u64,
+    /// The other shards with which this one shares the rate.
+    other_shards: u32,
     /// Counter for unique directory names.
     names: u64,
     /// Number of completed moves.
@@ -154,13 +154,27 @@ impl Moves {
     }
 
     pub(crate) fn set_move_rate(&mut self, bytes_per_second: u64) {
-        let before = core::mem::replace(&mut self.bytes_per_second, bytes_per_second);
-        if let Some(under_way) = &mut self.under_way
-            && before != bytes_per_second
+        self.bytes_per_second = bytes_per_second;
+        self.share_with(self.other_shards);
+    }
+
+    pub(crate) fn share_with(&mut self, other_shards: u32) {
+        self.other_shards = other_shards;
+        if self
+            .under_way
+            .as_ref()
+            .is_some_and(|it| it.stage == Stage::Copying && !it.pace.has_rate(self.rate()))
         {
-            under_way.paced = None;
             self.next_turn = Instant::new(0);
         }
+    }
+
+    fn rate(&self) -> u64 {
+        rate_beside(self.other_shards, self.bytes_per_second)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.under_way.is_some()
     }
 
     pub(crate) fn want_move(
@@ -215,11 +229,12 @@ impl Moves {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
+        let rate = self.rate();
         while let Some(under_way) = &mut self.under_way
             && under_way.stage <= Stage::Logging
         {
             under_way.awaits_log = false;
-            self.next_turn = under_way.next_turn(self.bytes_per_second, now.instant);
+            self.next_turn = under_way.next_turn(rate, now.instant);
             // Skip the rate limit in the last stages of a move, because appends wait for them.
             if under_way.stage == Stage::Copying && self.next_turn > now.instant {
                 return;
@@ -264,8 +279,8 @@ impl Moves {
         let is_on_one_device = directories.share_device(log.log_directory().index, target.index);
         let copy = has_files.then(|| Relocation::new(log, &target, name, is_on_one_device));
         let (stage, begun) = (Stage::Copying, now.instant);
-        let (awaits_log, paced) = (false, None);
-        let under_way = RunningMove { slot, id, target, copy, stage, awaits_log, begun, paced };
+        let (awaits_log, pace) = (false, JobPace::new(begun, self.rate()));
+        let under_way = RunningMove { slot, id, target, copy, stage, awaits_log, begun, pace };
         self.under_way = Some(under_way);
     }
 

@@ -5,6 +5,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use super::rate::rate_beside;
 use crate::io::{DiskOp, DiskResult};
 use crate::log::{Load, LogScrub, ReadError, ScrubTarget, ScrubWant};
 use crate::partition::Partition;
@@ -74,6 +75,8 @@ fn target(partition: &mut Partition, tail_bytes_max: usize) -> ScrubTarget<'_> {
 pub(crate) struct Scrubber {
     /// Zero while scrubbing is off.
     bytes_per_second: u64,
+    /// The other shards with which this one shares the rate.
+    other_shards: u32,
     interval: Duration,
     pass_at: Instant,
     /// The partitions that the pass has yet to finish, each with the offset that it has reached.
@@ -87,13 +90,20 @@ pub(crate) struct Scrubber {
 }
 
 impl Scrubber {
+    pub(crate) fn has_work(&self) -> bool {
+        self.task.is_some() || !self.pass.is_empty() || !self.suspects.is_empty()
+    }
+
+    pub(crate) fn share_with(&mut self, other_shards: u32) {
+        self.other_shards = other_shards;
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.bytes_per_second == 0 || self.is_asking {
             return None;
         }
-        let is_idle = self.task.is_none() && self.pass.is_empty() && self.suspects.is_empty();
         let next = || self.damage.iter().map(|it| it.retry_at).fold(self.pass_at, Instant::min);
-        Some(if is_idle { next().max(self.paused_until) } else { self.paused_until })
+        Some(if self.has_work() { self.paused_until } else { next().max(self.paused_until) })
     }
 
     /// Schedules a check of a log from `start` to its end, before the rest of the pass.
@@ -232,7 +242,8 @@ impl Scrubber {
                 if let DiskOp::Read { len, .. } = op {
                     // Cap the bytes that count for the rate limit. A corrupt length field can cause
                     // a huge read, and the pause after that read would delay the repair.
-                    let (bytes, rate) = (SUSPECT_BYTES.min(len as u64), self.bytes_per_second);
+                    let bytes = SUSPECT_BYTES.min(len as u64);
+                    let rate = rate_beside(self.other_shards, self.bytes_per_second);
                     self.paused_until = now.after(Duration::from_micros(bytes * 1_000_000 / rate));
                     task.bytes_left = task.bytes_left.map(|left| left.saturating_sub(bytes));
                     out.figures_mut().scrubbed_bytes += len as u64;

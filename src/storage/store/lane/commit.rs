@@ -311,6 +311,10 @@ impl CommitLane {
         self.wal.set_earlier_bytes(bytes);
     }
 
+    pub(super) fn set_frugal(&mut self, is_frugal: bool) {
+        self.wal.set_frugal(is_frugal);
+    }
+
     /// When the delayed commit is due, or the scheduler has credit for a waiting request.
     #[inline]
     pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {

@@ -205,6 +205,10 @@ impl Committer {
         self.lanes.first.set_earlier_bytes(bytes);
     }
 
+    pub(crate) fn set_frugal(&mut self, is_frugal: bool) {
+        self.lanes.first.set_frugal(is_frugal);
+    }
+
     /// Creates the lanes, once the devices and their free space are known.
     pub(crate) fn plan_lanes(
         &mut self,
