@@ -50,6 +50,7 @@ mod text;
 mod top;
 mod topics;
 mod transactions;
+mod tune;
 mod usage_error;
 mod users;
 mod verify;
@@ -107,6 +108,7 @@ enum Command {
     Bench(Box<bench::BenchArgs>),
     Verify(verify::VerifyArgs),
     Check(check::CheckArgs),
+    Tune(tune::TuneArgs),
     Top(top::TopArgs),
     Slo(slo::SloArgs),
     Slowlog(slowlog::SlowlogArgs),
@@ -123,6 +125,7 @@ pub fn run() -> ExitCode {
         Command::Serve(args) => serve::run(&args).map_err(CliError::from),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
+        Command::Tune(args) => tune::run(&args),
         Command::Topics(args) => topics::run(&args),
         Command::Groups(args) => groups::run(&args),
         Command::Offsets(args) => offsets::run(&args),

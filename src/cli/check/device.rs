@@ -1,7 +1,6 @@
 //! Checks the file system and block device that hold a directory.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::Finding;
@@ -24,7 +23,7 @@ const FREE_MIN: u64 = 2 << 30;
 
 /// Whether a device has a volatile write cache, and whether the kernel flushes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Cache {
+pub(crate) enum Cache {
     /// The device reports a volatile cache, which the kernel flushes.
     Volatile,
     /// The device has a volatile cache, but the kernel is set to `write through` and does not flush
@@ -38,10 +37,12 @@ pub(super) enum Cache {
 
 /// A line of `/proc/self/mountinfo`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Mount {
-    device: String,
-    point: PathBuf,
-    kind: String,
+pub(crate) struct Mount {
+    /// The device number, as `major:minor`.
+    pub(super) device: String,
+    pub(super) point: PathBuf,
+    pub(super) kind: String,
+    pub(super) source: String,
     options: String,
 }
 
@@ -56,16 +57,21 @@ impl Mount {
             device: (*first.get(2)?).to_owned(),
             point: PathBuf::from(point),
             kind: second.next()?.to_owned(),
-            options: format!("{},{}", first.get(5)?, second.nth(1).unwrap_or_default()),
+            source: second.next().unwrap_or_default().to_owned(),
+            options: format!("{},{}", first.get(5)?, second.next().unwrap_or_default()),
         })
     }
 
     /// Finds the mount that holds the path `place`: the one with the longest matching mount point.
     /// Of equal mount points, the one listed last wins.
-    fn of(place: &Path, mounts: &str) -> Option<Self> {
+    pub(super) fn of(place: &Path, mounts: &str) -> Option<Self> {
         let above = mounts.lines().filter_map(Self::parse);
         let above = above.filter(|mount| place.starts_with(&mount.point));
         above.max_by_key(|mount| mount.point.as_os_str().len())
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.options.split(',').any(|option| option == "ro")
     }
 
     fn finding(&self) -> Finding {
@@ -93,7 +99,12 @@ impl Mount {
 /// Checks the file system's type, mount options and free space.
 pub(super) fn look(place: &Path) -> Vec<Finding> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mut findings: Vec<Finding> = Mount::of(place, &mounts).iter().map(Mount::finding).collect();
+    findings(place, Mount::of(place, &mounts).as_ref())
+}
+
+/// Like [`look`], for a directory whose mount is already known.
+pub(super) fn findings(place: &Path, mount: Option<&Mount>) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(mount.map(Mount::finding));
     if let Ok(space) = rustix::fs::statvfs(place) {
         let free = space.f_bavail * space.f_frsize;
         let found = format!("{} free", units::bytes(free));
@@ -105,25 +116,10 @@ pub(super) fn look(place: &Path) -> Vec<Finding> {
     findings
 }
 
-/// Returns the write cache type of the device that holds `place`.
-pub(super) fn cache(place: &Path) -> Cache {
-    disk(place).map_or(Cache::Unknown, |disk| cache_of(&disk))
-}
-
-/// Returns the `/sys` directory of the whole disk that holds `place`. If `place` is on a disk
-/// partition, this is the parent of the partition's directory.
-fn disk(place: &Path) -> Option<PathBuf> {
-    let device = fs::metadata(place).ok()?.dev();
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    let device = fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    let is_disk = device.join("queue").exists();
-    if is_disk { Some(device) } else { device.parent().map(Path::to_owned) }
-}
-
 /// Determines the write cache type of `disk`. The kernel's setting in `queue/write_cache` can be
 /// overwritten without changing the device, so it is compared with `cache_type`, where SCSI and
 /// virtio disks report their real cache.
-fn cache_of(disk: &Path) -> Cache {
+pub(super) fn cache_of(disk: &Path) -> Cache {
     let text = |path: &Path| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
     let believed = text(&disk.join("queue/write_cache"));
     let of_scsi = fs::read_dir(disk.join("device/scsi_disk")).into_iter().flatten().flatten();

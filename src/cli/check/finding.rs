@@ -1,5 +1,7 @@
 //! The results of machine checks.
 
+use std::path::Path;
+
 use crate::cli::json::Json;
 
 /// Severity of a finding, ordered from best to worst.
@@ -7,6 +9,8 @@ use crate::cli::json::Json;
 pub(crate) enum Grade {
     /// No action is needed.
     Good,
+    /// The facts for this check are not available.
+    Unknown,
     /// Performance suffers.
     Slow,
     /// The broker cannot run, or may lose acknowledged records.
@@ -17,6 +21,7 @@ impl Grade {
     fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
+            Self::Unknown => "unknown",
             Self::Slow => "slow",
             Self::Bad => "bad",
         }
@@ -36,8 +41,12 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn good(subject: &'static str, found: impl Into<String>) -> Self {
+    pub(crate) fn good(subject: &'static str, found: impl Into<String>) -> Self {
         Self { subject, grade: Grade::Good, found: found.into(), remedy: None }
+    }
+
+    pub(super) fn unknown(subject: &'static str, found: String, remedy: &str) -> Self {
+        Self { subject, grade: Grade::Unknown, found, remedy: Some(remedy.into()) }
     }
 
     pub(super) fn slow(subject: &'static str, found: String, remedy: impl Into<String>) -> Self {
@@ -49,9 +58,9 @@ impl Finding {
     }
 
     pub(super) fn to_text(&self) -> String {
-        let mut text = format!("{:<5} {:<14} {}\n", self.grade.name(), self.subject, self.found);
+        let mut text = format!("{:<7} {:<14} {}\n", self.grade.name(), self.subject, self.found);
         if let Some(remedy) = &self.remedy {
-            text += &format!("{:<20} do: {remedy}\n", "");
+            text += &format!("{:<22} do: {remedy}\n", "");
         }
         text
     }
@@ -62,12 +71,13 @@ impl Finding {
         format!("{}: {}{remedy}", self.subject, self.found)
     }
 
-    pub(super) fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self, directory: Option<&Path>) -> Json {
         Json::object([
             ("subject", Json::text(self.subject)),
             ("grade", Json::text(self.grade.name())),
             ("found", Json::text(&self.found)),
             ("remedy", self.remedy.as_ref().map_or(Json::Null, Json::text)),
+            ("directory", directory.map_or(Json::Null, |it| Json::text(it.display()))),
         ])
     }
 }

@@ -18,9 +18,9 @@ use crate::runtime::{DriverChoice, Drivers, Refusal};
 const DESCRIPTORS_WANTED: u64 = 65_536;
 const MEMORY_WANTED: u64 = 1 << 30;
 /// Clock sources that need a system call for each read.
-const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
+pub(super) const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 /// CPU frequency governors that slow an idle core down, so that it responds late when load arrives.
-const SLOW_GOVERNORS: [&str; 3] = ["powersave", "conservative", "ondemand"];
+pub(super) const SLOW_GOVERNORS: [&str; 3] = ["powersave", "conservative", "ondemand"];
 /// Duration of the busy loop that detects scheduling pauses.
 const LOOK_FOR_PAUSES: Duration = Duration::from_millis(500);
 /// Longest scheduling pause that is still graded good.

@@ -32,7 +32,7 @@ use self::listeners::OpenListeners;
 pub(super) use self::machine::{cores, memory_bytes, raise_descriptor_limit};
 pub(super) use self::options::PORT_STEP;
 use self::signals::Signals;
-use self::start::Start;
+pub(super) use self::start::Start;
 use super::check::{self, Grade};
 use crate::config::{LogFormat, OperationSettings};
 use crate::migration::RESTORE_MARK;
@@ -54,10 +54,10 @@ Examples:
 pub struct ServeArgs {
     /// A file of settings as for Apache Kafka's brokers
     #[arg(long, short, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
     /// A setting that wins over the file, with units such as 7d or 1MiB; may be given several times
     #[arg(long, short, value_name = "NAME=VALUE")]
-    set: Vec<String>,
+    pub(super) set: Vec<String>,
     /// A setting whose value is in this environment variable, which keeps a password off the command
     /// line. It wins over the file, and --set wins over it; may be given several times
     #[arg(long, value_name = "NAME=VARIABLE")]
@@ -65,7 +65,7 @@ pub struct ServeArgs {
     /// A setting that the file and --set win over; may be given several times. A default log.dirs
     /// stays in use once it has a broker's data, unless the command line names another
     #[arg(long, value_name = "NAME=VALUE")]
-    default: Vec<String>,
+    pub(super) default: Vec<String>,
     /// The directory for the data, short for --set log.dirs=DIR
     #[arg(long, short, value_name = "DIR")]
     data: Option<String>,
@@ -88,7 +88,7 @@ pub struct ServeArgs {
     node_id: Option<i32>,
     /// Run as the first node of a cluster that others can join. Existing data is kept and converted
     #[arg(long, conflicts_with = "join")]
-    cluster: bool,
+    pub(super) cluster: bool,
     /// Join the cluster that has controllers at these addresses, comma-separated. By default node 2
     /// uses port 9192 and ./millstream-data-2, node 3 port 9292 and ./millstream-data-3, and so on
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]

@@ -22,14 +22,14 @@ const NOT_ALONE: &str = "not started: with these settings a new node would serve
     own; if it is the first node of a new cluster, start it with --cluster";
 
 /// The settings and other parameters with which a broker starts.
-pub(super) struct Start {
-    pub(super) settings: Arc<BrokerSettings>,
-    pub(super) notices: Vec<String>,
+pub(in crate::cli) struct Start {
+    pub(in crate::cli) settings: Arc<BrokerSettings>,
+    pub(in crate::cli) notices: Vec<String>,
     /// The configured path of the log directory that holds the checkpoints.
     pub(super) root: String,
     /// The remaining log directories.
     pub(super) others: Vec<String>,
-    pub(super) cores: u16,
+    pub(in crate::cli) cores: u16,
     /// Time at which a broker last ran on this data.
     pub(super) last_run: Option<Timestamp>,
     /// True if no broker has run on these directories before.
@@ -37,7 +37,7 @@ pub(super) struct Start {
 }
 
 impl Start {
-    pub(super) fn resolve(args: &ServeArgs) -> Result<Self, ServeError> {
+    pub(in crate::cli) fn resolve(args: &ServeArgs) -> Result<Self, ServeError> {
         let file = args.config.as_ref().map(|path| {
             let name = path.display().to_string();
             let bytes = std::fs::read(path);

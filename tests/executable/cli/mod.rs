@@ -15,6 +15,7 @@ mod strays;
 mod terminal;
 mod topics;
 mod transactions;
+mod tuning;
 mod upkeep;
 mod verify;
 mod watching;
