@@ -18,6 +18,7 @@ use super::devices::DevicePaths;
 use super::driver::{DriverChoice, Drivers};
 use super::file::{Closer, RuntimeFile};
 use super::gauges::DiskGauges;
+use super::idle_memory::release_free_memory;
 use super::limit_totals::LimitTotals;
 use super::mesh::Mesh;
 use super::observer::Observer;
@@ -272,6 +273,7 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
         adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone(), None)),
         descriptor: RuntimeFile::of,
     };
+    // mimalloc keeps freed memory for a second, in which these threads go through tens of megabytes.
     Bucket::start(settings, config.identity.node.get(), files, release_free_memory)
         .map(Some)
         .map_err(StartError::Security)
@@ -282,11 +284,4 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
 fn connections_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX)
-}
-
-/// Returns freed memory to the kernel now. mimalloc waits a second, in which the bucket's threads can
-/// go through tens of megabytes.
-fn release_free_memory() {
-    // SAFETY: any thread may call it at any time.
-    unsafe { libmimalloc_sys::mi_collect(true) }
 }

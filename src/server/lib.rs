@@ -16,6 +16,7 @@ mod figures;
 mod file;
 mod freeing;
 mod gauges;
+mod idle_memory;
 mod lag;
 mod limit_totals;
 mod log;

@@ -30,6 +30,7 @@ use super::connect::{ConnectFailure, OpenedSocket, Securing};
 use super::driver::{Driver, DriverChoice, DriverKind, Drivers};
 use super::figures::FigureQueue;
 use super::gauges::DiskGauges;
+use super::idle_memory::{IdleMemory, release_free_memory};
 use super::limit_totals::LimitTotals;
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
@@ -138,6 +139,7 @@ struct Pump {
     turns: Histogram,
     /// Set if the last event loop turn took longer than [`PHASE_MAX`].
     was_long: bool,
+    idle_memory: IdleMemory,
     log: Log,
     published: Published,
     /// Reply channels of the pending timestamp lookups, in order.
@@ -180,6 +182,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         read_failures: 0,
         turns: Histogram::default(),
         was_long: false,
+        idle_memory: IdleMemory::default(),
         log,
         published: Published::default(),
         lookups: VecDeque::new(),
@@ -255,6 +258,9 @@ impl Pump {
         self.turns.record(nanos);
         self.was_long = Duration::from_nanos(nanos) > PHASE_MAX;
         self.core.shard.turn_took(now, nanos);
+        if self.idle_memory.turn_took(now.instant, Duration::from_nanos(nanos)) {
+            release_free_memory();
+        }
         Ok(())
     }
 

@@ -125,7 +125,8 @@ impl Files {
     pub(super) fn new(directory: FileName, limits: &WalLimits) -> Self {
         let zeros_bytes = ZEROS_BYTES_MAX.min(limits.first_file_bytes) as usize;
         let mut zeros = Buffer::with_capacity(zeros_bytes);
-        zeros.extend_zeros(zeros_bytes);
+        // A new buffer reads as zeros. Writing them would make its pages resident.
+        zeros.advance(zeros_bytes);
         // Round file sizes up to a multiple of the zero buffer, which is always written whole.
         let whole = |bytes: u64| bytes.next_multiple_of(zeros_bytes as u64);
         let first_file_bytes = whole(limits.first_file_bytes);
