@@ -7,6 +7,8 @@ use clap::Args;
 use super::Finding;
 use crate::cli::serve::{self, ServeArgs, ServeError, Start};
 use crate::cli::{CliError, units};
+use crate::config::ThreadSettings;
+use crate::runtime::{Drivers, Refusal, ThreadPlacement};
 
 const PACKAGE_SETTINGS: &str = "etc/millstream/server.properties";
 /// The packages' service passes this as `--default`.
@@ -42,6 +44,7 @@ pub(crate) struct NodeNeeds {
     pub(super) log_directory_count: usize,
     pub(super) cores: u16,
     memory_bytes: u64,
+    threads: ThreadSettings,
     pub(crate) sockets: Vec<SocketNeed>,
 }
 
@@ -99,6 +102,7 @@ impl NodeSettingsArgs {
             directories,
             log_directory_count,
             cores: start.cores,
+            threads: settings.threads.clone(),
             memory_bytes: settings.storage.memory_bytes as u64,
             sockets: sockets.collect(),
         })
@@ -129,10 +133,17 @@ impl NodeNeeds {
         let (processors, memory) = (serve::cores(), serve::memory_bytes());
         let cores = units::count(self.cores.into(), "core");
         let found = format!("{cores}, memory.bytes of {}", units::bytes(self.memory_bytes));
-        if self.memory_bytes > memory {
+        if let Err(problem) = ThreadPlacement::check(&self.threads) {
+            Finding::bad("settings", problem, "correct that setting")
+        } else if let Err(error) =
+            Drivers::new(self.threads.driver, self.cores.into(), 0).open::<()>()
+        {
+            let found = format!("io.driver cannot be used: {}", Refusal::of(&error).cause);
+            Finding::bad("settings", found, "set io.driver=auto")
+        } else if self.memory_bytes > memory {
             let found = format!("{found}, but the machine has {}", units::bytes(memory));
             Finding::slow("settings", found, "lower memory.bytes, or the kernel may kill the node")
-        } else if self.cores > processors {
+        } else if self.cores > processors && self.threads.shard_cpus.is_empty() {
             let found = format!("{found}, but this process may use {processors} processors");
             Finding::slow("settings", found, format!("set cores={processors} or less"))
         } else {
