@@ -24,7 +24,7 @@ const CLIENT_PROPERTIES: &str = "client.properties";
 #[command(after_help = "\
 Examples:
   millstream secure init localhost
-  millstream secure init node1 node2 node3 --install-dir /etc/millstream --profile production")]
+  millstream secure init node1 node2 node3 --service --profile production")]
 pub(super) struct InitArgs {
     /// The nodes, as clients reach them; the first three are also controllers. By default a node uses
     /// the ports 9092 to 9094 and 9644, with a PORT that one and the next three
@@ -32,6 +32,10 @@ pub(super) struct InitArgs {
     hosts: Vec<String>,
     #[command(flatten)]
     issuing: IssuingOptions,
+    /// Use the paths of the packages' systemd service: /etc/millstream, /var/lib/millstream and
+    /// /var/log/millstream
+    #[arg(long, conflicts_with_all = ["install_dir", "data"])]
+    service: bool,
     /// The directory on the hosts to which you will copy node-1, node-2 and so on [default: the same
     /// path as --dir]
     #[arg(long, value_name = "DIR")]
@@ -69,6 +73,7 @@ pub(super) struct AddNodeArgs {
 pub(super) fn run(args: &InitArgs) -> Result<(), CliError> {
     let mut plan = ClusterPlan {
         install_dir: args.install_dir.as_deref().map(absolute).transpose()?,
+        service: args.service,
         data: args.data.as_deref().map(absolute).transpose()?,
         settings: args.set.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         ..ClusterPlan::default()
@@ -153,6 +158,15 @@ fn start_commands(plan: &ClusterPlan, nodes: &[PlannedNode], root: &Path) -> Vec
     for node in nodes {
         let (written, home) = (node.directory(root), plan.home(node, root));
         let PlannedNode { id, host, .. } = node;
+        if plan.service {
+            let (from, to) = (written.display(), home.display());
+            lines.extend([
+                format!("Copy {from} to {host}, and run there as root:"),
+                format!("  install -g millstream -m 640 node-{id}/* {to}"),
+                "  systemctl enable --now --no-block millstream".to_owned(),
+            ]);
+            continue;
+        }
         if node.is_local() && written == home {
             lines.push(format!("Start node {id}:"));
         } else {

@@ -22,6 +22,8 @@ const PORTS_PER_NODE: u16 = 4;
 const VOTERS_MAX: usize = 3;
 /// The data directory of the packages' systemd unit.
 const INSTALLED_DATA: &str = "/var/lib/millstream";
+const SERVICE_HOME: &str = "/etc/millstream";
+const SERVICE_AUDIT_LOG: &str = "/var/log/millstream/audit.log";
 
 /// The discriminant is the offset from a node's port for clients.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,6 +98,9 @@ pub(super) struct ClusterPlan {
     pub(super) voters: usize,
     /// The parent of each node's directory on its host; `None` for the place where it was written.
     pub(super) install_dir: Option<PathBuf>,
+    /// The nodes use the paths of the packages' service, which are the same on each host.
+    #[serde(default)]
+    pub(super) service: bool,
     pub(super) data: Option<PathBuf>,
     /// Further lines for all nodes. They may contain secrets.
     pub(super) settings: Vec<String>,
@@ -122,6 +127,9 @@ impl ClusterPlan {
                      and other nodes reach the node"
                 )
             })?;
+            if self.service && self.nodes.iter().any(|node| node.host == host) {
+                bail!("{host} already has a node, and the service runs only one on each host");
+            }
             let is_free = |port: &u16| {
                 let neighbours = self.nodes.iter().filter(|node| node.host == host);
                 neighbours.into_iter().all(|node| node.port.abs_diff(*port) >= PORTS_PER_NODE)
@@ -149,17 +157,30 @@ impl ClusterPlan {
 
     /// The directory of a node on its host.
     pub(super) fn home(&self, node: &PlannedNode, root: &Path) -> PathBuf {
+        if self.service {
+            return SERVICE_HOME.into();
+        }
         node.directory(self.install_dir.as_deref().unwrap_or(root))
     }
 
-    /// The directory for a node's data and audit log.
+    /// The directory for a node's data and audit log, unless the service runs the node.
     pub(super) fn data(&self, node: &PlannedNode, root: &Path) -> PathBuf {
         let installed = self.install_dir.as_ref().map(|_| PathBuf::from(INSTALLED_DATA));
         self.data.clone().or(installed).unwrap_or_else(|| self.home(node, root))
     }
 
+    /// A node's log directory and audit log.
+    fn written_paths(&self, node: &PlannedNode, root: &Path) -> (PathBuf, PathBuf) {
+        if self.service {
+            return (INSTALLED_DATA.into(), SERVICE_AUDIT_LOG.into());
+        }
+        let (id, data) = (node.id, self.data(node, root));
+        (data.join(format!("data-{id}")), data.join(format!("audit-{id}.log")))
+    }
+
     pub(super) fn properties(&self, node: &PlannedNode, root: &Path, password: &Secret) -> String {
-        let (id, home, data) = (node.id, self.home(node, root), self.data(node, root));
+        let (id, home) = (node.id, self.home(node, root));
+        let (log_directory, audit_log) = self.written_paths(node, root);
         let is_voter = id <= self.voters;
         let mut named = vec![(CLIENTS, NodePort::Clients), (INTERNAL, NodePort::Internal)];
         named.extend(is_voter.then_some(("CONTROLLER", NodePort::Controller)));
@@ -175,14 +196,13 @@ impl ClusterPlan {
             format!("listeners={}", listeners(PlannedNode::bound_address)),
             format!("advertised.listeners={}", listeners(PlannedNode::address)),
             format!("controller.quorum.bootstrap.servers={controllers}"),
-            format!("log.dirs={}", data.join(format!("data-{id}")).display()),
+            format!("log.dirs={}", log_directory.display()),
             format!("admin.listen={}", node.bound_address(NodePort::Admin)),
             format!("default.replication.factor={}", self.voters),
             format!("min.insync.replicas={}", self.voters.div_ceil(2)),
         ];
         let (key_store, trust_store) =
             (home.join(NODE_KEY_STORE), home.join(AUTHORITY_CERTIFICATE));
-        let audit_log = data.join(format!("audit-{id}.log"));
         lines.extend(node_security(&key_store, &trust_store, &audit_log, password));
         if !self.settings.is_empty() {
             lines.push(String::new());

@@ -74,6 +74,28 @@ fn init_gives_a_secured_cluster_that_can_grow() {
 }
 
 #[test]
+fn init_for_the_service_gives_all_hosts_the_same_paths() {
+    let folder = Folder::temporary();
+    let advice = run(&folder, "secure init a.example b.example --service");
+    has(&advice, "install -g millstream -m 640 node-2/* /etc/millstream\n  systemctl enable");
+    run(&folder, "secure add-node c.example");
+    for id in 1..=3 {
+        let settings = folder.read(&format!("millstream-secure/node-{id}/server.properties"));
+        has(&settings, "log.dirs=/var/lib/millstream\n");
+        has(&settings, "ssl.keystore.location=/etc/millstream/node.pem\n");
+        has(&settings, "audit.log.file=/var/log/millstream/audit.log\n");
+    }
+    has(&run(&folder, "secure renew"), "to /etc/millstream/node.pem on c.example");
+    has(&failure(command(&folder, "secure add-node a.example")), "already has a node");
+
+    // The plans of earlier releases lack the field.
+    let plan = "millstream-secure/cluster.json";
+    folder.write(plan, &folder.read(plan).replace("\"service\": true,", ""));
+    run(&folder, "secure add-node a.example");
+    has(&folder.read("millstream-secure/node-4/server.properties"), "/node-4/data-4\n");
+}
+
+#[test]
 fn init_keeps_secrets_private_and_overwrites_nothing() {
     let folder = Folder::temporary();
     run(&folder, "secure init a.example,b.example 2001:db8::1 a.example --install-dir /etc/ms");
