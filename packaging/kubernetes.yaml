@@ -63,9 +63,9 @@ spec:
         runAsNonRoot: true
         runAsUser: 1000
         fsGroup: 1000
-        # The profile RuntimeDefault forbids io_uring.
+        # This profile forbids io_uring, so the broker uses epoll. For the faster driver, see docs/install.md.
         seccompProfile:
-          type: Unconfined
+          type: RuntimeDefault
       containers:
         - name: millstream
           image: millstream:latest

@@ -92,8 +92,9 @@ resources:
     memory: 4Gi
 
 seccomp:
-  # Unconfined, or Localhost for files/seccomp.json. RuntimeDefault forbids io_uring.
-  type: Unconfined
+  # RuntimeDefault forbids io_uring, so the broker uses epoll. Localhost, for files/seccomp.json, and Unconfined allow
+  # io_uring, which is faster.
+  type: RuntimeDefault
   # The profile's path below the kubelet's seccomp directory.
   localhostProfile: millstream.json
   installer:

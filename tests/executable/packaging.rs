@@ -250,7 +250,7 @@ fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
     let volume = &container["volumeMounts"][0];
     assert_eq!(volume["mountPath"], "/var/lib/millstream");
     assert_eq!(volume["name"], set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]);
-    assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "Unconfined");
+    assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
     assert_eq!(set["spec"]["replicas"], 3);
     let settings = container["env"].as_array().unwrap().iter().filter_map(|variable| {
         let name =

@@ -24,7 +24,7 @@ REJECTED = {
     "replica=3": "replica",
     "controllers=2": "controllers",
     "replicas=1": "controllers must not exceed replicas",
-    "seccomp.type=RuntimeDefault": "seccomp",
+    "seccomp.type=Default": "seccomp",
     "seccomp.installer.enabled=true": "needs seccomp.type",
     "sasl.enabled=true,sasl.adminSecretName=a": "need tls.enabled",
     "sasl.enabled=true,tls.enabled=true": "needs sasl.adminSecretName",
@@ -106,6 +106,9 @@ def check_chart(_folder):
         ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         require(ran.returncode and message in ran.stderr, f"--set {values} should fail with {message!r}: {ran.stderr}")
 
+    for options, kind in [((), "RuntimeDefault"), (("--set", "seccomp.type=Unconfined"), "Unconfined")]:
+        profile = Release(None, *options).template["spec"]["securityContext"]["seccompProfile"]
+        require(profile == {"type": kind}, f"the seccomp profile is {profile}, and not {kind}")
     require(Release(None, "--set", "replicas=5").template == Release().template, "adding brokers restarts the others")
     dashboard = Release("secured").one("ConfigMap", "events-millstream-dashboard")["data"]["millstream.json"]
     require(json.loads(dashboard) == json.loads((CHART / "files/dashboard.json").read_text()), "the dashboards differ")

@@ -95,6 +95,7 @@ def restart_all(cluster, signal, exit_code):
 def plain(folder):
     cluster = Cluster(folder, Release("plain"))
     cluster.install()
+    require(not any(pod.uses_io_uring() for pod in cluster.pods), "the default profile allows io_uring")
     records = Records(cluster)
     roll(cluster, records, Release("plain", "--set", r"config.num\.partitions=7"))
     restart_all(cluster, "TERM", 0)
@@ -175,16 +176,18 @@ def secured(folder):
         (folder / f"{pod.name}.metrics").write_text(page)
 
 
-def check_entrypoint(cluster):
-    """Runs the image's entrypoint under the seccomp profile as `podman run` does: without no-new-privileges."""
+def check_entrypoint(cluster, profile, ordinal):
+    """Runs the image's entrypoint under a seccomp profile as `podman run` does: without no-new-privileges."""
     template = copy.deepcopy(cluster.release.template)
     container = template["spec"]["containers"][0]
     container |= {"command": ["entrypoint", "--cores", "1"], "env": []}
     container["securityContext"]["allowPrivilegeEscalation"] = True
     container["startupProbe"]["httpGet"]["scheme"] = "HTTP"
-    pod = Pod(cluster, "standalone", 50)
+    template["spec"]["securityContext"]["seccompProfile"]["type"] = profile
+    pod = Pod(cluster, f"standalone-{ordinal}", ordinal)
     pod.start(template)
     cluster.wait("the standalone broker", lambda: pod.probe() or pod.has_started)
+    require(pod.uses_io_uring() == (profile == "Localhost"), f"the broker has the wrong driver under {profile}")
     pod.execute("entrypoint", "produce", TOPIC, stdin="hello")
     require(pod.execute("entrypoint", "consume", TOPIC) == "hello\n", "the standalone broker has lost a record")
     pod.stop()
@@ -207,7 +210,8 @@ def single(folder):
     # The filter is in force. Without one, `unshare` would succeed or exit with 1.
     require_failure(f"ended with {SIGSYS}", pod.execute, "unshare", "--user", "true")
     pod.execute("bash", "-c", "ls -l /var/lib/millstream/data | cat; df /var/lib/millstream; du -s /tmp")
-    check_entrypoint(cluster)
+    check_entrypoint(cluster, "Localhost", 50)
+    check_entrypoint(cluster, "RuntimeDefault", 51)
 
     pod.execute("millstream", "topics", "create", "damaged", "--config", "segment.bytes=1048576")
     lines = "".join(f"{number % 10}:{'x' * 1000}\n" for number in range(3000))

@@ -4,6 +4,7 @@ Containers are real: crun runs the rendered command with the rendered user, moun
 /usr takes the place of the images.
 """
 
+import errno
 import http.client
 import http.server
 import json
@@ -28,6 +29,18 @@ API_HOST = "kubernetes.default.svc"
 WAIT_SECONDS_MAX = 90
 # The exit code of a process that its seccomp filter has killed.
 SIGSYS = 128 + 31
+RING_CALLS = ["io_uring_enter", "io_uring_register", "io_uring_setup"]
+
+
+def runtime_default(error: int) -> dict:
+    """Imitates a runtime's default profile: the chart's own, in which io_uring fails with `error`."""
+    profile = json.loads((ROOT / "packaging" / "seccomp.json").read_text())
+    (ring,) = (rule for rule in profile["syscalls"] if rule["names"] == RING_CALLS)
+    ring |= {"action": "SCMP_ACT_ERRNO", "errnoRet": error}
+    # The profile's installer runs `install`, which sets permissions by ACLs.
+    acl_calls = ["fremovexattr", "fsetxattr", "removexattr", "setxattr"]
+    profile["syscalls"].append({"action": "SCMP_ACT_ALLOW", "names": acl_calls})
+    return profile
 
 
 def zone_of(ordinal):
@@ -167,7 +180,10 @@ class Pod:
                 folder.chmod(0o2775)
 
     def seccomp(self, context):
-        """The container's filter. It kills instead of returning EPERM, so that no fallback hides a missing call."""
+        """The container's filter. The chart's kills instead of returning EPERM, so no fallback hides a gap."""
+        if context["seccompProfile"]["type"] == "RuntimeDefault":
+            # Docker and containerd answer EPERM, and Podman ENOSYS.
+            return {"seccomp": runtime_default(errno.EPERM if self.ordinal % 2 else errno.ENOSYS)}
         if context["seccompProfile"]["type"] != "Localhost":
             return {}
         profile = self.cluster.seccomp_directory / context["seccompProfile"]["localhostProfile"]
@@ -249,6 +265,10 @@ class Pod:
         require(code is None, f"{self.name} exited with {code}{cause}")
         self.has_started = self.has_started or self.passes("startupProbe")
         self.is_ready = self.has_started and self.passes("readinessProbe")
+
+    def uses_io_uring(self) -> bool:
+        pid = json.loads(shell(*CRUN, "state", self.name))["pid"]
+        return "[io_uring]" in Path(f"/proc/{pid}/maps").read_text()
 
     def execute(self, *command, stdin=""):
         """Like `kubectl exec`."""
