@@ -15,7 +15,8 @@ pub fn a_debian_package_has_all_that_belongs_to_a_service(
     let mut build = Command::new("packaging/debian/build");
     // Skip compression: the test binary is large, and the package is never downloaded.
     build.arg(binary()).arg(directory).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
-    run(&mut build)?;
+    // This machine's C library may be newer than that of the published packages.
+    run(build.env("GLIBC_MAX", "3"))?;
     let package = fs::read_dir(directory).unwrap().next().unwrap().unwrap().path();
     let root = directory.join("root");
     run(Command::new("dpkg-deb").arg("--raw-extract").args([&package, &root]))?;
