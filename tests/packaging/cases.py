@@ -9,7 +9,9 @@ from pathlib import Path
 
 import chart
 import clusters
+import packages
 import pool
+import production
 import queries
 import sandbox
 from kubernetes import MILLSTREAM
@@ -21,7 +23,13 @@ CASES = {
     "chart": chart.check_chart,
     "alerts": queries.check_alerts,
     "queries": queries.check_queries,
+    "debian": packages.debian,
+    "rpm": packages.rpm,
+    "released": packages.released,
+    "production": production.production,
 }
+# `tests/run production` prepares and runs these cases.
+LONG = {"released", "production"}
 # These cases leave the /metrics pages for `queries`.
 SCRAPED = ["secured", "single"]
 CASE_SECONDS_MAX = 300
@@ -30,8 +38,9 @@ CASE_SECONDS_MAX = 300
 def passes(name, folder):
     folder.mkdir()
     script = [sys.executable, "-B", __file__, "--inside", name, folder]
+    seconds = CASE_SECONDS_MAX * (3 if name in LONG else 1)
     try:
-        sandbox.shell("setpriv", "--pdeathsig=KILL", *sandbox.UNSHARE, *script, seconds=CASE_SECONDS_MAX)
+        sandbox.shell("setpriv", "--pdeathsig=KILL", *sandbox.UNSHARE, *script, seconds=seconds)
     except (sandbox.Failed, subprocess.TimeoutExpired) as error:
         logs = [f"-- {log.parent.name}\n{log.read_text()[-2000:]}" for log in sorted(folder.glob("*/log"))]
         print("\n".join([*logs, f"FAILED {name}: {error}"]), flush=True)
@@ -41,7 +50,7 @@ def passes(name, folder):
 
 
 def main():
-    names = set(sys.argv[1:] or CASES)
+    names = set(sys.argv[1:] or CASES.keys() - LONG)
     if unknown := names - CASES.keys():
         raise SystemExit(f"no such case: {' '.join(unknown)}\ncases: {' '.join(CASES)}")
     if not MILLSTREAM.exists() or not sandbox.PYTHON.exists():

@@ -83,6 +83,11 @@ LONG = [
     Stage("replay", FOREGROUND, 'tests/guest/replay "$MILLSTREAM"', ("release",), ("install", "build"),
           programs=("qemu-system-x86_64", "busybox", "cc", "cpio", "depmod", "dmsetup", "package-index", *MKFS),
           root_for="mount file systems"),
+    Stage("production", FOREGROUND, """
+        tests/released/build 64d6b5e
+        tests/packaging/layer production openssh-server prometheus
+        tests/packaging/run released production
+    """, INSTALLED, ("build", "replay"), root_for=NAMESPACES),
     # It runs alone, because it ends with a measurement.
     Stage("long_chaos", FOREGROUND, """
         # The last release without clusters, and the first one with them.
@@ -95,7 +100,7 @@ LONG = [
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"
         tests/chaos/figures "$MILLSTREAM" kill --rounds 200
-    """, (*INSTALLED, "build"), ("planted", "long_simulation", "replay"), root_for=NAMESPACES),
+    """, (*INSTALLED, "build"), ("planted", "long_simulation", "replay", "production"), root_for=NAMESPACES),
 ]
 # Not part of CI, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
