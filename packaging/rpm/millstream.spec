@@ -26,6 +26,7 @@ cp -a "%{laid_out}/." "%{buildroot}"
 # The argument counts the versions that remain, so it is 0 only for a removal.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
   systemctl disable --now millstream.service
+  [ ! -e /etc/systemd/system/millstream-tune.service ] || millstream tune --undo --execute || true
 fi
 
 %postun

@@ -68,8 +68,8 @@ impl Refusal {
             (Some(libc::EPERM | libc::EACCES), _) => (
                 "io_uring is forbidden, as by a container's seccomp profile or by SELinux"
                     .to_owned(),
-                "allow io_uring_setup, io_uring_enter and io_uring_register in the profile, or use \
-                 `docker run --security-opt seccomp=unconfined`",
+                "allow io_uring_setup, io_uring_enter and io_uring_register there, as \
+                 packaging/seccomp.json does",
             ),
             (Some(libc::ENOSYS), _) => (
                 "io_uring is missing, or hidden by a seccomp profile such as Podman's".to_owned(),
@@ -103,7 +103,7 @@ mod tests {
             (libc::ENOMEM, limits, "`ulimit -l` is 64 KiB", "LimitMEMLOCK="),
             (libc::EMFILE, limits, "`ulimit -n` is 20", "LimitNOFILE="),
             (libc::EPERM, off, "kernel.io_uring_disabled=2", "sysctl"),
-            (libc::EPERM, on, "seccomp", "seccomp=unconfined"),
+            (libc::EPERM, on, "seccomp", "seccomp.json"),
             (libc::ENOSYS, limits, "missing, or hidden", "profile"),
             (libc::EINVAL, limits, "too old", "6.1"),
         ] {

@@ -80,7 +80,10 @@ LONG = [
         tests/simulate --from 1000001 --seeds 10000
         tests/simulate --from 2000001 --seeds 3000
     """, ("build",), ("planted",)),
-    Stage("replay", FOREGROUND, 'tests/guest/replay "$MILLSTREAM"', ("release",), ("install", "build"),
+    Stage("replay", FOREGROUND, """
+        tests/guest/replay "$MILLSTREAM"
+        tests/guest/server "$MILLSTREAM"
+    """, ("release",), ("install", "build"),
           programs=("qemu-system-x86_64", "busybox", "cc", "cpio", "depmod", "dmsetup", "package-index", *MKFS),
           root_for="mount file systems"),
     Stage("production", FOREGROUND, """
