@@ -29,6 +29,7 @@ mod read_pacer;
 mod refusal;
 mod ring;
 mod security;
+pub mod self_test;
 mod shared_sync;
 mod slots;
 mod socket;
@@ -42,7 +43,7 @@ use millstream_base::{acl, audit, config, io, metrics, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::{store, tier};
-use millstream_wire::{protocol, types};
+use millstream_wire::{prng, protocol, types};
 
 pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};
 pub use allocator::HugePages;

@@ -10,3 +10,8 @@ mod producer_ids;
 pub(crate) mod share_state;
 
 pub use self::producer_ids::ProducerIds;
+
+/// The kind of DescribeNode whose `name` is an order of `millstream cluster self-test`.
+pub const SELF_TEST_KIND: i8 = 101;
+/// The kind of DescribeNode by which a broker measures the network. Its payload follows the request.
+pub const PAYLOAD_KIND: i8 = 102;

@@ -1,19 +1,20 @@
 //! DescribeNode, by which the console and the commands read a broker's figures. It needs only the
 //! client's listener and credentials, so no admin port has to be reachable. Brokers also send each
-//! other reports about slow disks by it.
+//! other reports about slow disks by it, and it carries the self-test.
 
 use super::refusals::Reason;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::refuses_brokers;
+use crate::calls::{PAYLOAD_KIND, SELF_TEST_KIND};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
 use crate::protocol::{ErrorCode, NodeQuery};
 use crate::replication::{DISK_REPORT_KIND, DiskReport};
-use crate::request::FigureOrder;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
+use crate::request::{FigureOrder, FigureWork};
 
 const DOCUMENT_BYTES_MAX: usize = 32 << 20;
 const DENIED: Reason<'static> =
@@ -45,18 +46,37 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         encode(ctx, NodeAnswer::Refused(reason));
         return Handled::Responded;
     }
-    if request.kind == DISK_REPORT_KIND && ctx.view.cluster.is_member {
-        let answer = take_disk_report(ctx, frame, request.name);
-        encode(ctx, answer);
-        return Handled::Responded;
-    }
-    answer(ctx, frame, NodeQuery::of(&request), encode)
+    let is_member = ctx.view.cluster.is_member;
+    let answer = match request.kind {
+        DISK_REPORT_KIND if is_member => take_disk_report(ctx, frame, request.name),
+        PAYLOAD_KIND if is_member && is_from_peer(ctx, frame) => NodeAnswer::Figures("{}"),
+        PAYLOAD_KIND => {
+            let reason = "a self-test's payload needs the inter-broker listener and CLUSTER_ACTION";
+            NodeAnswer::Refused((DENIED.0, reason))
+        }
+        SELF_TEST_KIND if ctx.may_on_cluster(frame.requester, AclOperation::Alter) => {
+            return order(ctx, FigureWork::SelfTest(request.name.to_owned()), encode);
+        }
+        SELF_TEST_KIND => NodeAnswer::Refused((DENIED.0, "a self-test needs ALTER on the cluster")),
+        _ => return answer(ctx, frame, NodeQuery::of(&request), encode),
+    };
+    encode(ctx, answer);
+    Handled::Responded
+}
+
+fn order(ctx: &mut Context<'_>, work: FigureWork, encode: Encoder) -> Handled {
+    let order = FigureOrder { reply: ctx.reply(0), work };
+    ctx.state.watch.figure_orders.push(order);
+    Handled::wait_for(PendingQuery { encode })
+}
+
+fn is_from_peer(ctx: &mut Context<'_>, frame: &Frame<'_>) -> bool {
+    !refuses_brokers(&ctx.view.settings, ctx.image, frame.listener)
+        && ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
 }
 
 fn take_disk_report(ctx: &mut Context<'_>, frame: &Frame<'_>, text: &str) -> NodeAnswer<'static> {
-    if refuses_brokers(&ctx.view.settings, ctx.image, frame.listener)
-        || !ctx.may_on_cluster(frame.requester, AclOperation::ClusterAction)
-    {
+    if !is_from_peer(ctx, frame) {
         let reason = "a report about disks needs the inter-broker listener and CLUSTER_ACTION";
         return NodeAnswer::Refused((DENIED.0, reason));
     }
@@ -95,11 +115,7 @@ pub(super) fn answer(
             NodeAnswer::Refused((DENIED.0, "these counts need DESCRIBE_CONFIGS on the cluster"))
         }
         _ if !ctx.may_on_cluster(who, AclOperation::Describe) => NodeAnswer::Refused(DENIED),
-        Some(NodeQuery::Figures(query)) => {
-            let order = FigureOrder { reply: ctx.reply(0), query };
-            ctx.state.watch.figure_orders.push(order);
-            return Handled::wait_for(PendingQuery { encode });
-        }
+        Some(NodeQuery::Figures(query)) => return order(ctx, FigureWork::Query(query), encode),
         None => NodeAnswer::Refused(UNANSWERED),
     };
     encode(ctx, answer);

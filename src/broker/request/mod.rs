@@ -25,5 +25,7 @@ pub use self::responder::Responder;
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::state::{Mutations, RequestState};
 pub use self::subscriptions::{PushedMetrics, Subscriptions};
-pub use self::watch::{AcknowledgedTopic, FigureOrder, RequestWatch, TopicUse, UsedTopics};
+pub use self::watch::{
+    AcknowledgedTopic, FigureOrder, FigureWork, RequestWatch, TopicUse, UsedTopics,
+};
 pub use crate::partitions::{ClusterView, Identity};

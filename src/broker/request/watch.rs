@@ -46,7 +46,14 @@ pub struct AcknowledgedTopic {
 #[derive(Debug)]
 pub struct FigureOrder {
     pub reply: Reply,
-    pub query: FigureQuery,
+    pub work: FigureWork,
+}
+
+#[derive(Debug)]
+pub enum FigureWork {
+    Query(FigureQuery),
+    /// An order of the self-test, as the client's unchecked JSON.
+    SelfTest(String),
 }
 
 /// The shard empties these lists after the request that has filled them.

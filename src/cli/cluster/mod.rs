@@ -10,6 +10,7 @@ mod features;
 mod health;
 mod maintenance;
 mod recover;
+mod self_test;
 mod status;
 mod voters;
 
@@ -25,6 +26,7 @@ Examples:
   millstream cluster status --watch
   millstream cluster health --wait
   millstream cluster doctor
+  millstream cluster self-test
   millstream cluster decommission 4")]
 pub(super) struct ClusterArgs {
     #[command(subcommand)]
@@ -36,6 +38,7 @@ enum ClusterAction {
     Status(status::StatusArgs),
     Health(health::HealthArgs),
     Doctor(doctor::DoctorArgs),
+    SelfTest(self_test::SelfTestArgs),
     Bundle(bundle::BundleArgs),
     Dev(dev::DevArgs),
     Maintenance(maintenance::MaintenanceArgs),
@@ -56,6 +59,7 @@ pub(super) fn run(args: &ClusterArgs) -> Result<(), CliError> {
         ClusterAction::Status(args) => status::run(args),
         ClusterAction::Health(args) => health::run(args),
         ClusterAction::Doctor(args) => doctor::run(args),
+        ClusterAction::SelfTest(args) => self_test::run(args),
         ClusterAction::Bundle(args) => bundle::run(args),
         ClusterAction::Dev(args) => dev::run(args),
         ClusterAction::Maintenance(args) => maintenance::run(args),

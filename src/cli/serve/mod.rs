@@ -10,6 +10,7 @@ mod logs;
 mod lower_settings;
 mod machine;
 mod options;
+mod payloads;
 pub(super) mod rehearsal;
 mod service;
 mod shards;
@@ -170,6 +171,7 @@ fn serve(
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim, &placement)?;
     signals.stop_on(broker.stopper());
     leaders::log_in_as(settings);
+    crate::runtime::self_test::connect_by(payloads::sender);
     crate::client::silence_notices();
     let admin = admin(&settings.operation, broker.observer(), voice);
     let driver = match broker.wait_until_serving() {

@@ -8,6 +8,7 @@ pub mod objectives;
 pub mod overview;
 pub mod place;
 pub mod positions;
+pub mod self_test;
 pub mod stalls;
 pub mod timestamp;
 pub mod units;

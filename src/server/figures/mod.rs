@@ -25,7 +25,8 @@ use self::topics::TopicMeter;
 use crate::clock;
 use crate::observer::Observer;
 pub use crate::protocol::FigureQuery;
-use crate::request::FigureOrder;
+use crate::request::{FigureOrder, FigureWork};
+use crate::self_test::SelfTester;
 use crate::shard::{Input, ReportScope};
 use crate::status::Status;
 use crate::workers::{Done, Doorbell};
@@ -72,7 +73,7 @@ fn json(document: &impl Serialize) -> Option<Arc<str>> {
 
 impl FigureKeeper {
     fn run(mut self, orders: &Receiver<(FigureOrder, Doorbell)>) {
-        let mut tick = Instant::now();
+        let (mut tick, mut tester) = (Instant::now(), SelfTester::default());
         loop {
             if tick <= Instant::now() {
                 if let Some(pulse) = self.observer.pulse(PATIENCE) {
@@ -83,7 +84,10 @@ impl FigureKeeper {
                 tick = next_tick();
             }
             match orders.recv_timeout(tick.saturating_duration_since(Instant::now())) {
-                Ok((FigureOrder { reply, query }, doorbell)) => {
+                Ok((FigureOrder { reply, work: FigureWork::SelfTest(order) }, doorbell)) => {
+                    tester.start(&self.observer, &order, reply, doorbell);
+                }
+                Ok((FigureOrder { reply, work: FigureWork::Query(query) }, doorbell)) => {
                     let document = self.answer(query);
                     doorbell.ring(Done::ForShard(Input::Figures { reply, document }));
                 }

@@ -13,6 +13,8 @@ use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::self_test;
+
 const SMALL: &str = "--set offsets.topic.num.partitions=3 --set group.initial.rebalance.delay.ms=0";
 
 pub(super) fn words(line: &str) -> Vec<&str> {
@@ -63,6 +65,7 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     let mut nodes = [first, second, third];
     replicate(&nodes);
     watch(&nodes);
+    self_test::each_pair_is_measured(&nodes);
     throttle_and_cancel(&nodes[0]);
     gate_a_restart(&mut nodes);
     fail_over(&mut nodes);
@@ -180,6 +183,7 @@ fn gate_a_restart(nodes: &mut [Node; 3]) {
     assert_eq!(health(node, "").0, Some(3));
     // A broker that is down may keep a replica.
     status(node, |it| it["nodes"][2]["fenced"] == true);
+    self_test::the_stopped_third_node_is_not_judged(node);
     has(&run(node, "topics reassign pair --replicas 2,3 --execute"), "moved 1 partition");
     run(node, "topics reassign pair --to 1,2,3");
     run(node, "topics reassign pair --replicas 2 --execute");

@@ -9,6 +9,7 @@ mod costs;
 mod groups;
 mod inspect;
 mod records;
+mod self_test;
 mod sending;
 mod share_groups;
 mod strays;

@@ -1,5 +1,7 @@
 //! The controller authorizes a forwarded request as its client, item by item.
 
+use std::net::SocketAddr;
+
 use millstream::acl::AclOperation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
 };
@@ -12,6 +14,7 @@ use millstream::protocol::messages::delete_topics::{DeleteTopicState, DeleteTopi
 use millstream::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
+use millstream::protocol::messages::describe_node::DescribeNodeRequest;
 use millstream::protocol::messages::envelope::EnvelopeRequest;
 use millstream::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -152,6 +155,19 @@ fn check_envelopes(admin: &mut Client, node: &mut Client) {
     assert_eq!(forward(node, BOB, &[192, 0, 2, 1]), Ok(0));
 }
 
+/// Kind 101 orders a measurement, and kind 102 is another broker's payload.
+fn check_self_test(admin: &mut Client, broker: SocketAddr) {
+    let denied = ErrorCode::ClusterAuthorizationFailed.code();
+    for (operation, expected) in
+        [(Describe, [denied; 2]), (Alter, [0, denied]), (ClusterAction, [denied, 0])]
+    {
+        allow(admin, operation.name(), operation, CLUSTER);
+        let mut client = login(broker, operation.name());
+        let request = |kind| DescribeNodeRequest { kind, ..Default::default() };
+        assert_eq!([101, 102].map(|it| client.call(0, &request(it)).unwrap().error_code), expected);
+    }
+}
+
 #[test]
 fn the_controller_decides_as_the_client_and_audits_its_changes() {
     let cluster = Cluster::start(&["controller", "broker"], &[NODES_ARE_SUPER_USERS]);
@@ -160,6 +176,7 @@ fn the_controller_decides_as_the_client_and_audits_its_changes() {
     check_alterations(&mut admin, &mut alice);
     check_deletion(&mut admin, &mut alice);
     check_envelopes(&mut admin, &mut login(cluster.0[0].controller, "node"));
+    check_self_test(&mut admin, cluster.0[1].broker);
 
     let folder = &cluster.0[0].folder;
     let read = || std::fs::read_to_string(folder.path().join("audit")).unwrap_or_default();

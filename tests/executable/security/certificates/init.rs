@@ -58,6 +58,14 @@ fn init_gives_a_secured_cluster_that_can_grow() {
     run(&folder, "secure renew --client monitor");
     run(&folder, &status);
 
+    let self_test =
+        |who| command(&folder, &format!("cluster self-test --duration 10ms --size 1MiB {who}"));
+    has(&failure(self_test(monitor)), "needs ALTER on the cluster");
+    eventually(
+        || String::from_utf8(finish(self_test("--profile admin"), b"").stdout).unwrap(),
+        |it| it.contains("ROUND TRIP") && it.contains("with replication factor 2"),
+    );
+
     let old = folder.read("millstream-secure/node-2/node.pem");
     run(&folder, "secure renew --days 3");
     assert_ne!(folder.read("millstream-secure/node-2/node.pem"), old);
