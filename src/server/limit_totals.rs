@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::shard::{LimitUse, Shard};
+use crate::types::Now;
 
 /// One core's handle to a total.
 #[derive(Clone, Debug, Default)]
@@ -37,10 +38,10 @@ pub(super) struct LimitTotals {
 }
 
 impl LimitTotals {
-    pub(super) fn exchange(&mut self, shard: &mut Shard) {
+    pub(super) fn exchange(&mut self, now: Now, shard: &mut Shard) {
         let LimitUse(own) = shard.limit_use();
         let others = |index: usize| self.of_shards[index].exchange(own[index].into()) as u32;
-        shard.share_limits(LimitUse(std::array::from_fn(others)));
+        shard.share_limits(now, LimitUse(std::array::from_fn(others)));
     }
 }
 

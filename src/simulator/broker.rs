@@ -263,7 +263,7 @@ impl SimBroker {
         let others = self.shards.iter().flatten().filter(|it| it.id().get() != shard);
         let others = others.map(Shard::limit_use).fold(LimitUse::default(), LimitUse::plus);
         if let Some(running) = self.shard(shard) {
-            running.share_limits(others);
+            running.share_limits(now, others);
             running.take_effects(&mut effects);
             // Simulate heavy load: tell the shard that this event loop turn ran out of time, so
             // that it defers requests to its backlog.

@@ -192,6 +192,7 @@ pub struct FetchSessions {
     own_slots: usize,
     /// The slots from which all shards borrow.
     common_slots: usize,
+    next_sweep: Instant,
     /// Total memory of all sessions.
     bytes: usize,
 }
@@ -203,15 +204,24 @@ impl FetchSessions {
         let own_slots = slots.div_ceil(2 * shards);
         let common_slots = slots.saturating_sub(own_slots * shards);
         let sessions_max = own_slots + common_slots;
-        Self { sessions: Map::default(), sessions_max, own_slots, common_slots, bytes: 0 }
+        let (sessions, next_sweep) = (Map::default(), Instant::new(0));
+        Self { sessions, sessions_max, own_slots, common_slots, next_sweep, bytes: 0 }
     }
 
     pub fn borrowed(&self) -> usize {
         self.sessions.len().saturating_sub(self.own_slots)
     }
 
-    pub fn set_borrowed_by_others(&mut self, slots: usize) {
+    /// If no common slot is left, a borrower drops its idle sessions, which no other shard can evict.
+    pub fn set_borrowed_by_others(&mut self, slots: usize, now: Instant) {
         self.sessions_max = self.own_slots + self.common_slots.saturating_sub(slots);
+        if self.borrowed() > 0 && self.is_full() && now >= self.next_sweep {
+            self.next_sweep = now.after(IDLE / 8);
+            let idle = self.sessions.iter().filter(|(_, it)| now.since(it.last_used) > IDLE);
+            for id in Vec::from_iter(idle.map(|(id, _)| *id)) {
+                self.remove(id);
+            }
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -499,11 +509,15 @@ mod tests {
     fn a_shard_borrows_the_slots_that_the_others_leave() {
         for (by_others, expected) in [(0, 496), (400, 96), (600, 8)] {
             let mut world = World { sessions: FetchSessions::one_of(64, 1000), ..World::new(0) };
-            world.sessions.set_borrowed_by_others(by_others);
+            world.sessions.set_borrowed_by_others(by_others, Instant::new(0));
             while !world.sessions.is_full() {
                 world.begin(1);
             }
             assert_eq!((world.sessions.len(), world.sessions.borrowed()), (expected, expected - 8));
+            for (age, borrowed) in [(IDLE, expected - 8), (IDLE * 2, 0)] {
+                world.sessions.set_borrowed_by_others(by_others, Instant::new(0).after(age));
+                assert_eq!(world.sessions.borrowed(), borrowed);
+            }
         }
     }
 }

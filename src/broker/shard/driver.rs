@@ -26,10 +26,10 @@ impl Shard {
     }
 
     /// Takes the sum of the other shards' [`Shard::limit_use`].
-    pub fn share_limits(&mut self, others: LimitUse) {
+    pub fn share_limits(&mut self, now: Now, others: LimitUse) {
         let (jobs, sessions) = others.split();
         self.service.store_mut().share_rates(jobs);
-        self.request_state.sessions.set_borrowed_by_others(sessions);
+        self.request_state.sessions.set_borrowed_by_others(sessions, now.instant);
     }
 
     /// Moves the connections with new bytes to send into `out`.

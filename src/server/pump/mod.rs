@@ -244,7 +244,7 @@ impl Pump {
         );
         self.look_for_pause(now, timeout);
         self.core.shard.handle(now, Input::TurnEnded);
-        self.core.totals.exchange(&mut self.core.shard);
+        self.core.totals.exchange(now, &mut self.core.shard);
         self.core.totals.locked_bytes.exchange(self.driver.pinned_by_sends().locked_bytes as u64);
         if self.held && self.core.shard.may_accept() {
             self.held = false;
