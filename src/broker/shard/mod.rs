@@ -208,7 +208,6 @@ impl Shard {
         let ShardConfig { shard, shards, settings, identity, store, secrets, .. } = config;
         let mut store = Store::new(StoreConfig { wal_id, shard, ..store });
         store.set_numa_node(config.numa_nodes.get(shard.index()).copied().unwrap_or(0));
-        store.set_frugal(config.is_short_of_space);
         let sessions = FetchSessions::one_of(shards.into(), settings.network.fetch_sessions_max);
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);

@@ -141,6 +141,7 @@ impl Startup {
             store.join_cluster();
         }
         store.open(now, directories.collect());
+        store.set_frugal(sources.is_trimmed);
         store.inherit_claims(sources.lanes);
         store.keep(offline.into_iter());
         let mut recovery = Recovery::new(returning, sources.logs_bytes);

@@ -15,10 +15,11 @@ use crate::partition::{LeaderTerms, Partition, ReplicaRole};
 use crate::types::{Instant, LeaderEpoch, Lsn, Now, Offset, ShardId, TopicPartition, Uuid};
 
 impl Store {
-    /// While set, the first write-ahead log makes no file in advance. A start on a full device sets
-    /// it until every shard has a log.
+    /// While set, the opened store takes no space in advance in the first log directory. A start on a
+    /// full device sets it until every shard has a log.
     pub fn set_frugal(&mut self, is_frugal: bool) {
         self.committer.set_frugal(is_frugal);
+        self.directories.set_frugal(is_frugal);
     }
 
     /// Starts recovering the next waiting partitions.

@@ -60,6 +60,8 @@ pub struct Sources {
     pub fences: Vec<(u64, Lsn)>,
     /// Disk bytes of the accepted commits of all write-ahead logs.
     pub logs_bytes: u64,
+    /// Set if the logs were cut to make room on a full device.
+    pub is_trimmed: bool,
     /// The claims on lanes that have not been read.
     pub lanes: Vec<LaneClaim>,
     /// The ids of the log directories in which the operator has given up a lost lane.

@@ -126,7 +126,8 @@ impl Boot {
         let fences: Arc<[_]> = sources.fences.into();
         let directories: Arc<[FoundDirectory]> = self.directories.as_slice().into();
         let logs_bytes = sources.logs_bytes / u64::from(self.shards);
-        let share = || Sources { logs_bytes, ..Sources::default() };
+        let is_trimmed = self.is_short_of_space;
+        let share = || Sources { logs_bytes, is_trimmed, ..Sources::default() };
         let mut shares: Vec<Sources> = (0..self.shards).map(|_| share()).collect();
         shares[0].lanes = self.claims_to_keep(sources.lanes);
         for (id, source) in sources.partitions {

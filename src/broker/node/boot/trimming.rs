@@ -1,5 +1,5 @@
 //! Makes room for this run's write-ahead logs on a full device, by cutting from the earlier logs
-//! all bytes that no replay needs. Every log keeps a free file, so each yields room for a new one.
+//! all bytes that no replay needs. A log with a free file yields room for a new log.
 //!
 //! A replay gives the same result before and after each cut. The cuts therefore need neither an
 //! order nor a sync, and a failed one only frees less.

@@ -50,6 +50,10 @@ struct Directory {
 pub(super) struct Directories(Vec<Directory>);
 
 impl Directories {
+    pub(super) fn set_frugal(&mut self, is_frugal: bool) {
+        self.0.iter_mut().take(1).for_each(|first| first.space.is_frugal = is_frugal);
+    }
+
     /// Sets the log directories, and checks their space. The first holds the journal.
     pub(super) fn open(
         &mut self,

@@ -42,6 +42,8 @@ pub(crate) struct Space {
     reserve: Reserve,
     /// Set if the write-ahead log needs the reserve's space to continue.
     wanted_back: bool,
+    /// While set, the reserve is not allocated. Other shards may need the space to begin their logs.
+    pub(super) is_frugal: bool,
     /// Bytes in memory for which no segment has space reserved.
     unreserved: u64,
     /// Bytes of the reserve lent since the device became full. `borrowers` has the indexes of the
@@ -84,6 +86,7 @@ impl Space {
             file: None,
             reserve: Reserve::Unknown,
             wanted_back: false,
+            is_frugal: false,
             unreserved: 0,
             lent: 0,
             borrowers: BTreeSet::new(),
@@ -259,7 +262,7 @@ impl Space {
     fn restock(&mut self, queue: &mut DiskQueue<'_>) {
         let Some(free) = self.free else { return };
         let wanted = self.reserve_of(free);
-        let plenty = free.free_bytes >= 2 * wanted;
+        let plenty = free.free_bytes >= 2 * wanted && !self.is_frugal;
         let absent = matches!(self.reserve, Reserve::Missing | Reserve::Released);
         if let (Some(file), true) = (&self.file, absent && plenty && wanted > 0) {
             self.reserve = Reserve::Changing;
