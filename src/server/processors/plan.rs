@@ -59,6 +59,8 @@ impl CpuTopology {
     pub(super) fn place(&self, shards: usize, settings: &ThreadSettings) -> ThreadPlacement {
         let mut free = self.allowed.clone();
         free.retain(|it| !settings.worker_cpus.contains(&it.id));
+        // A container with a quota sees all processors, also those isolated for other programs.
+        free.retain(|it| !(self.has_quota && it.is_isolated));
         let is_named = !self.named_for_shards.is_empty();
         let free = match free.is_empty() {
             _ if is_named => &self.named_for_shards,
@@ -175,6 +177,7 @@ mod tests {
         let placement = placed(6, ["0-7", "", "", ""], true);
         assert_eq!(placement.numa_nodes, [0, 0, 0, 1, 1, 1]);
         assert_eq!(placement.shards[2..4], [[0, 1, 2, 3], [4, 5, 6, 7]]);
+        assert_eq!(placed(1, ["0-3", "2-3", "", ""], true).shards, [[0, 1]]);
     }
 
     #[test]
