@@ -3,6 +3,7 @@
 import ctypes
 import errno
 import os
+import signal
 import sys
 
 PREFIX = (sys.executable, "-IS", os.path.abspath(__file__))
@@ -23,4 +24,7 @@ def forbid_ring() -> None:
 
 if __name__ == "__main__":
     forbid_ring()
+    # Python ignores these, and the command would inherit that.
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):
+        signal.signal(number, signal.SIG_DFL)
     os.execvp(sys.argv[1], sys.argv[1:])
