@@ -2,6 +2,7 @@
 //! patterns of the write-ahead log and of segments.
 
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -60,21 +61,23 @@ pub(super) fn measure(place: &Path) -> io::Result<DiskFigures> {
     }
     let (closer, closing) = Closer::new();
     thread::spawn(move || run_closer(&closing));
-    let name = format!("millstream-check-{}", std::process::id());
-    let path = FileName::new(&place.join(name).to_string_lossy());
+    // Root may run this in the node's directory, so it must not follow a link that is put there.
+    let name = place.join(format!("millstream-check-{}", std::process::id()));
+    let created = std::fs::File::create_new(&name)?;
+    let path = FileName::new(&format!("/proc/self/fd/{}", created.as_raw_fd()));
     let open = |mode| {
-        let opened = perform(DiskOp::Open { path: path.clone(), mode, create: true }, &closer);
+        let opened = perform(DiskOp::Open { path: path.clone(), mode, create: false }, &closer);
         match opened.map_err(failed)? {
             DiskDone::Opened { file, .. } => Ok::<_, io::Error>(file),
             other => unreachable!("a file was opened, not {other:?}"),
         }
     };
-    let file = open(OpenMode::Direct)?;
+    let file = open(OpenMode::Direct);
     let synced = open(OpenMode::DirectSync);
     // Unlink the file now, so that it disappears however the process ends.
-    perform(DiskOp::Remove { path: path.clone() }, &closer).map_err(failed)?;
+    std::fs::remove_file(name)?;
     let (driver, _) = Drivers::new(DriverSetting::Auto, 1, 1).open()?;
-    Probe { driver, file, synced: synced?, file_bytes }.run()
+    Probe { driver, file: file?, synced: synced?, file_bytes }.run()
 }
 
 fn failed(error: DiskError) -> io::Error {
@@ -140,7 +143,7 @@ impl Probe {
             (Instant::now() + PART, Histogram::default(), Vec::new());
         let mut at = 0;
         loop {
-            while self.driver.in_flight() < depth && Instant::now() < end {
+            while self.driver.in_flight() < depth && (at == 0 || Instant::now() < end) {
                 let Some(op) = next(at) else { break };
                 let op = for_ring(op).expect("reads, writes and syncs");
                 self.driver.start(Instant::now(), op);
