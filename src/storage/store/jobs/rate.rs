@@ -42,9 +42,9 @@ impl JobPace {
     /// would lift the limit.
     pub(super) fn set_rate(&mut self, bytes_per_second: u64, bytes: u64, now: Instant) {
         if !self.has_rate(bytes_per_second) {
-            let nanos = now.since(self.since).as_nanos();
-            let allowed = nanos * u128::from(self.bytes_per_second) / NANOS_PER_SECOND;
-            let earlier_bytes = (allowed + u128::from(self.earlier_bytes)).min(bytes.into()) as u64;
+            let wait = self.next_turn(bytes).since(now);
+            let ahead = wait.as_nanos() * u128::from(self.bytes_per_second) / NANOS_PER_SECOND;
+            let earlier_bytes = bytes - ahead.min(bytes.into()) as u64;
             *self = Self { since: now, earlier_bytes, bytes_per_second };
         }
     }
