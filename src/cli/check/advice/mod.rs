@@ -15,7 +15,7 @@ use super::machine::{SLOW_CLOCKS, SLOW_GOVERNORS};
 use super::{Finding, NodeNeeds};
 use crate::cli::units;
 
-/// The broker asks for a listen queue of at least this length, whatever its setting is.
+/// The broker asks for a listen queue of at least this length, even with a lower setting.
 const BACKLOG_MIN: u32 = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -121,7 +121,7 @@ fn scheduler(device: &BlockDevice) -> Option<TuningAdvice> {
         return device.is_disk.then(|| area.good(format!("{name} has no scheduler")));
     };
     let found = format!("{name} uses {}", scheduler.value);
-    // Virtual disks claim to rotate, whatever their host has.
+    // Virtual disks claim to rotate, even on a host with flash disks.
     let (wanted, reason) = if name.starts_with("vd") || name.starts_with("xvd") {
         ("none", "the host of a virtual disk orders its requests again")
     } else if !device.is_rotational {

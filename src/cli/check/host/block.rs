@@ -54,7 +54,7 @@ impl DirectoryDisks {
     }
 
     /// Returns the least safe write cache of the disks. An md array reports a volatile cache
-    /// whatever its members have, so upper devices do not count.
+    /// regardless of its members, so upper devices do not count.
     pub(crate) fn cache(&self) -> Cache {
         let mut by_risk =
             [Cache::Unflushed, Cache::Volatile, Cache::Unknown, Cache::None].into_iter();
