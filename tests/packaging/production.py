@@ -42,6 +42,10 @@ class Page:
             if "millstream restore" in block:
                 # The page asks the reader to wait for the first backup.
                 eventually(lambda plan=block: require("orders" in self.run(plan), "the backup lacks the topic"))
+            elif "self-test" in block:
+                # The hosts compete for one disk, so one may be odd. The estimate needs every measurement.
+                verdict = self.run(f"{block.strip()} || [ $? = 3 ]")
+                require("expect at most" in verdict, verdict)
             else:
                 self.run(block)
 
