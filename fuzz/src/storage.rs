@@ -267,6 +267,8 @@ fn store_config() -> StoreConfig {
         tail_bytes_max: 1 << 24,
         checkpoint_bytes: 1 << 20,
         first_checkpoint_bytes: 1 << 20,
+        shards: 1,
+        batch_bytes_max: 1 << 20,
         lane_spare_bytes: Some(512 << 10),
         checkpoint_interval: Duration::from_secs(1),
         reserve_bytes: 0,

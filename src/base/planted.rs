@@ -208,6 +208,12 @@ bugs! {
     ForgetLeftPartition,
     /// A stalled lane may take all the memory of the tails.
     StalledLaneTakesMemory,
+    /// A shared connection passes on only the results that have records.
+    RelayOnlyRecords,
+    /// A shard borrows bytes that other shards still hold.
+    BorrowHeldBytes,
+    /// A log that shrinks removes a file that is in use.
+    ReturnLiveFile,
     /// A slow leader hands over before its successor has all acknowledged records.
     HandOverBeforeSuccessor,
     /// A slow replica gives way although too few copies stay in sync.

@@ -1,10 +1,10 @@
 //! Adds up the cores' use of the limits that they share. A core writes a total only when its own
 //! part changes, so the totals stay in every core's cache.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-use crate::shard::{LimitUse, Shard};
+use crate::shard::{LimitUse, PoolLedger, Shard};
 use crate::types::Now;
 
 /// One core's handle to a total.
@@ -35,9 +35,17 @@ pub(super) struct LimitTotals {
     of_shards: [SharedTotal; LimitUse::COUNTS],
     /// The bytes of zero-copy sends, which count against `ulimit -l`.
     pub(super) locked_bytes: SharedTotal,
+    pools: Arc<Mutex<PoolLedger>>,
 }
 
 impl LimitTotals {
+    /// Returns whether the shard has reviewed its limits. A core never waits for the ledger: it
+    /// tries again in its next turn.
+    pub(super) fn review_pools(&self, now: Now, shard: &mut Shard) -> bool {
+        shard.is_pool_review_due(now.instant)
+            && self.pools.try_lock().map(|mut ledger| shard.review_pools(now, &mut ledger)).is_ok()
+    }
+
     pub(super) fn exchange(&mut self, now: Now, shard: &mut Shard) {
         let LimitUse(own) = shard.limit_use();
         let others = |index: usize| self.of_shards[index].exchange(own[index].into()) as u32;

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use hashbrown::hash_map::Entry;
@@ -16,6 +17,9 @@ use crate::types::{Map, ShardId};
 /// A core keeps emptied batches for its own sends, with room for this many messages in total.
 const SPARE_MESSAGES_MAX: usize = 512;
 
+/// A receiver adds to a sender's count of handled messages at least this often.
+const UNCOUNTED_MESSAGES_MAX: u64 = 32;
+
 /// An item sent from one core to another.
 #[derive(Debug)]
 pub(super) enum Mail {
@@ -25,10 +29,16 @@ pub(super) enum Mail {
 
 type MailBatch = VecDeque<Mail>;
 
+/// The number of one core's messages that other cores have handled.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct HandledCount(AtomicU64);
+
 #[derive(Debug)]
 struct Inbox {
     batches: Sender<(ShardId, MailBatch)>,
     waker: Waker,
+    handled: HandledCount,
 }
 
 #[derive(Debug, Default)]
@@ -60,8 +70,9 @@ pub(super) struct Mesh {
     inbox: Receiver<(ShardId, MailBatch)>,
     /// The messages of this turn, by receiver.
     outgoing: Map<ShardId, MailBatch>,
-    /// The messages taken from the inbox, by sender. No batch is empty.
-    arrived: Map<ShardId, MailBatch>,
+    /// The messages taken from the inbox, by sender. No batch is empty. Each comes with the number
+    /// of handled messages that the sender's count still lacks.
+    arrived: Map<ShardId, (MailBatch, u64)>,
     /// The keys of `arrived`. They rotate for fairness, since a turn may end before all messages are
     /// handled.
     senders: VecDeque<ShardId>,
@@ -76,7 +87,9 @@ impl Mesh {
     pub(super) fn new(wakers: &[Waker]) -> Vec<Self> {
         let (senders, receivers): (Vec<_>, Vec<_>) = wakers.iter().map(|_| channel()).unzip();
         let ends = senders.into_iter().zip(wakers.iter().cloned());
-        let inboxes: Arc<[Inbox]> = ends.map(|(batches, waker)| Inbox { batches, waker }).collect();
+        let inboxes: Arc<[Inbox]> = ends
+            .map(|(batches, waker)| Inbox { batches, waker, handled: HandledCount::default() })
+            .collect();
         let mesh = |(index, inbox)| Self {
             shard: ShardId::new(index),
             inboxes: Arc::clone(&inboxes),
@@ -102,13 +115,19 @@ impl Mesh {
         self.outgoing.entry(to).or_insert_with(|| self.spare.take()).push_back(message);
     }
 
+    /// The memory of this core's messages that other cores have not handled yet.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let handled = self.inboxes[self.shard.index()].handled.0.load(Ordering::Relaxed);
+        (self.messages - handled) as usize * size_of::<Mail>()
+    }
+
     /// Delivers the buffered messages and wakes their receivers.
     pub(super) fn flush(&mut self) {
         if self.outgoing.is_empty() {
             return;
         }
         for (to, batch) in self.outgoing.drain() {
-            let Inbox { batches, waker } = &self.inboxes[to.index()];
+            let Inbox { batches, waker, .. } = &self.inboxes[to.index()];
             // Sending fails only if that core has exited.
             let _ = batches.send((self.shard, batch));
             self.wakeups += u64::from(waker.wake_sleeper());
@@ -118,11 +137,11 @@ impl Mesh {
     fn arrive(&mut self, from: ShardId, mut batch: MailBatch) {
         match self.arrived.entry(from) {
             Entry::Occupied(earlier) => {
-                earlier.into_mut().append(&mut batch);
+                earlier.into_mut().0.append(&mut batch);
                 self.spare.give(batch);
             }
             Entry::Vacant(first) => {
-                first.insert(batch);
+                first.insert((batch, 0));
                 self.senders.push_back(from);
             }
         }
@@ -145,9 +164,17 @@ impl Mesh {
         let Entry::Occupied(mut batch) = self.arrived.entry(from) else {
             unreachable!("each listed sender has a batch")
         };
-        let message = batch.get_mut().pop_front().expect("no batch is empty");
-        match batch.get().is_empty() {
-            true => self.spare.give(batch.remove()),
+        let (rest, handled) = batch.get_mut();
+        let message = rest.pop_front().expect("no batch is empty");
+        *handled += 1;
+        if from != self.shard && (rest.is_empty() || *handled == UNCOUNTED_MESSAGES_MAX) {
+            self.inboxes[from.index()]
+                .handled
+                .0
+                .fetch_add(core::mem::take(handled), Ordering::Relaxed);
+        }
+        match rest.is_empty() {
+            true => self.spare.give(batch.remove().0),
             false => self.senders.push_back(from),
         }
         Some((from, message))
@@ -194,11 +221,13 @@ mod tests {
                 mesh.flush();
             }
         }
+        assert!(meshes.iter().all(|it| it.queued_bytes() == 63 * 15 * size_of::<Mail>()));
         for mesh in &mut meshes {
             assert_eq!(senders(mesh).len(), 64 * 15);
             assert!(!mesh.has_work() && mesh.arrived.is_empty());
             let kept: usize = mesh.spare.batches.iter().map(VecDeque::capacity).sum();
             assert!(kept <= SPARE_MESSAGES_MAX, "{kept}");
         }
+        assert!(meshes.iter().all(|it| it.queued_bytes() == 0));
     }
 }

@@ -14,7 +14,8 @@ use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::request::Identity;
 use crate::shard::{
-    Effect, Exit, Input, LimitUse, LoginCheck, Message, Shard, ShardConfig, TransferredConnection,
+    Effect, Exit, Input, LimitUse, LoginCheck, Message, PoolLedger, Shard, ShardConfig,
+    TransferredConnection,
 };
 use crate::store::{CompactionLimits, DiskPace, DiskShortage, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
@@ -93,8 +94,6 @@ const LATE_TURN_EVERY: u64 = 7;
 const REQUEST_MEMORY_BYTES: usize = 128 << 10;
 /// Request memory in runs that recompress batches: enough for several batches at a time.
 const RECOMPRESSION_MEMORY_BYTES: usize = 256 << 20;
-/// Batches in flight to other cores may take 1/`LENT_SHARE` of a shard's request memory.
-const LENT_SHARE: usize = 4;
 
 /// The limits of a write-ahead log, and the memory for tails.
 fn log_limits(prng: &mut Prng) -> (WalLimits, usize) {
@@ -159,6 +158,8 @@ pub(super) fn shard_configs(
                 wal_id: 0,
                 shard: ShardId::new(shard),
                 wal,
+                shards,
+                batch_bytes_max: 1 << 20,
                 lane_spare_bytes: has_lanes.then_some(512 << 10),
                 sync_bytes,
                 background_piece_bytes: wal.commit_bytes_max / 2,
@@ -201,8 +202,8 @@ pub(super) struct SimBroker {
     pub(super) shards: Vec<Option<Shard>>,
     /// The shard that serves each connection.
     pub(super) homes: BTreeMap<u64, u16>,
-    /// Limit on the bytes of batches that each shard may have in flight to other cores.
-    pub(super) lent_bytes_max: usize,
+    /// `None` keeps each shard at its shares.
+    pools: Option<PoolLedger>,
     loads: SimLoads,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
@@ -210,15 +211,19 @@ pub(super) struct SimBroker {
 
 impl SimBroker {
     pub(super) fn new(configs: Vec<ShardConfig>) -> Self {
-        let lent_bytes_max = configs[0].request_memory_bytes / LENT_SHARE;
         Self {
-            lent_bytes_max,
+            pools: None,
             loads: SimLoads::new(configs[0].seed, configs.len()),
             shards: configs.into_iter().map(|config| Some(Shard::new(config))).collect(),
             homes: BTreeMap::new(),
             effects: Vec::new(),
             flushes: Vec::new(),
         }
+    }
+
+    /// With an `interval`, the shards review their limits that often.
+    pub(super) fn borrowing(self, interval: Option<core::time::Duration>) -> Self {
+        Self { pools: interval.map(PoolLedger::new), ..self }
     }
 
     pub(super) fn shard(&mut self, shard: u16) -> Option<&mut Shard> {
@@ -257,6 +262,12 @@ impl SimBroker {
             running
                 .store_mut()
                 .pace_disks(now.instant, &mut |device, _| drawn_pace(run ^ device, now));
+        }
+        if let (Some(Some(running)), Some(pools)) =
+            (self.shards.get_mut(usize::from(shard)), &mut self.pools)
+            && running.is_pool_review_due(now.instant)
+        {
+            running.review_pools(now, pools);
         }
         self.handle(now, shard, Input::TurnEnded, disks, wishes);
         let mut effects = std::mem::take(&mut self.effects);

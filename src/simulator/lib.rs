@@ -15,6 +15,7 @@ mod report;
 mod security;
 mod settings;
 mod shares;
+mod size;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -28,13 +29,15 @@ use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
-    ClusterCounts, ClusterFault, ClusterFaultKind, Narrator, cluster_faults, run_cluster,
+    CensusRows, ClusterCounts, ClusterFault, ClusterFaultKind, Narrator, cluster_faults,
+    run_cluster, take_census,
 };
 pub use faults::{Fault, Planned};
 pub use plan::{Feature, Plan, RunKind};
 pub use report::{Phase, RunReport, Violation};
 pub use security::SecurityCounts;
 pub use shares::ShareCounts;
+pub use size::RunSize;
 pub use transactions::TransactionCounts;
 pub use world::RunConfig;
 
@@ -42,6 +45,7 @@ use crate::prng::Prng;
 
 pub fn config_of(plan: Plan, faults: u32) -> RunConfig {
     let mut prng = Prng::new(plan.seed ^ 0x5eed);
+    let faults = plan.size.map_or(faults, |_| faults.min(size::FAULTS_MAX));
     let faults = faults::draw(&mut prng, faults);
     let (producers, consumers) = (1 + prng.below(4) as u32, 1 + prng.below(2) as u32);
     if plan.has(Feature::Transactions) {
@@ -51,6 +55,7 @@ pub fn config_of(plan: Plan, faults: u32) -> RunConfig {
         let producers = if plan.has(Feature::ProducerExpiry) { 0 } else { producers % 2 * plain };
         return RunConfig { plan, faults, producers, consumers: plain };
     }
+    let producers = plan.size.map_or(producers, |_| size::PRODUCERS);
     RunConfig { plan, faults, producers, consumers }
 }
 

@@ -7,6 +7,7 @@ use self::Feature::*;
 use self::RunKind::{Cluster, Replicated, Single};
 use crate::prng::Prng;
 use crate::record::crc32c;
+use crate::size::RunSize;
 
 /// The world that a seed simulates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,7 +30,7 @@ impl RunKind {
 
     /// The pairs of features that a run of this kind can have.
     pub fn allowed_pairs(self) -> impl Iterator<Item = (Feature, Feature)> {
-        let plain = Plan { seed: self.first_seed(), features: 0 };
+        let plain = Plan::plain(self.first_seed());
         let all = Feature::all().filter(|it| it.percent(self) > 0).fold(plain, Plan::with);
         all.pairs().filter(move |(one, other)| plain.with(*one).with(*other).can_be_completed())
     }
@@ -97,6 +98,10 @@ features! {
     HungDisk "hung-disk" [40, 0, 0],
     /// Each start cuts the earlier write-ahead logs, as it does on a full disk.
     TightStarts "tight-starts" [20, 20, 15],
+    /// Busy shards borrow memory and log space from the others.
+    Borrowing "borrowing" [70, 70, 70],
+    /// A follower's shards share one or two connections to each leader.
+    SharedConnections "shared-connections" [0, 0, 60],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -181,15 +186,20 @@ impl Feature {
 pub struct Plan {
     pub seed: u64,
     features: u64,
+    pub(crate) size: Option<RunSize>,
 }
 
 /// The text for a plan without features.
 const NONE: &str = "none";
 
 impl Plan {
+    pub(crate) fn plain(seed: u64) -> Self {
+        Self { seed, features: 0, size: None }
+    }
+
     /// Draws the features of a seed. Of features that exclude each other, a random one is dropped.
     pub fn draw(seed: u64) -> Self {
-        let plain = Self { seed, features: 0 };
+        let plain = Self::plain(seed);
         let is_drawn = |it: &Feature| it.generator(seed).percent(it.percent(plain.kind()));
         let mut plan = Feature::all().filter(is_drawn).fold(plain, Self::with);
         while let Some(broken) = plan.broken_exclusion() {
@@ -205,7 +215,7 @@ impl Plan {
     ///
     /// Says why no run can have these features.
     pub fn parse(seed: u64, features: &str) -> Result<Self, String> {
-        let mut plan = Self { seed, features: 0 };
+        let mut plan = Self::plain(seed);
         for name in features.split(',').filter(|name| *name != NONE) {
             let feature = Feature::named(name)?;
             if feature.percent(plan.kind()) == 0 {
@@ -216,6 +226,23 @@ impl Plan {
         match plan.broken_exclusion() {
             Some(it) => Err(format!("{:?} is excluded: {}", it.features, it.reason)),
             None => Ok(plan),
+        }
+    }
+
+    /// The plan with this size, or with the size that its seed draws.
+    ///
+    /// # Errors
+    ///
+    /// Says why the run cannot have the size.
+    pub fn sized(self, size: Option<RunSize>) -> Result<Self, String> {
+        match size.map(|it| it.brokers) {
+            Some(2..) if self.kind() != Cluster => {
+                Err(format!("only seeds from {} on have several brokers", Cluster.first_seed()))
+            }
+            Some(brokers) if brokers < 3 && self.has(ReplicaBalancing) => {
+                Err("replica-balancing needs three brokers".to_owned())
+            }
+            _ => Ok(Self { size, ..self }),
         }
     }
 
@@ -269,7 +296,8 @@ impl Plan {
 /// The options of `tests/simulate` that repeat the run.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "--seed {} --features {}", self.seed, self.feature_list())
+        write!(f, "--seed {} --features {}", self.seed, self.feature_list())?;
+        self.size.map_or(Ok(()), |size| write!(f, " --size {size}"))
     }
 }
 

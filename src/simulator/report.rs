@@ -64,6 +64,7 @@ pub struct RunReport {
     /// of connections.
     pub partition_transfers: u64,
     pub replica_transfers: u64,
+    pub extra_connections: u64,
     pub connection_transfers: u64,
     /// Acknowledged tombstones that expired after all older records of their key were gone.
     pub expired: u64,
@@ -124,6 +125,7 @@ impl RunReport {
             ("segments compacted", self.compacted),
             ("partitions moved", self.moved),
             ("partitions transferred between shards", self.partition_transfers),
+            ("connections beside a saturated one", self.extra_connections),
             ("replicas transferred between shards", self.replica_transfers),
             ("connections transferred between shards", self.connection_transfers),
             ("tombstones expired", self.expired),

@@ -122,7 +122,10 @@ class Node(Machine):
         kafka_tool("kafka.tools.StorageTool", *arguments, release=self.release)
 
     def command(self):
-        return [self.binary, "serve", "--config", self.properties(), *self.options]
+        # The shards of node 2 share their connections, as those of a large machine do.
+        shares = self.id == 2 and self.binary == BINARY and self.settings.get("memory.bytes")
+        sharing = ["--set", "replica.fetch.connections=1"] if shares else []
+        return [self.binary, "serve", "--config", self.properties(), *sharing, *self.options]
 
     def start(self):
         self.kept = sessions.Kept()

@@ -109,9 +109,13 @@ pub(crate) fn kept_lines(file: &str) -> impl Iterator<Item = &str> {
     file.lines().filter(|line| !line.starts_with('#'))
 }
 
-/// Reads `SEED FEATURES`.
+/// Reads `SEED FEATURES`, or `SEED FEATURES SIZE`.
 pub(crate) fn kept_plan(text: &str) -> Plan {
     let (seed, features) = text.split_once(' ').expect("a seed and its features");
-    let plan = Plan::parse(seed.parse().expect("a seed"), features);
+    let (features, size) = match features.split_once(' ') {
+        Some((features, size)) => (features, Some(size.parse().expect("a size"))),
+        None => (features, None),
+    };
+    let plan = Plan::parse(seed.parse().expect("a seed"), features).and_then(|it| it.sized(size));
     plan.unwrap_or_else(|reason| panic!("{text}: {reason}"))
 }

@@ -48,6 +48,7 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::CommitWithoutSync => &["recovery", "complete"],
         Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
         Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
+        Bug::RelayOnlyRecords => &["healed"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
         Bug::LeadOnFullDisk => &["gives_way"],
@@ -140,7 +141,7 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers", "starts"],
         Bug::LoseProducers => &["duplicates"],
         Bug::ForgetSyncedProducers => &["duplicates", "answers"],
-        Bug::CutSyncedRounds | Bug::RecordPendingBatches => &["recovery"],
+        Bug::CutSyncedRounds | Bug::RecordPendingBatches | Bug::ReturnLiveFile => &["recovery"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
             &["recovery", "acknowledged", "shown", "answers"]
         }
@@ -185,7 +186,7 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::SwapUnsynced | Bug::LogUnsynced | Bug::ForgetRestOfGroup => {
             &[DISK, "recovery", "acknowledged", "contents", "answers", "shown", "finish", "commits"]
         }
-        Bug::IgnoreMemory => &["memory"],
+        Bug::IgnoreMemory | Bug::BorrowHeldBytes => &["memory"],
         Bug::OvertakeJobs => &["order", "answers"],
         Bug::ReadBeforeWrites => &["read_back"],
         Bug::ForgetRoom => &["finish"],

@@ -1,5 +1,5 @@
-//! The checks that every change must pass: the corpus, fixed seeds with sufficient coverage, and
-//! determinism.
+//! The checks that every change must pass: the corpus, fixed seeds with sufficient coverage, large
+//! runs, and determinism.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use millstream_sim::{Plan, RunKind};
 
 use crate::case::{Case, kept_lines, kept_plan};
 use crate::seeds::{self, Totals};
+use crate::sizes;
 use crate::workers::Worker;
 
 /// The number of each kind's first seeds that always run.
@@ -20,12 +21,13 @@ const IN_COMMIT_PERCENT_MIN: u64 = 80;
 const TRACED: usize = 3;
 
 pub(crate) fn passes() -> bool {
+    let large = sizes::pass();
     let corpus = seeds::run(kept_lines(include_str!("corpus.txt")).map(kept_plan), true);
     let totals = seeds::run(SEEDS.into_iter().flat_map(fixed_plans), true);
     totals.print_counters();
     let complaints = [missing_counts(&totals), missing_pairs(&totals), unequal_traces()].concat();
     complaints.iter().for_each(|complaint| println!("{complaint}"));
-    corpus.has_passed() && totals.has_passed() && complaints.is_empty()
+    large && corpus.has_passed() && totals.has_passed() && complaints.is_empty()
 }
 
 fn first_plans(kind: RunKind, count: usize) -> impl Iterator<Item = Plan> {

@@ -6,6 +6,7 @@ mod ci;
 mod planted;
 mod seeds;
 mod shrink;
+mod sizes;
 mod workers;
 
 use std::process::ExitCode;
@@ -13,7 +14,7 @@ use std::time::Instant;
 
 use case::Case;
 use clap::Parser;
-use millstream_sim::{Feature, Narrator, Plan};
+use millstream_sim::{Feature, Narrator, Plan, RunSize};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -27,6 +28,15 @@ struct Arguments {
     /// Run the checks that every change must pass.
     #[arg(long, exclusive = true)]
     ci: bool,
+    /// Run only the large runs of --ci, and check their counts.
+    #[arg(long, exclusive = true)]
+    large: bool,
+    /// Count the connections, requests and messages of clusters of these sizes, such as 3x2,30x2.
+    #[arg(long, exclusive = true, value_delimiter = ',')]
+    counts: Vec<RunSize>,
+    /// The number of brokers, and of each broker's shards, such as 30x2 or 1x64.
+    #[arg(long)]
+    size: Option<RunSize>,
     /// Run one seed. A cluster prints its history.
     #[arg(long, conflicts_with_all = ["seeds", "from", "fresh", "seconds", "with"])]
     seed: Option<u64>,
@@ -88,6 +98,10 @@ impl Arguments {
             Ok(true)
         } else if self.ci {
             Ok(ci::passes())
+        } else if self.large {
+            Ok(sizes::pass())
+        } else if !self.counts.is_empty() {
+            Ok(sizes::print_counts(&self.counts).inspect_err(|it| println!("{it}")).is_ok())
         } else if self.seed.is_some() {
             Ok(self.one(&self.case()?))
         } else if let Some(name) = &self.planted {
@@ -101,7 +115,7 @@ impl Arguments {
         let seed = self.seed.ok_or("a case needs a seed")?;
         let given = self.features.as_ref().map(|list| Plan::parse(seed, list)).transpose()?;
         Ok(Case {
-            plan: given.unwrap_or_else(|| Plan::draw(seed)),
+            plan: given.unwrap_or_else(|| Plan::draw(seed)).sized(self.size)?,
             faults: self.faults.clone(),
             bug: self.planted.as_deref().map(planted::named).transpose()?,
         })
@@ -129,6 +143,7 @@ impl Arguments {
         let start = Instant::now();
         let has_time = |_: &u64| self.seconds.is_none_or(|it| start.elapsed().as_secs() < it);
         let plans = seeds.take(count).take_while(has_time).map(Plan::draw);
+        let plans = plans.filter_map(|plan| plan.sized(self.size).ok());
         let wanted = plans.filter(|plan| self.with.iter().all(|it| plan.has(*it)));
         let totals = seeds::run(wanted, !self.no_shrink);
         if totals.has_passed() {

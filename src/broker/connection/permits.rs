@@ -45,6 +45,14 @@ impl Permits {
         self.bytes_used
     }
 
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        !self.medium.is_empty() || !self.large.is_empty()
+    }
+
     pub fn is_half_used(&self) -> bool {
         self.bytes_used >= self.bytes_max / 2
     }
@@ -136,7 +144,7 @@ impl Permits {
     /// connections wait for memory. Without this timeout, a client that trickles a frame could hold
     /// its memory, or the right to exceed the limit, forever.
     pub fn overdue(&self, now: Instant) -> Vec<ConnectionId> {
-        if self.medium.is_empty() && self.large.is_empty() {
+        if !self.has_waiting() {
             return Vec::new();
         }
         let overdue = self.reading.iter().filter(|(_, since)| now.since(**since) > FRAME_MAX);

@@ -95,6 +95,10 @@ impl Lending {
         Self { plain: buffers(bytes_max), transactional: buffers(bytes_max / 2), working_bytes: 0 }
     }
 
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        (self.plain.bytes_max, self.transactional.bytes_max) = (bytes, bytes / 2);
+    }
+
     #[inline]
     pub fn of(&mut self, is_transactional: bool) -> &mut LentBuffers {
         if is_transactional { &mut self.transactional } else { &mut self.plain }

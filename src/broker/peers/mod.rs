@@ -2,6 +2,7 @@
 //! once, with a response or a failure; retries and backoff are up to the caller.
 
 mod channel;
+mod delegation;
 mod dialing;
 mod handshake;
 mod names;
@@ -15,6 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub(crate) use self::channel::CLIENT_ID;
 use self::channel::Channel;
+use self::delegation::Delegation;
+pub use self::delegation::DelegationMessage;
 pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;
 pub use self::names::NameLookup;
@@ -23,7 +26,7 @@ use crate::config::{ClusterSettings, SecurityProtocol};
 use crate::connection::Outbox;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
-use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
+use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId, ShardId};
 
 /// First id of outgoing connections. Drivers give accepted connections lower ids.
 const FIRST_CONNECTION: u64 = 1 << 48;
@@ -44,6 +47,8 @@ pub enum Lane {
     /// Reports to the controller whose responses are not read: sizes of partitions, and bucket swaps.
     Usage,
     Fetcher(NodeId),
+    /// Fetches for several shards.
+    Relay(NodeId),
     /// Fetches of intact copies of damaged batches.
     Repair,
     /// Reports to other brokers about slow disks.
@@ -68,6 +73,7 @@ impl Lane {
         matches!(
             self,
             Self::Fetcher(_)
+                | Self::Relay(_)
                 | Self::Repair
                 | Self::Disks
                 | Self::Markers(_)
@@ -162,6 +168,8 @@ pub struct Peers {
     /// When the shard next calls [`Peers::watch`] for its host names.
     pub watch_at: Instant,
     pub effects: Vec<PeerEffect>,
+    delegation: Delegation,
+    pub messages: Vec<(ShardId, DelegationMessage)>,
     /// Connections with new bytes to send.
     pub flushes: Vec<ConnectionId>,
 }
@@ -175,6 +183,21 @@ impl Peers {
     /// Sends a call, connecting first if necessary. If a sent call times out, the connection is
     /// closed.
     pub fn call(
+        &mut self,
+        now: Instant,
+        lane: Lane,
+        to: Peer,
+        call: Call,
+        timeout: Duration,
+        token: u64,
+    ) {
+        match self.delegation.covers(lane) {
+            true => self.delegate(lane, to, call, now.after(timeout), token),
+            false => self.call_directly(now, lane, to, call, timeout, token),
+        }
+    }
+
+    fn call_directly(
         &mut self,
         now: Instant,
         lane: Lane,
@@ -212,6 +235,13 @@ impl Peers {
 
     /// The number of calls in flight on the connection of `lane` to `to`.
     pub fn pending(&self, lane: Lane, to: &Address) -> usize {
+        match self.delegation.covers(lane) {
+            true => self.delegation.pending(lane, to),
+            false => self.pending_directly(lane, to),
+        }
+    }
+
+    fn pending_directly(&self, lane: Lane, to: &Address) -> usize {
         self.find(lane, to).map_or(0, |connection| self.channels[&connection].pending())
     }
 
@@ -339,6 +369,7 @@ impl Peers {
 
     /// Closes the matching connections; their calls fail with [`CallFailure::Closed`].
     pub fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
+        self.cancel_delegated(&is_meant);
         while let Some(connection) = self.first(|it| is_meant(it.lane, &it.peer.address)) {
             self.close(connection, CallFailure::Closed);
         }
@@ -368,7 +399,13 @@ impl Peers {
     }
 
     pub fn next_completion(&mut self) -> Option<Completion> {
-        self.completions.pop_front()
+        while let Some(completion) = self.completions.pop_front() {
+            if !self.delegation.covers(completion.lane) {
+                return Some(completion);
+            }
+            self.return_to_caller(completion);
+        }
+        self.delegation.ended.pop_front()
     }
 
     /// Gives a response's buffer back to its connection.

@@ -5,13 +5,15 @@
 //! A fetch offset acknowledges the records before it. A partition that received records is
 //! therefore *unsettled*: no further fetch is sent until the shard has reported the partition's
 //! durable position.
+//!
+//! A *relayed* fetcher makes no calls. It reports its steps to a shared connection: see `relay.rs`.
 
 use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::requests::{self, SessionChanges};
-use super::{FetchPosition, FollowerId, RetryPause};
+use super::{FetchPosition, FollowerId, ReportedStep, RetryPause, StepReport};
 use crate::config::ReplicationSettings;
 use crate::metadata::Image;
 use crate::planted::{Bug, planted};
@@ -71,6 +73,9 @@ struct FollowedPartition {
     /// Set once `step` has been sent to the leader. Until then, responses refer to an earlier step
     /// and must be ignored (KAFKA-18991).
     is_sent: bool,
+    /// The token of the last report of `step` to a carrier. `None` if the partition was followed
+    /// anew since.
+    reported: Option<u64>,
     pause: RetryPause,
     /// The leader's committed offsets, from its log start offset to its high watermark.
     committed: Range<Offset>,
@@ -107,6 +112,10 @@ pub struct ReplicaFetcher {
     retry_at: Instant,
     pause: RetryPause,
     eager_until: Instant,
+    is_relayed: bool,
+    /// While either is set, the next report does not wait for unsettled partitions.
+    is_hurried: bool,
+    has_withdrawn: bool,
 }
 
 impl ReplicaFetcher {
@@ -123,12 +132,14 @@ impl ReplicaFetcher {
                 leader_epoch,
                 step: FollowerStep::Rest,
                 is_sent: false,
+                reported: None,
                 pause: RetryPause::default(),
                 committed: Range::default(),
             };
             self.partitions.insert(id, followed);
         }
         self.set_step(id, FollowerStep::Settle);
+        self.partitions.entry(id).and_modify(|it| it.reported = None);
         self.is_session_stale |= self.session.contains_key(&id);
         (self.retry_at, self.pause) = (now, RetryPause::default());
         self.eager_until = now.after(EAGER_FOR);
@@ -138,6 +149,7 @@ impl ReplicaFetcher {
     /// Schedules the interruption of a fetch that is waiting at the leader, so that the next fetch
     /// can soon report a change.
     pub fn hurry(&mut self, now: Instant) {
+        self.is_hurried = true;
         if let Some(call) = &mut self.in_flight {
             call.interrupt_at.get_or_insert(now.after(PATIENCE).max(call.interruptible_from));
         }
@@ -145,7 +157,7 @@ impl ReplicaFetcher {
 
     pub fn unfollow(&mut self, id: TopicPartition) {
         self.set_step(id, FollowerStep::Rest);
-        self.partitions.remove(&id);
+        self.has_withdrawn |= self.partitions.remove(&id).is_some();
     }
 
     pub fn set_step(&mut self, id: TopicPartition, step: FollowerStep) {
@@ -200,22 +212,36 @@ impl ReplicaFetcher {
         if self.in_flight.is_some() {
             return None;
         }
-        while let Some(&(_, id)) = self.paused.first().filter(|(until, _)| *until <= now) {
-            self.set_step(id, FollowerStep::Settle);
-        }
+        self.end_pauses(now);
         self.unsettled.first().map(|id| (*id, self.partitions[id].committed.clone()))
     }
 
-    /// When the next retry or interrupt is due.
+    /// Between two calls, unsettles the partitions whose pause is over.
+    pub fn end_pauses(&mut self, now: Instant) {
+        while self.in_flight.is_none()
+            && let Some(&(_, id)) = self.paused.first().filter(|(until, _)| *until <= now)
+        {
+            self.set_step(id, FollowerStep::Settle);
+        }
+    }
+
+    /// When the next retry, interrupt or report is due.
     pub fn deadline(&self) -> Option<Instant> {
         if let Some(call) = &self.in_flight {
             return call.interrupt_at.filter(|_| !call.is_overdue);
         }
-        let retry = self.has_call().then_some(self.retry_at);
+        let retry = match self.is_relayed {
+            true => self.has_report().then_some(Instant::new(0)),
+            false => self.has_call().then_some(self.retry_at),
+        };
         self.paused.first().map(|(until, _)| *until).into_iter().chain(retry).min()
     }
 
-    fn has_call(&self) -> bool {
+    pub fn is_calling(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    pub fn has_call(&self) -> bool {
         let is_idle = self.session.is_empty() && self.changed.is_empty() && self.lookups.is_empty();
         self.in_flight.is_none() && self.unsettled.is_empty() && !is_idle
     }
@@ -341,5 +367,60 @@ impl ReplicaFetcher {
     pub fn sent_lookups(&self) -> Vec<(TopicPartition, OffsetLookup)> {
         let sent = self.lookups.iter().filter(|(id, _)| self.partitions[*id].is_sent);
         sent.map(|(id, lookup)| (*id, *lookup)).collect()
+    }
+}
+
+impl ReplicaFetcher {
+    pub fn is_relayed(&self) -> bool {
+        self.is_relayed
+    }
+
+    /// Call it between two calls.
+    pub fn join_relay(&mut self, now: Instant) {
+        self.is_relayed = true;
+        self.change_connection(now);
+    }
+
+    /// Returns the report that withdraws all partitions from the shared connection.
+    pub fn leave_relay(&mut self, now: Instant) -> StepReport {
+        self.is_relayed = false;
+        self.change_connection(now);
+        let steps = self.changed.iter().map(|id| (*id, None)).collect();
+        StepReport { token: 0, steps, is_hurried: true }
+    }
+
+    fn change_connection(&mut self, now: Instant) {
+        self.end_session();
+        for (id, followed) in &mut self.partitions {
+            (followed.is_sent, followed.reported) = (false, None);
+            self.changed.insert(*id);
+        }
+        self.eager_until = now.after(EAGER_FOR);
+    }
+
+    fn has_report(&self) -> bool {
+        !self.changed.is_empty()
+            && (self.unsettled.is_empty() || self.is_hurried || self.has_withdrawn)
+    }
+
+    pub fn next_report(&mut self, token: u64) -> Option<StepReport> {
+        if !self.has_report() {
+            return None;
+        }
+        let report = |it: &mut FollowedPartition| {
+            it.is_sent = true;
+            let is_new = it.reported.replace(token).is_none();
+            ReportedStep { leader_epoch: it.leader_epoch, step: it.step, is_new }
+        };
+        let changed = core::mem::take(&mut self.changed).into_iter();
+        let steps = changed.map(|id| (id, self.partitions.get_mut(&id).map(report))).collect();
+        self.has_withdrawn = false;
+        Some(StepReport { token, steps, is_hurried: core::mem::take(&mut self.is_hurried) })
+    }
+
+    /// Whether a relayed result with this token answers the partition's current step. If not, the
+    /// carrier gets a later report anyway.
+    pub fn awaits_relay(&self, id: TopicPartition, token: u64) -> bool {
+        self.partitions.get(&id).is_some_and(|it| it.is_sent && it.reported == Some(token))
     }
 }

@@ -7,6 +7,7 @@ mod follower;
 mod in_sync;
 mod leader;
 mod move_throttle;
+mod relay;
 mod requests;
 mod space;
 #[cfg(test)]
@@ -26,6 +27,10 @@ pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, HandoverMode, LeaderFacts, LeaderPolicy, Leadership};
 pub use self::move_throttle::{MoveThrottle, MovingReplica};
+pub use self::relay::{
+    ExtraConnection, FetchRelay, FetchedOffsets, RelayMessage, RelayedResponse, RelayedResult,
+    ReportedStep, StepReport, carrier_of,
+};
 pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;
 pub use self::throttle::ReplicationThrottle;
@@ -68,6 +73,9 @@ pub struct ReplicationFigures {
     pub bytes_out: u64,
     /// The largest lag of a local follower behind its leader's high watermark, in offsets.
     pub follower_lag_max: u64,
+    /// Connections to leaders, and those of them that relieve a saturated one.
+    pub connections: u64,
+    pub extra_connections: u64,
     pub truncations: u64,
     pub scrubbed_bytes: u64,
     pub repairs: u64,

@@ -381,6 +381,8 @@ impl Shard {
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
             Message::Followed(wake) => self.service.leading_mut().sessions.wake(wake),
+            Message::Relay(leader, it) => self.replica_host().relayed(now, from, leader, *it),
+            Message::Delegation(message) => self.peer_message(now, from, *message),
             Message::Command { reply, command } => self.route_command(now, reply, command),
             Message::Commanded { reply, answer } => self.deliver_command(now, reply, answer),
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
@@ -404,6 +406,7 @@ impl Shard {
             Message::Yield(until) => self.service.store_mut().yield_until(until),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
+            Message::CollectUsage(usage) => self.throttle.hub.collect(now.instant, from, &usage),
             Message::Used { usage } => {
                 self.throttle.quotas.used_elsewhere(&usage, now.instant);
             }

@@ -203,6 +203,16 @@ impl Connections {
         }
     }
 
+    /// The least limit that the present requests and responses fit into.
+    pub(super) fn bytes_needed(&self) -> usize {
+        self.permits.bytes_used().max(self.unsent.bytes_used() * UNSENT_SHARE)
+    }
+
+    pub(super) fn set_bytes_max(&mut self, bytes: usize) {
+        self.permits.set_bytes_max(bytes);
+        self.unsent.set_bytes_max(bytes / UNSENT_SHARE);
+    }
+
     pub(super) fn new_session(
         &self,
         peer: SocketAddr,

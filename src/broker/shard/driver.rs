@@ -3,8 +3,12 @@
 
 use std::sync::Arc;
 
+use super::borrowing::BorrowingHost;
 use super::report::Reporter;
-use super::{Effect, LimitUse, Pulse, Report, ReportScope, Shard, Stage, TopicClient, pulse};
+use super::{
+    Effect, LENT_SHARE, LimitUse, Pool, PoolLedger, Pulse, Report, ReportScope, Shard, Stage,
+    TopicClient, pulse,
+};
 use crate::balance::Placement;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
@@ -18,7 +22,7 @@ use crate::protocol::ApiKey;
 use crate::quota::Limits;
 use crate::replication::{DiskConditions, ReplicationFigures};
 use crate::store::{Store, StoreFigures};
-use crate::types::{ConnectionId, Now, ShardId};
+use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 impl Shard {
     pub fn limit_use(&self) -> LimitUse {
@@ -30,6 +34,51 @@ impl Shard {
         let (jobs, sessions) = others.split();
         self.service.store_mut().share_rates(jobs);
         self.request_state.sessions.set_borrowed_by_others(sessions, now.instant);
+    }
+
+    /// The shard's limit while no shard borrows.
+    pub fn pool_share(&self, pool: Pool) -> u64 {
+        self.borrowing.share(pool, &self.view, self.service.store())
+    }
+
+    pub fn pool_limit(&self, pool: Pool) -> u64 {
+        self.borrowing.limit(pool).unwrap_or_else(|| self.pool_share(pool))
+    }
+
+    /// Counts the shard's messages that other cores have not handled yet as request memory.
+    #[inline]
+    pub fn count_queued(&mut self, now: Now, bytes: usize) {
+        let before = core::mem::replace(&mut self.borrowing.queued_bytes, bytes);
+        self.connections.permits.changed(before, bytes);
+        if bytes < before && self.connections.permits.has_waiting() {
+            let now = self.trust_clock(now);
+            self.wake_permits(now);
+            self.settle(now);
+        }
+    }
+
+    /// Whether queued messages take so much memory that the driver must not read from clients.
+    #[inline]
+    pub fn is_congested(&self) -> bool {
+        let bytes = self.borrowing.queued_bytes + self.effects.bytes();
+        (bytes * LENT_SHARE) as u64 > self.borrowing.request_target
+    }
+
+    /// Whether to call [`Shard::review_pools`] before this turn ends. That needs no timer, because
+    /// the free space check wakes an idle shard.
+    #[inline]
+    pub fn is_pool_review_due(&self, now: Instant) -> bool {
+        self.borrowing.review_at <= now && self.view.shards > 1 && self.service.store().may_resize()
+    }
+
+    pub fn review_pools(&mut self, now: Now, ledger: &mut PoolLedger) {
+        let Self { borrowing, view, service, connections, tiering, .. } = self;
+        if (BorrowingHost { borrowing, view, service, connections, tiering }).review(now, ledger) {
+            let now = self.trust_clock(now);
+            self.review_unsent();
+            self.wake_permits(now);
+            self.settle(now);
+        }
     }
 
     /// Moves the connections with new bytes to send into `out`.
@@ -45,6 +94,11 @@ impl Shard {
                 out.push(connection);
             }
         }
+    }
+
+    /// Frees the queues that have grown under load.
+    pub fn rest(&mut self) {
+        self.effects.rest();
     }
 
     /// Moves the pending effects into `out`.
@@ -180,6 +234,7 @@ impl Shard {
     pub fn report_on(&mut self, now: Now, scope: &ReportScope) -> Report {
         let lent_bytes = self.lent_bytes();
         let mut reporter = Reporter {
+            pool_limits: Pool::ALL.map(|it| self.pool_limit(it) as usize),
             scope,
             history: &mut self.history,
             view: &self.view,

@@ -117,6 +117,15 @@ impl Effects {
         self.queue.extend(effects);
     }
 
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(&*self.queue)
+    }
+
+    pub(super) fn rest(&mut self) {
+        self.queue.shrink_to_fit();
+    }
+
     pub(super) fn log(&mut self, event: Event) {
         self.push(Effect::Log(event));
     }
@@ -156,6 +165,11 @@ impl Effects {
     /// Queues the outputs of the connections to other nodes.
     pub(super) fn take_from_peers(&mut self, peers: &mut Peers) {
         self.flushes.append(&mut peers.flushes);
+        if !peers.messages.is_empty() {
+            for (to, message) in peers.messages.drain(..) {
+                self.send(to, Message::Delegation(Box::new(message)));
+            }
+        }
         if peers.effects.is_empty() {
             return;
         }

@@ -11,10 +11,12 @@ use crate::metadata::Image;
 use crate::node::{EarlierLog, FoundDirectory};
 use crate::partitions::delivery::DeliveryQuestion;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
+use crate::peers::DelegationMessage;
 use crate::quota::{Usage, Verdict};
+use crate::replication::RelayMessage;
 use crate::request::ClusterView;
 use crate::store::{Reply, Sources};
-use crate::types::{ConnectionId, Instant, Lsn, TopicPartition, Uuid};
+use crate::types::{ConnectionId, Instant, Lsn, NodeId, TopicPartition, Uuid};
 use crate::wal::Replayed;
 
 #[derive(Debug)]
@@ -42,6 +44,9 @@ pub enum Message {
     /// A partition has changed, and a follower's fetch session on the receiving shard is waiting
     /// for that.
     Followed(FollowerWake),
+    /// Traffic of a shared connection to this leader.
+    Relay(NodeId, Box<RelayMessage>),
+    Delegation(Box<DelegationMessage>),
     /// A command for the controller, which runs on the first shard.
     Command {
         /// The destination of the answer, if one is wanted.
@@ -110,7 +115,9 @@ pub enum Message {
     DirectoryFailed {
         id: Uuid,
     },
-    /// Quota usage on the sender since its last report.
+    /// To the first shard, which passes it on: the sender's quota usage since its last report.
+    CollectUsage(Usage),
+    /// Quota usage on other shards.
     Used {
         usage: Usage,
     },

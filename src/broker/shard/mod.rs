@@ -18,6 +18,7 @@ mod admission;
 mod answers;
 mod backlog;
 mod balancing;
+mod borrowing;
 mod cluster;
 mod connections;
 mod coordinators;
@@ -32,7 +33,9 @@ mod logins;
 mod message;
 mod moves;
 mod objectives;
+mod pools;
 mod pulse;
+mod quota_hub;
 mod recovery;
 mod refusals;
 mod replica_host;
@@ -54,6 +57,7 @@ use std::sync::Arc;
 use self::admission::AdmissionControl;
 use self::backlog::Backlog;
 use self::balancing::Balancing;
+use self::borrowing::Borrowing;
 use self::cluster::Errands;
 use self::connections::Connections;
 use self::coordinators::Coordinators;
@@ -94,6 +98,7 @@ pub use self::input::Input;
 pub use self::logins::LoginCheck;
 pub use self::message::Message;
 pub use self::objectives::ObjectiveTally;
+pub use self::pools::{Pool, PoolLedger};
 pub use self::pulse::{Pulse, TopicClient};
 pub use self::replica_host::{DiskNews, ReplicationInput};
 pub use self::report::{
@@ -161,6 +166,7 @@ pub struct Shard {
     coordinators: Coordinators,
     delivery: Delivery,
     balancing: Balancing,
+    borrowing: Borrowing,
     tiering: Tiering,
 
     peers: Peers,
@@ -205,6 +211,7 @@ impl Shard {
         let mut prng = Prng::new(config.seed);
         let wal_id = prng.next_u64();
         let director = (config.shard == ShardId::FIRST).then(|| director_of(&config, prng.fork()));
+        let borrowing = Borrowing::new(&config);
         let ShardConfig { shard, shards, settings, identity, store, secrets, .. } = config;
         let mut store = Store::new(StoreConfig { wal_id, shard, ..store });
         store.set_numa_node(config.numa_nodes.get(shard.index()).copied().unwrap_or(0));
@@ -212,7 +219,10 @@ impl Shard {
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);
         let admission = AdmissionControl::new(windows, &settings.network);
-        let peers = Peers::new(settings.cluster.as_ref());
+        let mut peers = Peers::new(settings.cluster.as_ref());
+        if shards > settings.replication.connections {
+            peers.delegate_among(shards);
+        }
         let lent_bytes_max = config.request_memory_bytes / LENT_SHARE;
         Self {
             view: ShardView {
@@ -245,6 +255,7 @@ impl Shard {
             coordinators: Coordinators::default(),
             delivery: Delivery::default(),
             balancing: Balancing::new(config.balance, shard, shards, &config.numa_nodes),
+            borrowing,
             tiering: Tiering::default(),
             peers,
             errands: Errands::default(),

@@ -22,6 +22,8 @@ const PERIOD: Duration = Duration::from_secs(5);
 const MISSES_MIN: u64 = 3;
 /// Background work yields for this long after the last sign of burning.
 const YIELD_FOR: Duration = Duration::from_secs(10);
+/// A shard does not tell all others again while this much is left, since another has just done so.
+pub(super) const YIELD_RENEWED_BELOW: Duration = Duration::from_millis(9500);
 /// Other shards hear of continued burning at this interval.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// A new sample makes up 1/8 of the usual commit time.

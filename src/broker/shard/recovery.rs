@@ -87,6 +87,15 @@ impl Startup {
     pub(super) fn progressed(&mut self, store: &mut Store, effects: &mut Effects) {
         let done = self.recovery.as_ref().is_some_and(Recovery::is_done);
         if done && store.is_open() && store.is_kept() {
+            if !store.has_room_for_fences(self.fences.len()) {
+                if store.wal().is_starved() {
+                    effects.fail(
+                        "no room to begin a write-ahead log after many interrupted starts: \
+                         free space in the first log directory",
+                    );
+                }
+                return;
+            }
             self.recovery = None;
             let fences = std::mem::take(&mut self.fences);
             store.recovered(&fences);

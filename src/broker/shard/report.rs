@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Pool;
 use super::{Connections, Coordinators, Delivery, Following, Tiering, Timing};
 use crate::config::TieringSettings;
 use crate::coordinator::group::{GroupReport, Groups};
@@ -214,14 +215,15 @@ pub struct DeviceReport {
 /// The memory of a shard, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryReport {
-    /// Incomplete requests and unsent responses.
+    /// Incomplete requests, unsent responses, and queued messages to other cores.
     pub requests: usize,
     /// Memory of this shard that other cores and threads hold.
     pub lent: usize,
     /// The partitions' newest records, which are kept in memory.
     pub tails: usize,
-    /// The limit for `tails`.
+    /// The shard's share of the broker's limit for `tails`.
     pub tails_max: usize,
+    pub pool_limits: [usize; Pool::ALL.len()],
 }
 
 #[derive(Clone, Debug)]
@@ -287,6 +289,7 @@ impl ReportHistory {
 
 /// The state that a [`Report`] is built from.
 pub(super) struct Reporter<'a> {
+    pub(super) pool_limits: [usize; Pool::ALL.len()],
     pub(super) scope: &'a ReportScope,
     pub(super) history: &'a mut ReportHistory,
     pub(super) view: &'a ShardView,
@@ -328,7 +331,8 @@ impl Reporter<'_> {
                 requests: self.connections.permits.bytes_used(),
                 lent,
                 tails: store.tail_bytes(),
-                tails_max: store.tail_bytes_max(),
+                tails_max: store.tail_share_bytes(),
+                pool_limits: self.pool_limits,
             },
             wal_commits: total(|wal| wal.written().0),
             wal_written_bytes: total(|wal| wal.written().1),

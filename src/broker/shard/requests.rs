@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::backlog::Work;
 use super::logins::LoginHost;
+use super::objectives::YIELD_RENEWED_BELOW;
 use super::refusals::Disconnect;
 use super::trials::{self, TrialHost, TrialStep};
 use super::{Effect, Message, Shard};
@@ -517,6 +518,7 @@ impl Shard {
             let watch = &mut state.watch;
             if let Some(until) =
                 self.objectives.judge(now.instant, &stamps, quota_wait, view, watch)
+                && !self.service.store().is_yielding(now.instant.after(YIELD_RENEWED_BELOW))
             {
                 self.service.store_mut().yield_until(until);
                 self.effects.send_to_others(view.shard, || Message::Yield(until));

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::connections::{Connection, Connections};
-use super::{Effects, Message};
+use super::quota_hub::{DIRECT_SHARDS_MAX, QuotaHub};
+use super::{Effects, Message, earlier};
 use crate::controller::Allowance;
 use crate::gate::{self, Asked, Gate, Party, Session};
 use crate::metrics::Metrics;
@@ -24,6 +25,7 @@ const BYTES_PER_WEIGHT: usize = 16 << 10;
 #[derive(Debug)]
 pub(super) struct Throttle {
     pub(super) quotas: Quotas,
+    pub(super) hub: QuotaHub,
     /// Throttled connections, by the end of their throttle.
     muted: BTreeSet<(Instant, ConnectionId)>,
     /// Principal, client id and weight of each request handled in the current event loop iteration.
@@ -38,7 +40,7 @@ fn user_of(who: &Requester) -> &str {
 impl Throttle {
     pub(super) fn new(windows: Windows, mutation_windows: Windows) -> Self {
         let quotas = Quotas::new(windows, mutation_windows);
-        Self { quotas, muted: BTreeSet::new(), work: Vec::new() }
+        Self { quotas, hub: QuotaHub::default(), muted: BTreeSet::new(), work: Vec::new() }
     }
 
     #[inline]
@@ -74,7 +76,7 @@ impl Throttle {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let muted = self.muted.first().map(|(until, _)| *until);
-        [muted, self.quotas.deadline()].into_iter().flatten().min()
+        earlier(earlier(muted, self.quotas.deadline()), self.hub.deadline)
     }
 
     /// Charges the duration of an event loop iteration to the clients whose requests it handled,
@@ -259,9 +261,20 @@ impl Throttle {
 
     /// Reports quota usage to the other shards, if a report is due.
     #[inline]
-    pub(super) fn share_usage(&mut self, now: Now, own: ShardId, effects: &mut Effects) {
-        if let Some(usage) = self.quotas.take_usage(now.instant) {
-            effects.send_to_others(own, || Message::Used { usage: Usage::clone(&usage) });
+    pub(super) fn share_usage(&mut self, now: Now, view: &ShardView, effects: &mut Effects) {
+        match self.quotas.take_usage(now.instant) {
+            Some(usage) if view.shards > DIRECT_SHARDS_MAX => {
+                effects.send(ShardId::FIRST, Message::CollectUsage(usage))
+            }
+            Some(usage) => {
+                effects.send_to_others(view.shard, || Message::Used { usage: Usage::clone(&usage) })
+            }
+            None => {}
+        }
+        if self.hub.deadline.is_some_and(|due| due <= now.instant) {
+            for (shard, usage) in self.hub.take(view.shards) {
+                effects.send(shard, Message::Used { usage });
+            }
         }
     }
 }

@@ -227,6 +227,6 @@ impl Shard {
                 self.resume(now, connection);
             }
         }
-        self.throttle.share_usage(now, self.view.shard, &mut self.effects);
+        self.throttle.share_usage(now, &self.view, &mut self.effects);
     }
 }

@@ -47,6 +47,15 @@ impl Unsent {
         self.is_tight = self.is_full() || self.has_waiting();
     }
 
+    pub(super) fn set_bytes_max(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+        self.changed(0, 0);
+    }
+
+    pub(super) fn bytes_used(&self) -> usize {
+        self.bytes_used
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.bytes_used > self.bytes_max
     }

@@ -110,14 +110,18 @@ impl Contents {
             for (id, state) in topic.states() {
                 let Some(home) = self.directories.get(state.log_directory) else { continue };
                 let is_closed = is_closed && !image.is_offline(state);
-                let lacks_logs =
-                    lacks_logs || self.sources.lost_lanes.contains(&state.log_directory);
-                let last_use = LastUse { is_closed, has_kafka_run: home.has_kafka_run, lacks_logs };
                 let mut empty = PartitionSource::default();
                 empty.keep_generation(id, state.replica_generation);
                 let source = self.sources.partitions.get(&id).unwrap_or(&empty);
+                let is_lost = self.sources.has_lost_checkpoint && source.record_bytes.is_none();
+                let lacks_logs =
+                    lacks_logs || is_lost || self.sources.lost_lanes.contains(&state.log_directory);
+                let last_use = LastUse { is_closed, has_kafka_run: home.has_kafka_run, lacks_logs };
                 let path = home.path.join(&format!("{}-{}", topic.name, id.partition));
-                let finding = survey(source.survey(path.clone(), topic.id, last_use));
+                let finding = match survey(source.survey(path.clone(), topic.id, last_use)) {
+                    Finding::Fits if is_lost && source.lacks_beginning() => Finding::StrayDirectory,
+                    finding => finding,
+                };
                 let refusal = last_use.refusal(&path, &finding);
                 self.warnings.push(match (&refusal, &finding) {
                     (Some(reason), _) => format!("a start would fail: {reason}"),

@@ -12,7 +12,7 @@ use crate::prng::Prng;
 use crate::request::Identity;
 use crate::secrets::SecretSource;
 use crate::shard::ShardConfig;
-use crate::store::{CompactionLimits, StoreConfig};
+use crate::store::{CHECKPOINTS_PER_LOG, CompactionLimits, RESERVE_SHARDS_MAX, StoreConfig};
 use crate::types::ShardId;
 use crate::wal::WalLimits;
 
@@ -73,8 +73,9 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
         CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes - requests };
     let tail_bytes_min = all.of(ShardId::FIRST, cores, gathering).tail_bytes;
     let balance = BalanceConfig { tail_bytes_min, ..BalanceConfig::default() };
+    let reserve_bytes = storage.disk_reserve_bytes / u64::from(start.cores.min(RESERVE_SHARDS_MAX));
     // Each new log begins with three files, and the earlier logs stay until the first checkpoint.
-    let wanted = 2 * first_bytes(start) + storage.disk_reserve_bytes;
+    let wanted = 2 * first_bytes(start) + reserve_bytes * cores as u64;
     let is_short_of_space =
         start.last_run.is_some() && free_bytes(start).is_some_and(|free| free < wanted);
     let config = |shard| {
@@ -101,6 +102,8 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 wal_id: 0,
                 shard: ShardId::new(shard),
                 wal,
+                shards: start.cores,
+                batch_bytes_max: (requests as u64).max(settings.network.request_bytes_max as u64),
                 lane_spare_bytes: storage.has_wal_lanes.then_some(lane_spare_bytes),
                 sync_bytes: wal.commit_bytes_max / COMMITS_PER_GROUP,
                 background_piece_bytes: BACKGROUND_PIECE_BYTES,
@@ -108,7 +111,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 checkpoint_bytes,
                 first_checkpoint_bytes: checkpoint_bytes.min(FIRST_FILE_BYTES),
                 checkpoint_interval: storage.checkpoint_interval,
-                reserve_bytes: storage.disk_reserve_bytes / u64::from(start.cores),
+                reserve_bytes,
                 producer_expiry: storage.producer_id_expiry,
                 retention_interval: storage.retention_check_interval,
                 compaction: CompactionLimits::share(&storage.compaction, cores, tail_bytes_max),
@@ -156,10 +159,9 @@ fn wal_limits(storage: &StorageSettings, share: CoreShare) -> WalLimits {
     }
 }
 
-/// Returns the amount of write-ahead log data that triggers a checkpoint. It is at most 1/8 of the
-/// log's capacity, so that the checkpoint completes long before the log is full.
+/// Returns the amount of write-ahead log data that triggers a checkpoint.
 fn checkpoint_bytes(storage: &StorageSettings, wal_bytes_max: u64) -> u64 {
-    storage.checkpoint_bytes.min(wal_bytes_max / 8)
+    storage.checkpoint_bytes.min(wal_bytes_max / CHECKPOINTS_PER_LOG)
 }
 
 #[cfg(test)]

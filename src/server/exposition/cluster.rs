@@ -11,7 +11,7 @@ use crate::shard::ClusterReport;
 type Figure<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 #[rustfmt::skip]
-const REPLICATION: [Figure<ReplicationFigures>; 14] = [
+const REPLICATION: [Figure<ReplicationFigures>; 16] = [
     ("follower_partitions", "Partitions that this broker follows.",
         |it| it.followers),
     ("under_replicated_partitions", "Partitions led here with a replica out of sync.",
@@ -32,6 +32,10 @@ const REPLICATION: [Figure<ReplicationFigures>; 14] = [
         |it| it.bytes_in),
     ("replication_sent_bytes_total", "Bytes sent to followers.",
         |it| it.bytes_out),
+    ("replication_connections", "Connections on which this broker fetches from leaders.",
+        |it| it.connections),
+    ("replication_extra_connections", "Those that relieve a saturated connection.",
+        |it| it.extra_connections),
     ("truncations_total", "Times that a follower cut its log to match its leader.",
         |it| it.truncations),
     ("scrubbed_bytes_total", "Bytes of segments that were checked for damage.",

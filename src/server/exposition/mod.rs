@@ -25,7 +25,7 @@ use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
 use crate::metrics::{Histogram, Metrics, Times};
 use crate::protocol::{ApiKey, ErrorCode};
-use crate::shard::Report;
+use crate::shard::{Pool, Report};
 use crate::types::{ClientFault, Timestamp};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -217,18 +217,22 @@ fn write_cores(page: &mut Page, reports: &[Arc<CoreReport>]) {
     write_kinds(page, "millstream_memory_bytes", help, reports, |Report { memory, .. }| {
         [("requests", memory.requests), ("lent", memory.lent), ("tails", memory.tails)]
     });
+    let help = "A core's present part of a limit that the cores share.";
+    write_kinds(page, "millstream_core_limit_bytes", help, reports, |Report { memory, .. }| {
+        Pool::ALL.map(|it| (it.name(), memory.pool_limits[it as usize]))
+    });
     let tails_max = reports.iter().map(|report| report.shard.memory.tails_max).sum::<usize>();
     let help = "The bound of the memory for recent data.";
     page.single("millstream_memory_tails_bytes_max", help, tails_max);
 }
 
 /// Writes a gauge with one sample for each core and kind.
-fn write_kinds<T: Display>(
+fn write_kinds<T: Display, const KINDS: usize>(
     page: &mut Page,
     name: &str,
     help: &str,
     reports: &[Arc<CoreReport>],
-    kinds: fn(&Report) -> [(&'static str, T); 3],
+    kinds: fn(&Report) -> [(&'static str, T); KINDS],
 ) {
     let samples = reports.iter().map(|report| &report.shard).flat_map(|it| {
         kinds(it).map(|(kind, value)| (format!("{{core=\"{}\",kind=\"{kind}\"}}", it.shard), value))

@@ -74,6 +74,8 @@ const MESSAGES_PER_LOOK: u32 = 16;
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 /// A turn that ends this much later than planned counts as a pause of the node.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// A congested core counts its queued messages again after this time, since some get no answer.
+const CONGESTION_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) struct Core {
     pub(super) shard: Shard,
@@ -243,6 +245,9 @@ impl Pump {
             shares_syncs,
         );
         self.look_for_pause(now, timeout);
+        if self.core.totals.review_pools(now, &mut self.core.shard) {
+            self.sending.follow_pools(&self.core.shard);
+        }
         self.core.shard.handle(now, Input::TurnEnded);
         self.core.totals.exchange(now, &mut self.core.shard);
         self.core.totals.locked_bytes.exchange(self.driver.pinned_by_sends().locked_bytes as u64);
@@ -259,6 +264,8 @@ impl Pump {
         self.was_long = Duration::from_nanos(nanos) > PHASE_MAX;
         self.core.shard.turn_took(now, nanos);
         if self.idle_memory.turn_took(now.instant, Duration::from_nanos(nanos)) {
+            self.core.shard.rest();
+            self.effects.shrink_to_fit();
             release_free_memory();
         }
         Ok(())
@@ -301,6 +308,7 @@ impl Pump {
     /// The remaining clients go first in the next event loop turn.
     fn read_ready(&mut self, mut now: Now) -> Now {
         let mut left = self.ready.len();
+        self.core.shard.count_queued(now, self.core.mesh.queued_bytes());
         // Read in up to two passes, each with its own time budget. If the first runs out of time,
         // the shard defers expensive requests during the second, so that cheap requests still get
         // through.
@@ -308,12 +316,13 @@ impl Pump {
             let end = now.instant.after(PHASE_MAX);
             while left > 0
                 && now.instant < end
+                && !self.core.shard.is_congested()
                 && let Some(token) = self.ready.pop_front()
             {
                 now = self.read(now, token);
                 left -= 1;
             }
-            if left > 0 {
+            if left > 0 && !self.core.shard.is_congested() {
                 self.core.shard.turn_is_late();
                 now.instant = clock::instant();
             }
@@ -351,10 +360,16 @@ impl Pump {
     }
 
     fn timeout(&mut self) -> Option<Duration> {
-        if self.has_work() || !self.ready.is_empty() {
+        let may_read = |token: &u64| {
+            !self.core.shard.is_congested() || self.core.shard.is_of_node(ConnectionId::new(*token))
+        };
+        if self.ready.iter().any(may_read) || self.has_work() {
             return Some(Duration::ZERO);
         }
-        let deadlines = self.core.shard.deadline().into_iter().chain(self.accept_again);
+        let retry =
+            self.core.shard.is_congested().then(|| clock::instant().after(CONGESTION_PAUSE));
+        let deadlines =
+            self.core.shard.deadline().into_iter().chain(self.accept_again).chain(retry);
         let deadline =
             deadlines.chain(self.sending.deadline()).chain(self.syncs.deadline()).min()?;
         Some(deadline.since(clock::now().instant))

@@ -15,7 +15,7 @@ use crate::limit_totals::SharedTotal;
 use crate::observer::SendCounts;
 use crate::read_pacer::{PublishedLoad, ReadPacer};
 use crate::ring::error_from;
-use crate::shard::{Input, ShardConfig};
+use crate::shard::{Input, Pool, Shard, ShardConfig};
 use crate::socket::{Moved, SLICES_MAX, Socket, TlsScratch, ZERO_COPY_TRIES};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Now};
@@ -57,6 +57,11 @@ pub(crate) struct SendLimits {
     paced_devices: Vec<u64>,
 }
 
+/// A zero-copy send pins the newest records, and also response buffers, which are request memory.
+fn pinnable_bytes(tail_bytes: usize, request_bytes: usize) -> usize {
+    (tail_bytes / 4).min(request_bytes / 8)
+}
+
 impl SendLimits {
     /// Computes one core's limits. Pinned memory must be bounded, because a client that stops
     /// reading keeps a zero-copy send pinned indefinitely. A core pins at most a quarter of the
@@ -65,9 +70,7 @@ impl SendLimits {
     pub(crate) fn of(config: &ShardConfig) -> Self {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
         let pinned_max = Pinned {
-            // A zero-copy send can also pin response buffers, which count as request memory. Cap
-            // the pinned bytes at 1/8 of that memory too.
-            buffer_bytes: (config.store.tail_bytes_max / 4).min(config.request_memory_bytes / 8),
+            buffer_bytes: pinnable_bytes(config.store.tail_bytes_max, config.request_memory_bytes),
             locked_bytes: lockable / 4,
         };
         let with_lanes =
@@ -115,6 +118,12 @@ pub(super) struct Sending {
 }
 
 impl Sending {
+    pub(super) fn follow_pools(&mut self, shard: &Shard) {
+        let [tails, requests] =
+            [Pool::Tails, Pool::Requests].map(|it| shard.pool_limit(it) as usize);
+        self.limits.pinned_max.buffer_bytes = pinnable_bytes(tails, requests);
+    }
+
     pub(super) fn new(limits: SendLimits) -> Self {
         Self { limits, ..Self::default() }
     }

@@ -19,6 +19,7 @@ use crate::metadata::{Image, NO_LEADER};
 use crate::model::{CLUSTER_PACE, Cleanup};
 use crate::protocol::ApiKey;
 use crate::security::{Entrance, SASL_PORT, VAULT};
+use crate::size::PRODUCERS;
 use crate::types::{NodeId, TopicPartition};
 
 /// Number of client hosts; more than one, so that a network partition can separate clients.
@@ -106,7 +107,7 @@ impl ClusterWorld<'_> {
         // could lose non-transactional records, so those runs get no non-transactional producer.
         let producers = match layout.has_transactions {
             true => u32::from(!layout.acknowledges_from_memory),
-            false => 2,
+            false => layout.size.map_or(2, |_| PRODUCERS),
         };
         let mut all = Vec::new();
         for index in 0..producers {
@@ -170,7 +171,7 @@ impl ClusterWorld<'_> {
         self.add_client(operator(&self.layout));
     }
 
-    fn add_plain_producer(&mut self) {
+    pub(super) fn add_plain_producer(&mut self) {
         let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
         let (mut view, clients) = self.view();
         let producer = Producer::new(clients.len() as u32, false, segment_bytes, &mut view);

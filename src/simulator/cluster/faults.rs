@@ -374,7 +374,7 @@ impl ClusterWorld<'_> {
             (0..hosts).filter(|_| prng.percent(percent)).fold(0, |all, host| all | 1 << host)
         };
         // Hosts on neither side can reach both sides.
-        let inside: u32 = 1 << node | some(15);
+        let inside: u64 = 1 << node | some(15);
         let mut sides = [inside, !inside & some(80)];
         sides.rotate_left(prng.below(2) as usize);
         let traffic = match fault.kind {

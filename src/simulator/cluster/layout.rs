@@ -14,6 +14,7 @@ use crate::request::Identity;
 use crate::security::{self, SASL_LISTENER, SASL_PORT};
 use crate::settings::{cleanup, compression, members, resolve};
 use crate::shares::SharePlan;
+use crate::size::RunSize;
 use crate::types::{Address, NodeId};
 
 pub(super) const CLIENT_PORT: u16 = 9092;
@@ -32,7 +33,8 @@ const BALANCED_SHAPES: [&str; 4] = ["xxx", "cbbb", "xxxb", "xxxxx"];
 
 #[derive(Clone, Debug)]
 pub(super) struct ClusterLayout {
-    roles: &'static str,
+    roles: String,
+    pub(super) size: Option<RunSize>,
     /// The node that begins as a standalone broker and later joins the cluster, if any.
     pub(super) grows_from: Option<usize>,
     /// No reassignment goes below this number of replicas.
@@ -53,6 +55,8 @@ pub(super) struct ClusterLayout {
     pub(super) is_secured: bool,
     pub(super) balance: Option<BalanceConfig>,
     pub(super) has_tight_starts: bool,
+    pub(super) pool_interval: Option<core::time::Duration>,
+    shares_connections: bool,
     pub(super) balances_replicas: bool,
     pub(super) is_tiered: bool,
     /// If set, healthy disks are alike, and a slow follower rarely leaves for its lag.
@@ -69,13 +73,18 @@ pub(super) struct ClusterLayout {
 }
 
 /// A cluster's roles, and its replication factor.
-fn choose_shape(plan: Plan, prng: &mut Prng) -> (&'static str, usize) {
+fn choose_shape(plan: Plan, prng: &mut Prng) -> (String, usize) {
+    if let Some(size) = plan.size {
+        let roles = (0..size.brokers).map(|node| if node < 3 { 'x' } else { 'b' });
+        let spare = u16::from(plan.has(Feature::ReplicaBalancing));
+        return (roles.collect(), (size.brokers - spare).min(3).into());
+    }
     let shapes: &[&str] =
         if plan.has(Feature::ReplicaBalancing) { &BALANCED_SHAPES } else { &SHAPES };
     let roles = shapes[prng.below(shapes.len() as u64) as usize];
     let brokers =
         roles.matches(['x', 'b']).count() - usize::from(plan.has(Feature::ReplicaBalancing));
-    (roles, brokers.min(if prng.percent(80) { 3 } else { 2 }))
+    (roles.to_owned(), brokers.min(if prng.percent(80) { 3 } else { 2 }))
 }
 
 /// The settings that concern clients, which a standalone broker has too.
@@ -92,6 +101,7 @@ fn client_settings(plan: Plan, prng: &mut Prng) -> Vec<String> {
         "transaction.state.log.num.partitions=2".to_owned(),
         "transaction.abort.timed.out.transaction.cleanup.interval.ms=200".to_owned(),
     ]);
+    settings.extend(plan.size.map(|size| format!("num.partitions={}", size.total_shards())));
     if plan.has(Feature::Security) {
         settings.extend(security::settings(plan.seed, CLUSTER_PACE));
     }
@@ -143,7 +153,7 @@ impl ClusterLayout {
         skip_number(&mut prng);
         let mut of_names = Prng::new(plan.seed ^ 0x9a3e);
         let mut layout = Self {
-            roles,
+            size: plan.size,
             grows_from: combined.filter(|_| plan.has(Feature::Growth)),
             replicas_min,
             min_in_sync,
@@ -159,6 +169,10 @@ impl ClusterLayout {
             is_secured: plan.has(Feature::Security),
             balance: balancing::config(plan),
             has_tight_starts: plan.has(Feature::TightStarts),
+            pool_interval: plan
+                .has(Feature::Borrowing)
+                .then_some(core::time::Duration::from_millis(10)),
+            shares_connections: plan.has(Feature::SharedConnections),
             balances_replicas: plan.has(Feature::ReplicaBalancing),
             is_tiered: plan.has(Feature::Tiering),
             has_slow_replicas: plan.has(Feature::SlowReplicas),
@@ -167,6 +181,7 @@ impl ClusterLayout {
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
             has_racks: plan.has(Feature::Racks),
             segment_bytes: 8 << 10 << prng.below(3),
+            roles,
             common_settings,
             cluster_settings: Vec::new(),
         };
@@ -198,7 +213,7 @@ impl ClusterLayout {
             true => format!("{SHARED_NAME}:{CONTROLLER_PORT}"),
             false => controllers.collect::<Vec<_>>().join(","),
         };
-        vec![
+        let mut settings = vec![
             format!("controller.quorum.{key}={controllers}"),
             "controller.listener.names=CONTROLLER".to_owned(),
             "controller.quorum.election.timeout.ms=150".to_owned(),
@@ -217,7 +232,20 @@ impl ClusterLayout {
             format!("replica.fetch.backoff.ms={}", 20 << prng.below(3)),
             format!("replica.fetch.max.bytes={}", 4000 << prng.below(5)),
             "replica.socket.timeout.ms=1000".to_owned(),
-        ]
+        ];
+        if self.shares_connections {
+            settings.push(format!("replica.fetch.connections={}", 1 + prng.below(3) / 2));
+            // Small responses saturate a connection.
+            settings
+                .push(format!("replica.fetch.response.max.bytes={}", 1000 << (3 * prng.below(3))));
+        }
+        settings
+    }
+
+    /// Drops the short timeouts and small limits of the quorum and of replication.
+    pub(super) fn use_defaults(&mut self) {
+        let units = [".ms=", ".seconds=", ".bytes"];
+        self.cluster_settings.retain(|setting| !units.iter().any(|unit| setting.contains(unit)));
     }
 
     /// Whether crashes may lose committed records. Runs with transactions never lose any: all their

@@ -1,5 +1,6 @@
 //! Simulates a whole cluster: nodes that run real shards, their disks, a network, and clients.
 
+mod census;
 mod clients;
 mod ending;
 mod faults;
@@ -14,6 +15,7 @@ mod slow_disks;
 mod story;
 mod strangers;
 mod tiering;
+mod traffic;
 mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -29,6 +31,7 @@ use self::old_manifests::OldManifests;
 use self::slow_disks::SlowDiskFaults;
 use self::strangers::Strangers;
 use self::tiering::{BucketEvent, FaultyBucket};
+use self::traffic::TrafficMeter;
 use self::watch::Observations;
 use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
@@ -39,8 +42,10 @@ use crate::prng::Prng;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
+use crate::size::RunSize;
 use crate::tier::BucketDone;
 
+pub use self::census::{CensusRows, take_census};
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::story::{ClusterCounts, Narrator};
 
@@ -113,6 +118,7 @@ struct ClusterWorld<'a> {
     winding_down: bool,
     is_finished: bool,
     report: RunReport,
+    meter: Option<TrafficMeter>,
     narrator: Option<Narrator<'a>>,
 }
 
@@ -170,6 +176,7 @@ impl<'a> ClusterWorld<'a> {
             winding_down: false,
             is_finished: false,
             report: RunReport::default(),
+            meter: None,
             narrator,
         }
     }
@@ -207,19 +214,21 @@ impl<'a> ClusterWorld<'a> {
 
     fn run(&mut self) -> Result<RunReport, Violation> {
         while !self.may_finish() {
-            let ((time, sequence), event) = self.events.pop_first().expect("clients never stop");
-            self.now = time;
-            self.report.events += 1;
-            self.report.note(time ^ sequence.rotate_left(40));
-            self.happen(event);
-            if self.report.events > EVENTS_MAX {
-                self.model.broken("finish", "events follow each other without an end".to_owned());
-            }
-            if let Some(violation) = self.model.violation.take() {
-                return Err(violation);
-            }
+            self.step()?;
         }
         self.finish()
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        let ((time, sequence), event) = self.events.pop_first().expect("clients never stop");
+        self.now = time;
+        self.report.events += 1;
+        self.report.note(time ^ sequence.rotate_left(40));
+        self.happen(event);
+        if self.report.events > EVENTS_MAX * self.layout.size.map_or(1, RunSize::event_factor) {
+            self.model.broken("finish", "events follow each other without an end".to_owned());
+        }
+        self.model.violation.take().map_or(Ok(()), Err)
     }
 
     fn happen(&mut self, event: ClusterEvent) {

@@ -59,7 +59,7 @@ pub(super) enum SocketUser {
 pub(super) struct SimSocket {
     /// The index of a node; higher numbers are client hosts.
     pub(super) host: usize,
-    port: u16,
+    pub(super) port: u16,
     /// The address that the connecting node dialed. The target host may change its address before
     /// the packet arrives.
     dialed: Option<SocketAddr>,
@@ -85,8 +85,8 @@ pub(super) struct SimSocket {
 /// A rule that blocks or delays packets. `from` and `to` are bit sets of hosts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Obstacle {
-    pub(super) from: u32,
-    pub(super) to: u32,
+    pub(super) from: u64,
+    pub(super) to: u64,
     pub(super) traffic: AffectedTraffic,
     /// The longest added delay; `None` if packets are blocked.
     pub(super) delay_nanos: Option<u64>,
@@ -125,6 +125,11 @@ impl SimNetwork {
             latency_nanos_max: 500_000 << prng.below(5),
             broken_calls_percent: if prng.percent(35) { 15 } else { 0 },
         }
+    }
+
+    /// Makes the network fast and reliable.
+    pub(super) fn calm(&mut self) {
+        (self.latency_nanos_max, self.broken_calls_percent) = (500_000, 0);
     }
 
     fn obstacles_of(&self, from: SocketId) -> impl Iterator<Item = &Obstacle> {
@@ -197,6 +202,9 @@ impl ClusterWorld<'_> {
         }
         self.report.note(u64::from(crc32c(&bytes)));
         self.tell_frames(from, &bytes);
+        if let Some(meter) = self.meter.as_mut().filter(|_| from.is_multiple_of(2)) {
+            meter.count_requests(from, &self.network.sockets[from], &bytes);
+        }
         self.network.sockets[from].sent_at = self.now;
         if from.is_multiple_of(2)
             && self.prng.percent(self.network.broken_calls_percent)

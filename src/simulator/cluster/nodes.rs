@@ -152,7 +152,8 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn start(&mut self, index: usize) {
-        let shards = [1, 1, 2, 2, 3, 4][self.prng.below(6) as usize];
+        let drawn = [1, 1, 2, 2, 3, 4][self.prng.below(6) as usize];
+        let shards = self.layout.size.map_or(drawn, |size| size.shards);
         let node = &mut self.nodes[index];
         let is_standalone = node.settings.cluster.is_none();
         let mut configs = shard_configs(shards, &mut self.prng, &node.settings);
@@ -172,7 +173,7 @@ impl ClusterWorld<'_> {
             .for_each(|it| it.process_started(index, self.now / CLUSTER_PACE));
         (node.starts, node.has_power) = (node.starts + 1, true);
         node.process = Some(SimProcess {
-            broker: SimBroker::new(configs),
+            broker: SimBroker::new(configs).borrowing(self.layout.pool_interval),
             cores: (0..shards).map(|_| SimCore::default()).collect(),
             is_standalone,
             listens_for_nodes: false,
@@ -219,6 +220,8 @@ impl ClusterWorld<'_> {
         let node = &mut self.nodes[index];
         let truncations = node.shards().map(|shard| shard.store().figures().truncations);
         self.report.cluster.truncations += truncations.sum::<u64>();
+        let extras = node.shards().map(|shard| shard.replication_figures().extra_connections);
+        self.report.extra_connections += extras.sum::<u64>();
         let Some(process) = node.process.take() else { return };
         self.report.replica_transfers += process.broker.partition_transfers();
         if process.broker.shards.iter().any(Option::is_some) || !node.has_sound_disks() {
@@ -299,6 +302,9 @@ impl ClusterWorld<'_> {
             self.count_effect(place.node);
             if self.process_at(place).is_none() {
                 break;
+            }
+            if let Some(meter) = &mut self.meter {
+                meter.count_wish(&wish);
             }
             self.grant(place, wish);
         }

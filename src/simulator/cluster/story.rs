@@ -94,9 +94,14 @@ impl fmt::Display for ShardPlace {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hosts = |bits: u32| Vec::from_iter((1..8).filter(|host| bits >> (host - 1) & 1 == 1));
+        let hosts = |bits: u64| {
+            // No host has the highest bit, so only a complement has it.
+            let (prefix, bits) = if bits >> 63 == 1 { ("all but ", !bits) } else { ("", bits) };
+            let hosts: Vec<_> = (1..64).filter(|host| bits >> (host - 1) & 1 == 1).collect();
+            format!("{prefix}{hosts:?}")
+        };
         let kind = if self.delay_nanos.is_some() { "delay" } else { "loss" };
-        write!(f, "{kind} from {:?} to {:?} ({:?})", hosts(self.from), hosts(self.to), self.traffic)
+        write!(f, "{kind} from {} to {} ({:?})", hosts(self.from), hosts(self.to), self.traffic)
     }
 }
 

@@ -32,7 +32,7 @@ fn segment() -> Vec<u8> {
 }
 
 impl World {
-    fn names_in(&mut self, path: &FileName) -> Vec<String> {
+    pub(super) fn names_in(&mut self, path: &FileName) -> Vec<String> {
         match self.disks.attempt(DiskOp::List { path: path.clone() }) {
             Some(DiskDone::Listed(entries)) => entries.into_iter().map(|it| it.name).collect(),
             _ => Vec::new(),

@@ -7,6 +7,8 @@ mod lives;
 mod network;
 mod replicas;
 mod security;
+#[cfg(test)]
+mod tests;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -32,6 +34,7 @@ use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Effect, Exit, Input, LoginCheck, Message, TransferredConnection};
+use crate::size::RunSize;
 use crate::types::{Instant, NodeId, Now, ShardId, Timestamp};
 
 /// Time limit for all clients to finish after the last fault. Also the limit for a broker to stop
@@ -190,6 +193,7 @@ impl World {
         let (members, for_members) = members(plan);
         let mut others = [for_cleanup, for_members, security::settings(plan)].concat();
         others.extend(modes(plan));
+        others.extend(plan.size.map(|size| format!("num.partitions={}", size.total_shards())));
         let compression = compression(plan);
         others.extend(compression.map(|codec| format!("compression.type={codec}")));
         let share_plan = SharePlan::new(plan, 1);
@@ -305,6 +309,12 @@ impl World {
 
     /// Runs the simulation to its end.
     pub(super) fn run(mut self) -> Result<RunReport, Violation> {
+        self.run_clients()?;
+        self.finish()
+    }
+
+    /// Runs until all faults are over and all clients are done.
+    fn run_clients(&mut self) -> Result<(), Violation> {
         let mut deadline = None;
         loop {
             let Some(((time, _), event)) = self.events.pop_first() else {
@@ -315,7 +325,9 @@ impl World {
             self.report.note(time);
             self.report.note(event.digest());
             self.happen(event)?;
-            if self.report.events > EVENTS_MAX {
+            if self.report.events
+                > EVENTS_MAX * self.config.plan.size.map_or(1, RunSize::event_factor)
+            {
                 return Err(self.unfinished("events follow each other without an end"));
             }
             if let Some(violation) = self.model.violation.take() {
@@ -334,7 +346,7 @@ impl World {
                 self.await_transactions(self.now + FINISH_NANOS - deadline)?;
             }
             if self.winding_down && self.is_finished() {
-                break;
+                return Ok(());
             }
             if self.is_serving() {
                 self.served = self.now;
@@ -347,7 +359,6 @@ impl World {
                 return Err(self.unfinished("not everything finished after the faults had stopped"));
             }
         }
-        self.finish()
     }
 
     /// Builds the violation for a run that does not finish. If only a consumer group is unfinished,
@@ -500,13 +511,19 @@ impl World {
         self.model.access.iter_mut().for_each(|it| it.process_started(0, self.now));
         self.disks.begin_life();
         self.refused_before = self.disks.counts().refused_full;
-        self.shards = 1 + self.prng.below(3) as u16;
+        let drawn = 1 + self.prng.below(3) as u16;
+        self.shards = self.config.plan.size.map_or(drawn, |size| size.shards);
         let mut configs = shard_configs(self.shards, &mut self.prng, &self.settings);
         for config in &mut configs {
             config.balance = balancing::config(self.config.plan);
             config.is_short_of_space = self.config.plan.has(Feature::TightStarts);
         }
-        self.broker = Some(SimBroker::new(configs));
+        let interval = self
+            .config
+            .plan
+            .has(Feature::Borrowing)
+            .then_some(core::time::Duration::from_millis(1));
+        self.broker = Some(SimBroker::new(configs).borrowing(interval));
         self.expect_replicas();
         self.expect_hangs();
         self.listening = vec![false; usize::from(self.shards)];

@@ -95,6 +95,17 @@ impl Chunks {
         self.bytes_max
     }
 
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+        self.allowed_bytes = self.allowed_bytes.min(bytes.max(FIRST_BYTES));
+        let kept = self.free_bytes_max();
+        for free in &mut self.free {
+            while let Some(dropped) = free.pop_if(|_| self.free_bytes > kept) {
+                self.free_bytes -= dropped.capacity();
+            }
+        }
+    }
+
     /// Whether chunks totalling `bytes` can be taken without evicting any.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         if self.bytes_used + bytes > self.bytes_max {

@@ -6,8 +6,8 @@ use super::lane::{CommitLane, LaneIndex};
 use super::reading::FirstRecordSearch;
 use super::table::{Claim, Unsettled};
 use super::{
-    AppendBarrier, CompactionLimits, DirectorySpace, DiskPace, DiskWork, LogQuery, ReadFailure,
-    ReadOutcome, Reply, Skip, Store, StoreEvent, StoreFigures,
+    AppendBarrier, CHECKPOINTS_PER_LOG, CompactionLimits, DirectorySpace, DiskPace, DiskWork,
+    LogQuery, ReadFailure, ReadOutcome, Reply, Skip, Store, StoreEvent, StoreFigures,
 };
 use crate::config::CompactionSettings;
 use crate::log::{
@@ -422,5 +422,54 @@ impl Store {
     /// The partition that is complete in both directories, and the id of its target directory.
     pub fn undecided_move(&self) -> Option<(TopicPartition, Uuid)> {
         self.moves.undecided_move()
+    }
+}
+
+/// The limits that shards lend to each other. A `resize` method moves a limit towards a target, and
+/// returns the new limit. That stays above the target while its bytes are in use.
+impl Store {
+    /// Whether the start is over, and the stop has not begun.
+    pub fn may_resize(&self) -> bool {
+        self.is_recovered && !self.is_stopping && self.is_open()
+    }
+
+    /// The memory for tails of a shard that neither lends nor borrows.
+    pub fn tail_share_bytes(&self) -> usize {
+        self.config.tail_bytes_max
+    }
+
+    pub fn resize_tails(&mut self, target: usize) -> usize {
+        self.tails.resize(target, &mut self.table)
+    }
+
+    /// The least disk space for the write-ahead logs.
+    pub fn logs_bytes_min(&self) -> u64 {
+        self.config.wal.bytes_min() * self.committer.lanes().len() as u64
+    }
+
+    pub fn logs_target_bytes(&self) -> u64 {
+        self.config.wal.bytes_max
+    }
+
+    pub fn resize_logs(&mut self, target: u64, checkpoint_bytes_max: u64) -> u64 {
+        let Self { committer, config, table, out, .. } = self;
+        config.wal.bytes_max = target;
+        config.checkpoint_bytes = checkpoint_bytes_max.min(target / CHECKPOINTS_PER_LOG);
+        let each = (target / committer.lanes().len() as u64).max(config.wal.bytes_min());
+        target + committer.resize_logs(each, table, out)
+    }
+
+    /// The memory for a compaction's keys of a shard that neither lends nor borrows.
+    pub fn key_map_share_bytes(&self) -> usize {
+        self.config.compaction.map_bytes_max
+    }
+
+    /// The number of compactions that ended early, for lack of memory for keys.
+    pub fn short_compactions(&self) -> u64 {
+        self.compactor.short_passes
+    }
+
+    pub fn resize_key_map(&mut self, target: usize) -> usize {
+        self.compactor.resize_map(target)
     }
 }

@@ -73,6 +73,12 @@ impl Store {
         self.recover(recovery)
     }
 
+    /// Makes room for [`Store::recovered`], which must follow at once if this returns `true`. Each
+    /// interrupted start adds a fence for each core and disk.
+    pub fn has_room_for_fences(&mut self, count: usize) -> bool {
+        self.committer.prepare_opening(count, &mut self.out)
+    }
+
     /// Ends the recovery. Begins the new write-ahead log with the `fences`: for each earlier
     /// write-ahead log, its id and the last LSN accepted from it.
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {

@@ -66,7 +66,7 @@ use crate::types::{Instant, Now, Offset, ShardId};
 use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
-pub use self::directories::{DirectorySpace, RESERVE_PREFIX};
+pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
 pub use self::disk_work::DiskWork;
 pub use self::figures::StoreFigures;
 pub use self::gauge::{DiskGauge, DiskPace, SHARED_SYNCS_MIN};
@@ -99,6 +99,9 @@ pub use self::synced::synced_progress;
 pub use crate::config::DiskShortage;
 pub use crate::partition::Marker;
 
+/// A checkpoint begins when 1/8 of the log is filled, so that it ends long before the log is full.
+pub const CHECKPOINTS_PER_LOG: u64 = 8;
+
 /// The configuration of a store.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
@@ -108,6 +111,9 @@ pub struct StoreConfig {
     pub wal_id: u64,
     /// This shard's id, used in file names that must be unique per shard.
     pub shard: ShardId,
+    pub shards: u16,
+    /// The scrub takes a longer batch for damage.
+    pub batch_bytes_max: u64,
     /// Size limits of the write-ahead log.
     pub wal: WalLimits,
     /// A log directory on another file system gets a write-ahead log of its own if it can spare

@@ -1,7 +1,7 @@
 //! Recovers partitions at startup from the write-ahead logs of previous runs.
 
 use core::fmt;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::directories::Directories;
 use super::output::Outputs;
@@ -66,6 +66,11 @@ pub struct Sources {
     pub lanes: Vec<LaneClaim>,
     /// The ids of the log directories in which the operator has given up a lost lane.
     pub lost_lanes: Vec<Uuid>,
+    /// The logs and lanes for which no log of an earlier run is left.
+    pub oldest_logs: Vec<u64>,
+    /// Set if such a log has lost its only checkpoint. That checkpoint may have been the only one
+    /// that knew a partition.
+    pub has_lost_checkpoint: bool,
 }
 
 /// A checkpoint has a valid CRC, but contains an invalid partition record.
@@ -94,18 +99,32 @@ impl Sources {
     /// A checkpoint record is invalid, so the state of its partition is unknown.
     pub fn of(replayed: Vec<(u64, Replayed)>, now: Now) -> Result<Self, DamagedRecord> {
         let mut fences: Map<u64, Lsn> = Map::default();
-        for (_, log) in &replayed {
+        let present: BTreeSet<u64> = replayed.iter().map(|(wal_id, _)| *wal_id).collect();
+        let mut oldest = present.clone();
+        for (own_id, log) in &replayed {
             let set = log.entries.iter().filter(|entry| entry.meta.kind == EntryKind::Fence);
+            // A whole log without fences is of the first run. Its entries need no checkpoint.
+            let is_whole =
+                log.entries.first().map_or(log.slot.is_none(), |it| it.lsn == Lsn::new(1));
+            if log.has_files && is_whole && set.clone().next().is_none() {
+                oldest.remove(own_id);
+            }
             for (wal_id, last) in set.filter_map(|entry| decode_fence(&entry.payload)) {
                 let fence = fences.entry(wal_id).or_insert(last);
                 *fence = last.min(*fence);
+                if present.contains(&wal_id) {
+                    oldest.remove(own_id);
+                }
             }
         }
         let (mut sources, mut claims) = (Self::default(), BTreeMap::new());
         let fence_of = |wal_id| fences.get(&wal_id).copied().unwrap_or(Lsn::new(u64::MAX));
         for (wal_id, log) in replayed {
+            let is_oldest = oldest.contains(&wal_id);
+            sources.oldest_logs.extend(is_oldest.then_some(wal_id));
             for claim in log.claims() {
                 let claim = claim.ok_or(DamagedRecord { wal_id })?;
+                sources.oldest_logs.extend(is_oldest.then_some(claim.wal_id));
                 let known = claims.entry(claim.wal_id).or_insert(claim);
                 known.first_generation = known.first_generation.max(claim.first_generation);
                 known.last = known.last.min(claim.last).min(fence_of(claim.wal_id));
@@ -149,6 +168,7 @@ impl Sources {
         now: Now,
     ) -> Result<(), DamagedRecord> {
         self.logs_bytes += log.commits_bytes;
+        self.has_lost_checkpoint |= log.has_lost_slot && self.oldest_logs.contains(&wal_id);
         for bytes in log.slot.iter().flat_map(|slot| slot.records()) {
             let record = super::record::decode(bytes, now);
             self.take_record(record.ok_or(DamagedRecord { wal_id })?, bytes);

@@ -7,6 +7,7 @@ use crate::io::{DirectoryEntry, FileName};
 use crate::log::{Finding, Leftovers, LogSurvey, SET_ASIDE_MARKER};
 use crate::partition::first_sequence;
 use crate::types::{NodeId, Offset, Uuid};
+use crate::wal::EntryKind;
 
 /// Files that Apache Kafka keeps in each log directory, and that a running broker never writes.
 const KAFKA_CHECKPOINTS: [&str; 2] =
@@ -62,7 +63,8 @@ pub struct LastUse {
     pub is_closed: bool,
     /// See [`has_kafka_run`].
     pub has_kafka_run: bool,
-    /// Set if a standalone broker has partitions but no write-ahead log, or if a lane is lost.
+    /// Set if a standalone broker has partitions but no write-ahead log, if a lane is lost, or if
+    /// the partition's only checkpoint may be lost.
     pub lacks_logs: bool,
 }
 
@@ -99,6 +101,15 @@ impl PartitionSource {
     /// Whether the current replica has neither a checkpoint record nor a write-ahead log entry.
     pub fn is_empty(&self) -> bool {
         self.record_bytes.is_none() && self.entries.is_empty()
+    }
+
+    /// Whether the entries continue a checkpoint record that is missing.
+    pub fn lacks_beginning(&self) -> bool {
+        let first = first_sequence(self.generation).next();
+        let mut changes = self.entries.iter().filter(|entry| entry.meta.kind != EntryKind::Carry);
+        self.record_bytes.is_none()
+            && !self.entries.is_empty()
+            && changes.all(|entry| entry.meta.sequence != first)
     }
 
     /// Whether the last change is a truncation, which may be unfinished.

@@ -25,6 +25,10 @@ const GROWTH_EVICTIONS_MAX: usize = 8;
 /// chunks, and one round frees only some.
 const EVICTION_ROUNDS: usize = 16;
 
+/// The memory that one reduction of the limit frees at most, which keeps the turn short.
+const SHRINK_BYTES_MAX: usize = 16 << 20;
+const SHRINK_EVICTIONS_MAX: usize = 1024;
+
 /// A lane near its bound evicts 1/8 of the chunks at a time, until 1/8 of its share is free.
 const SHARE_STEPS: usize = 8;
 
@@ -68,6 +72,36 @@ impl Tails {
 
     pub(super) fn share_among(&mut self, lanes: usize) {
         self.lanes = vec![LaneMemory::default(); lanes];
+    }
+
+    /// Moves the limit towards `target`, as far as chunks can be evicted. Returns the limit.
+    pub(super) fn resize(&mut self, target: usize, table: &mut PartitionTable) -> usize {
+        let before = self.chunks.bytes_max();
+        let limit = if target < before { self.shrink(target, table).min(before) } else { target };
+        self.chunks.set_bytes_max(limit);
+        self.lanes.fill(LaneMemory::default());
+        limit
+    }
+
+    /// Evicts chunks above `target`. Returns the least limit that the remaining ones allow.
+    fn shrink(&mut self, target: usize, table: &mut PartitionTable) -> usize {
+        let goal = target.max(self.chunks.bytes_used().saturating_sub(SHRINK_BYTES_MAX));
+        let freed = self.chunks.bytes_max().saturating_sub(goal);
+        for _ in 0..self.grown.len().min(SHRINK_EVICTIONS_MAX) {
+            if self.chunks.has_room(freed) {
+                break;
+            }
+            self.evict_oldest(table);
+        }
+        if !self.chunks.has_room(freed) && self.grown.is_empty() && !self.memory_is_least(table) {
+            self.relieve(table);
+        }
+        // The fullest lane must stay within its share, or it would take that of the others.
+        let mut pinned = vec![0; self.lanes.len()];
+        for (_, partition) in table.iter().take_while(|_| self.lanes.len() > 1) {
+            pinned[partition.lane().get()] += pinned_bytes(&partition.log) * self.lanes.len();
+        }
+        pinned.into_iter().fold(target.max(self.chunks.bytes_used()), usize::max)
     }
 
     /// Notes that a lane has got a partition, whose memory its credit does not include.

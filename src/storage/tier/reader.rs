@@ -85,6 +85,8 @@ pub struct RemoteReader {
     requests: BTreeMap<u64, ReaderRequest>,
     dropped: VecDeque<SegmentName>,
     views_bytes_max: usize,
+    /// Replaces `views_bytes_max` once the shard lends or borrows.
+    resized_bytes: Option<usize>,
     last_number: u64,
     pub outputs: VecDeque<ReaderOutput>,
 }
@@ -102,6 +104,38 @@ impl RemoteReader {
         }
         self.views_bytes_max = read.views_bytes_max;
         self.run(id, read, None);
+    }
+
+    /// The requests to the bucket so far, and the memory of the views.
+    pub fn usage(&self) -> (u64, usize) {
+        (self.last_number, self.views.values().map(|it| it.memory_bytes).sum())
+    }
+
+    /// Sets the memory for views. Returns the memory that is claimed now.
+    pub fn resize_views(&mut self, bytes: usize) -> usize {
+        if self.resized_bytes.replace(bytes) > Some(bytes) {
+            self.evict_views(0);
+        }
+        self.usage().1.max(bytes)
+    }
+
+    fn evict_views(&mut self, added_bytes: usize) {
+        let mut total = added_bytes + self.usage().1;
+        let searched = self.requests.values().filter_map(|request| match request {
+            ReaderRequest::Window(_, read, _) => Some(read.keys.segment(read.segment.name)),
+            ReaderRequest::Meta(..) | ReaderRequest::Ranges(..) => None,
+        });
+        let searched: BTreeSet<String> = searched.map(|[_, key]| key).collect();
+        let is_idle = |(key, _): &(&String, &SegmentView)| !searched.contains(*key);
+        while total > self.resized_bytes.unwrap_or(self.views_bytes_max)
+            && let Some((oldest, _)) =
+                self.views.iter().filter(is_idle).min_by_key(|(_, view)| view.used)
+        {
+            let view = self.views.remove(&oldest.clone()).expect("just found");
+            total -= view.memory_bytes;
+            self.dropped.truncate(DROPPED_MAX - 1);
+            self.dropped.push_front(view.name);
+        }
     }
 
     fn ask(&mut self, request: ReaderRequest, op: BucketOp) {
@@ -213,22 +247,7 @@ impl RemoteReader {
         let SegmentMeta { base_offset, end_offset, bytes, indexes, aborted, .. } = meta;
         let memory_bytes =
             VIEW_BYTES_MIN + 2 * (indexes[0].len() + indexes[1].len()) + size_of_val(&*aborted);
-        let mut total = memory_bytes + self.views.values().map(|it| it.memory_bytes).sum::<usize>();
-        let searched = self.requests.values().filter_map(|request| match request {
-            ReaderRequest::Window(_, read, _) => Some(read.keys.segment(read.segment.name)),
-            ReaderRequest::Meta(..) | ReaderRequest::Ranges(..) => None,
-        });
-        let searched: BTreeSet<String> = searched.map(|[_, key]| key).collect();
-        let is_idle = |(key, _): &(&String, &SegmentView)| !searched.contains(*key);
-        while total > self.views_bytes_max
-            && let Some((oldest, _)) =
-                self.views.iter().filter(is_idle).min_by_key(|(_, view)| view.used)
-        {
-            let view = self.views.remove(&oldest.clone()).expect("just found");
-            total -= view.memory_bytes;
-            self.dropped.truncate(DROPPED_MAX - 1);
-            self.dropped.push_front(view.name);
-        }
+        self.evict_views(memory_bytes);
         let sealed = SealedSegment::new(base_offset, end_offset, Position::new(bytes));
         let log = Log::remote_view(sealed, [&indexes[0], &indexes[1]], aborted);
         let [key, meta_key] = keys.segment(segment.name);

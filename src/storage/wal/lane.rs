@@ -9,7 +9,7 @@ use crate::types::{Lsn, Uuid};
 
 /// The parent directory of the lanes in a log directory.
 pub const LANES_DIRECTORY: &str = "lanes";
-const CLAIM_BYTES: usize = 40;
+pub(super) const CLAIM_BYTES: usize = 40;
 
 /// States that recovery needs a lane. Claims are kept in the first log directory; a lane without
 /// one is never read.

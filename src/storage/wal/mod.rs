@@ -37,6 +37,8 @@ pub const UNFINISHED_SUFFIX: &str = ".tmp";
 /// Maximum commits buffered after the one in flight, including the one being filled. More would
 /// only add latency.
 const STAGES_MAX: usize = 2;
+/// The larger payload of a fence and of a claim on a lane.
+const OPENING_PAYLOAD_BYTES_MAX: usize = lane::CLAIM_BYTES;
 /// Size of a commit that holds one copy of a segment's partial last block, including headers.
 const CARRIED_BYTES: u64 = 2 * BLOCK_BYTES as u64;
 /// From the first commit of this size on, commits are staged in contiguous buffers. Those take
@@ -164,6 +166,16 @@ impl Wal {
     /// Divides the size limit among `logs` WALs, down to a floor of four first files each.
     pub fn share_limit(&mut self, logs: u64) {
         self.files.share_limit(logs);
+    }
+
+    /// Moves the size limit towards `target`, and returns it.
+    pub fn resize(&mut self, target: u64, queue: &mut DiskQueue<'_>) -> u64 {
+        self.files.resize(target, self.wanted_bytes, queue)
+    }
+
+    /// Whether files must be recycled before the size limit can fall.
+    pub fn is_oversized(&self) -> bool {
+        self.files.is_oversized
     }
 
     /// Whether appends can begin: the directory and a first file exist.
@@ -358,6 +370,24 @@ impl Wal {
         self.make_place(entry_bytes(bytes), urgency);
     }
 
+    /// Opens one commit for the `count` fences and claims that begin the log, if its first file may
+    /// be too small for them. Returns `false` until a larger file is ready.
+    pub fn prepare_opening(&mut self, count: usize, queue: &mut DiskQueue<'_>) -> bool {
+        let bytes = count * entry_bytes(OPENING_PAYLOAD_BYTES_MAX);
+        let commit_bytes = self.commit_bytes(0);
+        if bytes as u64
+            <= commit_bytes.max(self.limits.first_file_bytes.saturating_sub(2 * commit_bytes))
+        {
+            return true;
+        }
+        let has_room = self.has_room(bytes, Urgency::MakesRoom);
+        match has_room {
+            true => self.keep_together(bytes, Urgency::MakesRoom),
+            false => self.files.prepare_more(self.wanted_bytes, queue),
+        }
+        has_room
+    }
+
     fn make_place(&mut self, needed: usize, urgency: Urgency) {
         let fits = self.stages.back().is_some_and(|s| s.buffer.len() + needed <= s.len_max);
         if !fits {
@@ -490,6 +520,8 @@ impl Wal {
                 self.committed();
                 return Ok(true);
             }
+            // A file that could not be removed goes with its directory after the next start.
+            TokenKind::Returned => {}
             TokenKind::Abandoned => self.files.abandoned(self.wanted_bytes, queue),
             other => {
                 if self.files.prepared(other, result, queue)? {

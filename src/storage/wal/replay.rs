@@ -98,6 +98,8 @@ impl fmt::Display for ReplayError {
 pub struct Replayed {
     /// The last checkpoint, if any.
     pub slot: Option<Slot>,
+    /// Set if the only checkpoint file is torn or damaged.
+    pub has_lost_slot: bool,
     /// All entries since the checkpoint, and possibly some earlier ones, in LSN order.
     pub entries: Vec<ReplayedEntry>,
     /// Whether the last commit was torn. None of its entries had been acknowledged.
@@ -223,6 +225,10 @@ impl Replay {
         let path = self.path.clone();
         let done = match result {
             Ok(done) => done,
+            // A running broker may have removed a recycled file since the listing.
+            Err(DiskError::NotFound) if token == TOKEN_OPEN && !self.syncs_slot => {
+                return self.ask(queue);
+            }
             Err(error) => return Err(ReplayError::Disk { path, error }),
         };
         let of_version = |version| ReplayError::Version { path, version };
@@ -340,6 +346,7 @@ impl Replay {
             // being written, so this is corruption.
             return Err(ReplayError::NoCheckpoint { directory: self.directory.clone() });
         }
+        self.result.has_lost_slot = self.slots_seen > 0 && self.result.slot.is_none();
         let first = self.first_generation();
         let recycled = self.files.extract_if(.., |file| file.identity.generation < first);
         self.result.trimmable.extend(recycled.map(|file| (file.path, 0)));

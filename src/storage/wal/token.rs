@@ -16,9 +16,10 @@ pub(super) enum TokenKind {
     CreateParent,
     SyncLogDirectory,
     Allocate,
+    Returned,
 }
 
-const KINDS: [TokenKind; 12] = [
+const KINDS: [TokenKind; 13] = [
     TokenKind::CreateDirectory,
     TokenKind::SyncParent,
     TokenKind::OpenToZero,
@@ -31,6 +32,7 @@ const KINDS: [TokenKind; 12] = [
     TokenKind::CreateParent,
     TokenKind::SyncLogDirectory,
     TokenKind::Allocate,
+    TokenKind::Returned,
 ];
 
 /// Identifies a WAL's disk request by its kind and the index of the file that it concerns.

@@ -15,6 +15,7 @@ mod lanes;
 mod limits;
 mod listeners;
 mod manual;
+mod many_cores;
 mod moves;
 mod offsets;
 mod pipelined;

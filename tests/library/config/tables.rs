@@ -59,6 +59,7 @@ const OWN: &[&str] = &[
     "replica.balancing.bytes.per.second",
     "replica.balancing.interval.ms",
     "replica.balancing.replace.delay.ms",
+    "replica.fetch.connections",
     "replica.slow.give.way.enable",
     "sasl.jaas.file",
     "scrub.bytes.per.second",

@@ -471,6 +471,8 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         numa_nodes: Arc::default(),
         store: StoreConfig {
             wal_parent: root.join("wal"),
+            shards: 1,
+            batch_bytes_max: 1 << 20,
             lane_spare_bytes: Some(512 << 10),
             wal_id: 0,
             shard: ShardId::FIRST,

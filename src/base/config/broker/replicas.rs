@@ -22,6 +22,8 @@ pub struct ReplicationSettings {
     pub fetch_bytes_min: i32,
     pub partition_bytes_max: i32,
     pub response_bytes_max: i32,
+    /// The connections to each leader that the shards share.
+    pub connections: u16,
     /// Whether consumers are sent to a replica in their own rack.
     pub is_rack_aware: bool,
     /// Broker-wide limit for sending to throttled replicas, in bytes per second; `None` if
@@ -70,6 +72,7 @@ pub(super) fn read(
         is_rack_aware: selector == RACK_AWARE,
         leader_rate: rate("leader.replication.throttled.rate")?,
         follower_rate: rate("follower.replication.throttled.rate")?,
+        connections: reader.whole("replica.fetch.connections")?,
         slow_gives_way: reader.boolean("replica.slow.give.way.enable")?,
         scrub_bytes_per_second: reader.whole("scrub.bytes.per.second")?,
         scrub_interval: millis("scrub.interval.ms")?,

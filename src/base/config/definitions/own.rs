@@ -94,6 +94,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         Effective,
         "The weight that each replica has in addition to its size, so that empty partitions are \
          spread too; a thousandth of it is added to a write rate."),
+    row("replica.fetch.connections", Int, Some("8"), between(1, 1024), ReadOnly, Effective,
+        "The number of connections to each leader that the cores of a follower share; it opens \
+         more only while those are saturated."),
     row("replica.slow.give.way.enable", Boolean, Some("true"), Any, ClusterWide, Effective,
         "Whether a replica whose disk is much slower than those of its peers hands over its \
          leadership and leaves the in-sync replicas until the disk has recovered."),
@@ -169,7 +172,7 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          few writes; auto finds that out for each disk, by short trials under load."),
     row("disk.reserve.bytes", Long, Some("67108864"), from(0), ReadOnly, Effective,
         "The disk space that produce requests may not use, so that deletions and commits still \
-         work when the disk is full."),
+         work when the disk is full; each core above 16 adds 1/16 of it."),
     row("scrub.bytes.per.second", Long, Some("4194304"), from(0), ReadOnly, Effective,
         "The rate at which a cluster node checks its segments for corruption; 0 disables checks \
          and repairs."),

@@ -20,6 +20,8 @@ pub(super) struct Surveyed {
     pub(super) parent: FileName,
     pub(super) name: String,
     last_use: LastUse,
+    /// Set if the logged entries need a lost checkpoint. An empty directory then does not fit either.
+    lacks_beginning: bool,
 }
 
 #[derive(Debug, Default)]
@@ -68,13 +70,15 @@ impl Boot {
                 let Some((parent, names, last_use)) = found.get(&state.log_directory) else {
                     continue;
                 };
-                let (parent, name, last_use) =
+                let (parent, name, mut last_use) =
                     ((*parent).clone(), directory_name(topic, id), *last_use);
                 let source = sources.partitions.entry(id).or_default();
                 source.keep_generation(id, state.replica_generation);
+                last_use.lacks_logs |= sources.has_lost_checkpoint && source.record_bytes.is_none();
+                let lacks_beginning = sources.has_lost_checkpoint && source.lacks_beginning();
                 let survey = source.survey(parent.join(&name), topic.id, last_use);
                 let has_directory = names.contains(&*name);
-                let mut entry = (Surveyed { id, parent, name, last_use }, survey);
+                let mut entry = (Surveyed { id, parent, name, last_use, lacks_beginning }, survey);
                 if !has_directory {
                     entry.1.completed(Err(DiskError::NotFound));
                 }
@@ -105,7 +109,10 @@ impl Boot {
                 self.survey.running.insert(token, (partition, machine));
                 continue;
             }
-            let (directory, finding) = (machine.directory().clone(), machine.finding());
+            let (directory, mut finding) = (machine.directory().clone(), machine.finding());
+            if partition.lacks_beginning && finding == Finding::Fits {
+                finding = Finding::StrayDirectory;
+            }
             if let Some(reason) = partition.last_use.refusal(&directory, &finding) {
                 self.survey.rest = None;
                 return self.fail(reason);

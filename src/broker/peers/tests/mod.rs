@@ -114,3 +114,32 @@ fn an_announced_length_allocates_nothing() {
     receive(&mut peers, &(100_i32 << 20).to_be_bytes(), usize::MAX);
     assert!(peers.space(CONNECTION).unwrap().len() < 8192);
 }
+
+#[test]
+fn delegated_calls_share_a_connection_and_a_cancelled_one_ends_at_its_delegate() {
+    let mut shards = [(); 20].map(|()| Peers::default());
+    let deliver = |shards: &mut [Peers; 20]| {
+        for from in (0..20).map(ShardId::new) {
+            for (to, message) in std::mem::take(&mut shards[from.index()].messages) {
+                shards[to.index()].take_message(NOW, from, message);
+            }
+        }
+    };
+    let to = Peer { address: address("10.0.0.1"), identity: None, protocol: None };
+    for (token, peers) in (0..).zip(&mut shards) {
+        peers.delegate_among(20);
+        let call = Call::new(0..=0, &HeartbeatRequest::default());
+        peers.call(NOW, Lane::Usage, to.clone(), call, SECOND, token);
+    }
+    deliver(&mut shards);
+    assert_eq!(shards.iter().map(|it| it.channels.len()).sum::<usize>(), 1);
+    shards[7].hang_up(|_, _| true);
+    assert!(shards.iter().all(|it| it.pending(Lane::Usage, &to.address) == 1));
+    deliver(&mut shards);
+    assert!(shards[0].channels.is_empty() && shards[0].next_completion().is_none());
+    deliver(&mut shards);
+    for (token, peers) in (0..).zip(&mut shards) {
+        let ended = peers.next_completion().unwrap();
+        assert_eq!((ended.token, ended.result().err()), (token, Some(CallFailure::Closed)));
+    }
+}

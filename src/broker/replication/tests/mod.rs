@@ -2,6 +2,7 @@
 
 mod follower;
 mod leader;
+mod relay;
 
 use super::*;
 use crate::metadata::{Broker, Image};

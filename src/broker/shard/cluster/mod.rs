@@ -16,10 +16,10 @@ pub(super) use self::listener::ControllerListener;
 use super::replica_host::{self, DiskHost, ReplicaHost, Roles};
 use super::{ReplicationInput, Shard};
 use crate::gate::Asked;
-use crate::peers::{Lane, NameLookup};
+use crate::peers::{DelegationMessage, Lane, NameLookup};
 use crate::protocol::CallFailure;
 use crate::request::{ClusterView, Handled};
-use crate::types::{Address, ConnectionId, Instant, Now, TopicPartition};
+use crate::types::{Address, ConnectionId, Instant, Now, ShardId, TopicPartition};
 
 impl Shard {
     pub(super) fn caller(&mut self) -> Caller<'_> {
@@ -205,6 +205,11 @@ impl Shard {
         self.complete_calls(now);
     }
 
+    pub(super) fn peer_message(&mut self, now: Now, from: ShardId, message: DelegationMessage) {
+        self.peers.take_message(now.instant, from, message);
+        self.complete_calls(now);
+    }
+
     fn complete_calls(&mut self, now: Now) {
         self.effects.take_from_peers(&mut self.peers);
         while let Some(completion) = self.peers.next_completion() {
@@ -248,7 +253,7 @@ impl Shard {
                 Lane::Letters(_) => {
                     self.with_delivery(now, |host| host.letters_produced(token, result))
                 }
-                lane @ (Lane::InSync | Lane::Fetcher(_) | Lane::Repair) => {
+                lane @ (Lane::InSync | Lane::Fetcher(_) | Lane::Relay(_) | Lane::Repair) => {
                     self.replica_host().answered(now, lane, token, result)
                 }
             }

@@ -38,7 +38,7 @@ impl Caller<'_> {
     /// unknown or ambiguous.
     pub(super) fn node_behind(&self, lane: Lane, to: &Address) -> Option<NodeId> {
         match lane {
-            Lane::Fetcher(leader) => Some(leader),
+            Lane::Fetcher(leader) | Lane::Relay(leader) => Some(leader),
             Lane::Quorum(_) => self.node?.quorum.controller_at(to),
             Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage => {
                 let controller = self.view.cluster.controller.as_ref();

@@ -1,32 +1,24 @@
-//! Runs a shard's fetchers, and connects them to the store and to the leaders.
+//! Connects a shard's fetchers to its store.
 
 use core::fmt::Display;
-use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
 use crate::metadata::Image;
 use crate::partitions::{PartitionService, ShardView, TierRequest};
-use crate::peers::Lane;
 use crate::planted::{Bug, planted};
-use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
-use crate::protocol::messages::list_offsets::ListOffsetsResponse;
-use crate::protocol::{CallResponse, CallResult, ErrorCode, Records};
+use crate::protocol::ErrorCode;
 use crate::replication::{
-    AwaitedAppend, FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, MoveThrottle,
-    OffsetLookup, ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
+    AwaitedAppend, ExtraConnection, FetchRelay, FetchedOffsets, FollowerLog, FollowerStep,
+    LogRepair, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures, ReplicationThrottle,
+    UnfitBatch,
 };
 use crate::shard::Effects;
 use crate::store::Store;
 use crate::trace::Event;
-use crate::types::{
-    Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
-};
+use crate::types::{Instant, LeaderEpoch, Map, NodeId, Now, Offset, TopicPartition};
 
-/// The fetch responses from all leaders together may be at most 1/4 the size of the shard's memory
-/// for in-memory tails (the partitions' newest records).
-const MEMORY_SHARE: usize = 4;
 /// Longest pause of a throttled partition, so that it notices a changed rate.
 const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A partition that has waited this long for its disk lets those of other disks be fetched. It is
@@ -37,12 +29,15 @@ const ASIDE_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Following {
-    fetchers: BTreeMap<NodeId, ReplicaFetcher>,
+    pub(super) fetchers: BTreeMap<NodeId, ReplicaFetcher>,
+    /// The shared connections that this shard carries.
+    pub(super) relays: BTreeMap<NodeId, FetchRelay>,
+    pub(super) extras: BTreeMap<NodeId, ExtraConnection>,
     leaders: Map<TopicPartition, (NodeId, LeaderEpoch)>,
     pub(super) throttle: ReplicationThrottle,
     pub(super) moves: MoveThrottle,
     pub(in crate::shard) bytes_in: u64,
-    last_token: u64,
+    pub(super) last_token: u64,
 }
 
 impl Following {
@@ -88,7 +83,12 @@ impl Following {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.fetchers.values().filter_map(ReplicaFetcher::deadline).min()
+        let shared = self.relays.values().map(|it| &it.fetcher);
+        self.fetchers.values().chain(shared).filter_map(ReplicaFetcher::deadline).min()
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        self.fetchers.values().filter(|it| !it.is_relayed()).count() + self.relays.len()
     }
 
     fn lag_max(&self, store: &Store) -> u64 {
@@ -113,6 +113,8 @@ impl Following {
             bytes_in: self.bytes_in,
             bytes_out: leading.bytes_out,
             follower_lag_max: self.lag_max(store),
+            connections: self.connections() as u64,
+            extra_connections: self.extras.len() as u64,
             truncations: store.figures().truncations,
             scrubbed_bytes: store.figures().scrubbed_bytes,
             repairs: store.figures().repairs,
@@ -123,10 +125,10 @@ impl Following {
 }
 
 /// The fetcher for one leader, together with the shard state that it works on.
-struct FetcherHost<'a> {
+pub(super) struct FetcherHost<'a> {
     now: Now,
     leader: NodeId,
-    fetcher: &'a mut ReplicaFetcher,
+    pub(super) fetcher: &'a mut ReplicaFetcher,
     throttle: &'a mut ReplicationThrottle,
     moves: &'a mut MoveThrottle,
     bytes_in: &'a mut u64,
@@ -136,7 +138,7 @@ struct FetcherHost<'a> {
 }
 
 impl ReplicaHost<'_> {
-    fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
+    pub(super) fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
         let Following { fetchers, throttle, moves, bytes_in, .. } = &mut *self.following;
         let fetcher = fetchers.get_mut(&leader)?;
         let Self { view, service, effects, .. } = self;
@@ -152,70 +154,16 @@ impl ReplicaHost<'_> {
             effects,
         })
     }
-
-    pub(super) fn tick_following(&mut self, now: Now) {
-        let mut after = Bound::Unbounded;
-        while let Some((&leader, fetcher)) =
-            self.following.fetchers.range_mut((after, Bound::Unbounded)).next()
-        {
-            after = Bound::Excluded(leader);
-            if fetcher.is_empty() {
-                self.caller().hang_up(|lane, _| lane == Lane::Fetcher(leader));
-                self.following.fetchers.remove(&leader);
-                continue;
-            }
-            if fetcher.wants_interrupt(now.instant)
-                && self.caller().clear_lane(now, Lane::Fetcher(leader))
-            {
-                self.following.fetchers.entry(leader).or_default().interrupt(now.instant);
-            }
-            self.call_leader(now, leader);
-        }
-    }
-
-    fn call_leader(&mut self, now: Now, leader: NodeId) {
-        let (own, token) = (super::own_follower_id(self.view), self.following.last_token + 1);
-        let memory_bytes =
-            self.service.store().tail_bytes_max() / (MEMORY_SHARE * self.following.fetchers.len());
-        let Some(mut host) = self.fetcher_host(now, leader) else { return };
-        host.settle();
-        let (image, settings) = (&*host.view.image, &host.view.settings.replication);
-        let context = FetcherContext { now: now.instant, own, image, settings, memory_bytes };
-        let Some(call) = host.fetcher.next_call(&context, token) else { return };
-        let timeout = settings.socket_timeout + settings.fetch_wait_max;
-        let Some(address) = host.view.broker_address(leader) else {
-            host.fetcher.answered(token);
-            return host.call_failed(&"it has not registered a listener");
-        };
-        self.following.last_token = token;
-        self.caller().call(now, Lane::Fetcher(leader), &address, call, timeout, token);
-    }
-
-    pub(super) fn leader_answered(
-        &mut self,
-        now: Now,
-        leader: NodeId,
-        token: u64,
-        result: CallResult<'_>,
-    ) {
-        let Some(mut host) = self.fetcher_host(now, leader) else { return };
-        match (host.fetcher.answered(token), result) {
-            (None, _) => {}
-            (Some(_), Err(failure)) => host.call_failed(&failure),
-            (Some(FetcherCall::Fetch), Ok(response)) => host.fetched(response),
-            (Some(FetcherCall::ListOffsets), Ok(response)) => host.listed(response),
-        }
-    }
 }
 
-fn error_name(code: i16) -> &'static str {
+pub(super) fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).map_or("an unknown error code", ErrorCode::name)
 }
 
 impl FetcherHost<'_> {
     /// Tells the fetcher the new fetch positions of the partitions that received records. Stops at
     /// the first partition whose records are not durable yet, unless its disk is slow.
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
             let Some(slot) = self.slot(id) else { continue };
@@ -243,11 +191,13 @@ impl FetcherHost<'_> {
         let directory = self.service.partition(slot).log.log_directory().id;
         let append = AwaitedAppend { id, end: None };
         self.service.leading_mut().disks.meter.awaits(self.now.instant, directory, append);
-        self.service.store().directories().nth(1)?;
+        let has_other_disks = self.service.store().directories().nth(1).is_some();
+        // On a shared connection, other shards wait too.
+        (has_other_disks || self.fetcher.is_relayed()).then_some(())?;
         let disks = &self.service.leading().disks;
         let waited = disks.meter.pending(directory)?;
         let is_slow = disks.conditions.of(self.view.identity.node, directory).gives_way();
-        (is_slow || waited >= STEP_ASIDE_AFTER)
+        ((is_slow && has_other_disks) || waited >= STEP_ASIDE_AFTER)
             .then(|| (waited / 4).clamp(ASIDE_PAUSE_MIN, ASIDE_PAUSE_MAX))
     }
 
@@ -303,13 +253,6 @@ impl FetcherHost<'_> {
         throttled.contains(id.partition, own).then(|| state.in_sync_replicas.contains(&own))
     }
 
-    fn call_failed(&mut self, why: &dyn Display) {
-        if self.fetcher.failed(self.now.instant, self.view.settings.replication.fetch_backoff) {
-            let problem = format!("cannot replicate from node {}: {why}", self.leader);
-            self.effects.log(Event::ClusterProblem(problem));
-        }
-    }
-
     fn back_off(&mut self, id: TopicPartition, why: &dyn Display) {
         if self.fetcher.back_off(self.now.instant, id, self.view.settings.replication.fetch_backoff)
         {
@@ -322,44 +265,25 @@ impl FetcherHost<'_> {
         }
     }
 
-    fn fetched(&mut self, response: CallResponse<'_>) {
-        let fetched = match response.decode::<FetchResponse<'_>>() {
-            Ok(fetched) if fetched.error_code == 0 => fetched,
-            Ok(refused) => return self.call_failed(&error_name(refused.error_code)),
-            Err(_) => return self.call_failed(&"its response cannot be decoded"),
-        };
-        self.fetcher.fetched(response.version, fetched.session_id);
-        for topic in fetched.responses {
-            for data in topic.partitions {
-                let partition = PartitionIndex::new(data.partition_index);
-                let id = TopicPartition { topic: topic.topic_id, partition };
-                if self.fetcher.expects_records(id) {
-                    self.partition_fetched(id, &data, response.body.len());
-                }
-            }
-        }
-    }
-
-    fn partition_fetched(
+    pub(super) fn partition_fetched(
         &mut self,
         id: TopicPartition,
-        data: &PartitionData<'_>,
+        data: &FetchedOffsets,
+        records: &[u8],
         response_bytes: usize,
     ) {
         let Some(slot) = self.slot(id) else { return };
-        let diverging = &data.diverging_epoch;
         match ErrorCode::from_code(data.error_code) {
             // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
-            Some(ErrorCode::None) if diverging.epoch >= 0 => {
-                let [start, end] = [data.log_start_offset, diverging.end_offset].map(Offset::new);
+            Some(ErrorCode::None) if let Some((epoch, end)) = data.diverging => {
                 // An electable replica has all records that the leader has deleted.
-                let start = if self.is_electable(id) { Offset::ZERO } else { start };
-                match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end, start) {
+                let start = if self.is_electable(id) { Offset::ZERO } else { data.log_start };
+                match self.log(slot).diverged(epoch, end, start) {
                     Some(repair) => self.cut(id, slot, repair),
                     None => self.back_off(id, &"it reports a divergence outside this log"),
                 }
             }
-            Some(ErrorCode::None) => self.append(id, slot, data, response_bytes),
+            Some(ErrorCode::None) => self.append(id, slot, data, records, response_bytes),
             Some(ErrorCode::OffsetOutOfRange) => {
                 self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
             }
@@ -375,12 +299,12 @@ impl FetcherHost<'_> {
         &mut self,
         id: TopicPartition,
         slot: u32,
-        data: &PartitionData<'_>,
+        data: &FetchedOffsets,
+        records: &[u8],
         response_bytes: usize,
     ) {
-        let (start, end) = (Offset::new(data.log_start_offset), Offset::new(data.high_watermark));
+        let (start, end) = (data.log_start, data.high_watermark);
         self.fetcher.set_committed(id, start..end);
-        let records = data.records.as_ref().map_or(&[][..], Records::bytes);
         let log = &self.service.partition(slot).log;
         if log.start_offset() == log.end_offset() && !records.is_empty() && self.skips(id, slot) {
             return;
@@ -457,32 +381,25 @@ impl FetcherHost<'_> {
         self.fetcher.set_step(id, FollowerStep::Rest);
     }
 
-    fn listed(&mut self, response: CallResponse<'_>) {
-        let Ok(listed) = response.decode::<ListOffsetsResponse<'_>>() else {
-            return self.call_failed(&"its response cannot be decoded");
-        };
-        let mut offsets = Map::default();
-        for topic in listed.topics {
-            for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                let id = self.view.topics.partition(topic.name, found.partition_index);
-                offsets.extend(id.map(|id| (id, Offset::new(found.offset))));
+    pub(super) fn partition_listed(
+        &mut self,
+        id: TopicPartition,
+        lookup: OffsetLookup,
+        offset: Option<Offset>,
+    ) {
+        let Some(slot) = self.slot(id) else { return };
+        match offset.map(|offset| self.log(slot).out_of_range(lookup, offset)) {
+            Some(Some(LogRepair::BeginAnew(start)))
+                if lookup == OffsetLookup::LogStart
+                    && self.service.partition(slot).settings.tiering.is_on() =>
+            {
+                self.cross_gap(id, slot, start);
             }
-        }
-        for (id, lookup) in self.fetcher.sent_lookups() {
-            let Some(slot) = self.slot(id) else { continue };
-            match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
-                Some(Some(LogRepair::BeginAnew(start)))
-                    if lookup == OffsetLookup::LogStart
-                        && self.service.partition(slot).settings.tiering.is_on() =>
-                {
-                    self.cross_gap(id, slot, start);
-                }
-                Some(Some(repair)) => self.cut(id, slot, repair),
-                Some(None) if lookup == OffsetLookup::LogStart => {
-                    self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogEnd));
-                }
-                _ => self.back_off(id, &ErrorCode::OffsetOutOfRange.name()),
+            Some(Some(repair)) => self.cut(id, slot, repair),
+            Some(None) if lookup == OffsetLookup::LogStart => {
+                self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogEnd));
             }
+            _ => self.back_off(id, &ErrorCode::OffsetOutOfRange.name()),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod bucket_swap;
 mod disks;
+mod fetching;
 mod following;
 mod health;
 mod leading;
@@ -12,6 +13,7 @@ mod usage;
 
 pub use self::disks::DiskNews;
 pub(super) use self::disks::{DiskHost, PROBE_DISK};
+use self::fetching::FetchLink;
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
 pub(super) use self::leading::{check_followers, wake_followers};
@@ -83,7 +85,10 @@ impl ReplicaHost<'_> {
         match lane {
             // Ignore responses during shutdown: a write could come after the final checkpoint.
             _ if self.view.stopping => {}
-            Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
+            Lane::Fetcher(leader) | Lane::Relay(leader) => {
+                let link = FetchLink { leader, is_shared: matches!(lane, Lane::Relay(_)) };
+                self.leader_answered(now, link, token, result);
+            }
             Lane::Repair => self.copy_answered(result),
             _ => self.in_sync_answered(now, result),
         }

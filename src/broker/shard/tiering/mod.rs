@@ -80,7 +80,7 @@ pub(super) struct Tiering {
     questions: BTreeMap<u64, TierQuestion>,
     questions_due: BTreeSet<(Instant, u64)>,
     read_queue: ReadQueue,
-    reader: RemoteReader,
+    pub(super) reader: RemoteReader,
     pages: PageCache,
     restarts: BTreeMap<TopicPartition, PendingRestart>,
     restarts_due: BTreeSet<(Instant, TopicPartition)>,

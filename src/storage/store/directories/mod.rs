@@ -14,7 +14,7 @@ use crate::trace::Event;
 use crate::types::{Instant, TopicPartition, Uuid};
 
 pub(super) use self::offline::Offline;
-pub use self::space::RESERVE_PREFIX;
+pub use self::space::{RESERVE_PREFIX, RESERVE_SHARDS_MAX};
 
 /// Index of the log directory that also holds the journal and the claims on lanes.
 pub(super) const FIRST: usize = 0;
@@ -63,7 +63,7 @@ impl Directories {
         out: &mut Outputs,
     ) {
         let directory = |place: LogDirectory| {
-            let space = Space::new(&place.path, config.shard, config.reserve_bytes);
+            let space = Space::new(&place.path, config.shard, config.shards, config.reserve_bytes);
             Directory { place, space, is_offline: false }
         };
         self.0 = places.into_iter().map(directory).collect();

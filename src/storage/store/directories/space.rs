@@ -15,11 +15,16 @@ use crate::types::{Instant, ShardId};
 pub const RESERVE_PREFIX: &str = "reserve.";
 /// Interval between free space checks.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The reserve takes at most 1/64 of the device.
+/// `disk.reserve.bytes` is divided among at most this many shards. A shard cannot borrow another's
+/// reserve file, and a smaller one would hold too few commits.
+pub const RESERVE_SHARDS_MAX: u16 = 16;
+/// A shard's reserve takes at most 1/64 of the device.
 const RESERVE_SHARE: u64 = 64;
 /// Appended bytes without reserved disk space may reach 1/256 of the free space. Even if every
 /// shard uses that much, the device should not fill up before the next check.
 const FREE_SHARE: u64 = 256;
+/// Both limits shrink with many shards, so that all together take at most 1/4.
+const ALL_SHARDS_SHARE: u64 = 4;
 /// Groups and transactions may use 1/4 of the reserve on a full device.
 const LENT_SHARE: u64 = 4;
 
@@ -34,6 +39,9 @@ pub(crate) struct Space {
     path: FileName,
     reserve_path: FileName,
     reserve_bytes: u64,
+    shards: u64,
+    /// The length of a reserve file from a previous run, until it is allocated again.
+    inherited_bytes: Option<u64>,
     free: Option<FreeSpace>,
     is_replaced: bool,
     asked: bool,
@@ -62,6 +70,8 @@ enum Reserve {
     Missing,
     /// Being allocated or released.
     Changing,
+    /// Held, and being extended.
+    Growing,
     Held,
     /// Returned to the device, so that admitted appends get their space.
     Released,
@@ -74,11 +84,13 @@ impl Space {
     }
 
     /// Tracks the log directory at `path`, in which the shard sets aside `reserve_bytes`.
-    pub(super) fn new(path: &FileName, shard: ShardId, reserve_bytes: u64) -> Self {
+    pub(super) fn new(path: &FileName, shard: ShardId, shards: u16, reserve_bytes: u64) -> Self {
         Self {
             path: path.clone(),
             reserve_path: path.join(&format!("{RESERVE_PREFIX}{shard}")),
             reserve_bytes,
+            shards: shards.into(),
+            inherited_bytes: None,
             free: None,
             is_replaced: false,
             asked: false,
@@ -127,7 +139,11 @@ impl Space {
     }
 
     fn reserve_of(&self, free: FreeSpace) -> u64 {
-        self.reserve_bytes.min(free.total_bytes / RESERVE_SHARE)
+        self.wanted_reserve(free).min(self.inherited_bytes.unwrap_or(u64::MAX))
+    }
+
+    fn wanted_reserve(&self, free: FreeSpace) -> u64 {
+        self.reserve_bytes.min(free.total_bytes / RESERVE_SHARE.max(ALL_SHARDS_SHARE * self.shards))
     }
 
     /// Bytes that can be used without bringing the device close to full.
@@ -140,7 +156,8 @@ impl Space {
     /// Whether another `bytes` may be appended without reserving disk space for them first.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         let Some(free) = self.free else { return false };
-        let most = self.reserve_of(free).max(free.free_bytes / FREE_SHARE);
+        let share = FREE_SHARE.max(ALL_SHARDS_SHARE * self.shards);
+        let most = self.reserve_of(free).max(free.free_bytes / share);
         self.unreserved + bytes <= most.max(bytes)
     }
 
@@ -191,7 +208,7 @@ impl Space {
     pub(crate) fn give_back(&mut self, queue: &mut DiskQueue<'_>) -> bool {
         self.wanted_back = true;
         self.release(queue);
-        matches!(self.reserve, Reserve::Unknown | Reserve::Changing)
+        matches!(self.reserve, Reserve::Unknown | Reserve::Changing | Reserve::Growing)
     }
 
     /// Whether the path now leads to a different directory, or to none.
@@ -238,6 +255,7 @@ impl Space {
                 self.file = Some(file);
                 // A reserve file from a previous run still holds its space.
                 self.reserve = if len > 0 { Reserve::Held } else { Reserve::Missing };
+                self.inherited_bytes = (len > 0).then_some(len);
                 if self.wanted_back {
                     self.release(queue);
                     return self.reserve == Reserve::Missing;
@@ -246,7 +264,10 @@ impl Space {
                 // check, the device could be full.
                 self.restock(queue);
             }
-            (TOKEN_RESERVE, Ok(_)) => self.reserve = Reserve::Held,
+            (TOKEN_RESERVE, Ok(_)) => (self.reserve, self.inherited_bytes) = (Reserve::Held, None),
+            (TOKEN_RESERVE, Err(_)) if self.reserve == Reserve::Growing => {
+                self.reserve = Reserve::Held
+            }
             (TOKEN_RESERVE, Err(DiskError::Full)) => self.reserve = Reserve::Released,
             (TOKEN_RELEASE, Ok(_)) => {
                 self.reserve = Reserve::Released;
@@ -261,11 +282,15 @@ impl Space {
     /// Allocates the reserve again once there is enough free space.
     fn restock(&mut self, queue: &mut DiskQueue<'_>) {
         let Some(free) = self.free else { return };
-        let wanted = self.reserve_of(free);
+        let wanted = self.wanted_reserve(free);
         let plenty = free.free_bytes >= 2 * wanted && !self.is_frugal;
         let absent = matches!(self.reserve, Reserve::Missing | Reserve::Released);
-        if let (Some(file), true) = (&self.file, absent && plenty && wanted > 0) {
-            self.reserve = Reserve::Changing;
+        // All shards extend their files at once.
+        let grows = self.reserve == Reserve::Held
+            && self.reserve_of(free) < wanted
+            && free.free_bytes / self.shards >= 2 * wanted;
+        if let (Some(file), true) = (&self.file, (absent || grows) && plenty && wanted > 0) {
+            self.reserve = if grows { Reserve::Growing } else { Reserve::Changing };
             let reserve = DiskOp::Allocate { file: file.clone(), position: 0, len: wanted };
             queue.push(TOKEN_RESERVE, reserve);
         }
@@ -278,9 +303,26 @@ mod tests {
     use crate::io::AnsweringDisk;
 
     #[test]
+    fn a_smaller_reserve_of_an_earlier_run_grows_and_all_shards_take_at_most_a_quarter() {
+        let mut disk = AnsweringDisk::new(1 << 30);
+        for (shards, held) in [(1024, 256 << 10), (16, 4 << 20)] {
+            let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, shards, 4 << 20);
+            let mut requests = Vec::new();
+            space.open(Instant::new(0), &mut DiskQueue::new(0, &mut requests));
+            while let Some(request) = requests.pop() {
+                let result = disk.answer(request.op);
+                space.completed(request.token, result, &mut DiskQueue::new(0, &mut requests));
+            }
+            assert_eq!(disk.lengths.values().sum::<u64>(), held);
+            space.reserved(0, held - 1);
+            assert!(space.has_room(1) && !space.has_room(2));
+        }
+    }
+
+    #[test]
     fn the_reserve_is_set_aside_at_once_in_any_order_of_answers() {
         for is_reversed in [false, true] {
-            let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, 1 << 20);
+            let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, 1, 1 << 20);
             let (mut disk, mut requests) = (AnsweringDisk::new(1 << 30), Vec::new());
             space.open(Instant::new(0), &mut DiskQueue::new(0, &mut requests));
             if is_reversed {
@@ -296,7 +338,7 @@ mod tests {
 
     #[test]
     fn where_much_is_free_more_may_wait_than_the_reserve() {
-        let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, 1 << 20);
+        let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, 1, 1 << 20);
         let free = |free_bytes| {
             Some(FreeSpace { free_bytes, total_bytes: 1 << 40, ..FreeSpace::default() })
         };

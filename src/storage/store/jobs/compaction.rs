@@ -65,6 +65,8 @@ struct RunningCompaction {
     slot: u32,
     id: TopicPartition,
     compaction: Compaction,
+    planned_end: Option<Offset>,
+    map_bytes_max: usize,
     /// Set while a request or step is in flight.
     is_asking: bool,
     /// Set once the compaction is abandoned: the temporary files still to remove.
@@ -193,6 +195,9 @@ pub(crate) struct Compactor {
     replaced: u64,
     /// The other shards with which this one shares the rate.
     other_shards: u32,
+    /// Replaces the shard's share of the memory for keys.
+    map_bytes_max: Option<usize>,
+    pub(in crate::store) short_passes: u64,
     /// Partitions whose last compaction was skipped or failed, with the reason.
     skipped: BTreeMap<TopicPartition, Skip>,
 }
@@ -200,6 +205,12 @@ pub(crate) struct Compactor {
 impl Compactor {
     pub(crate) fn share_with(&mut self, other_shards: u32) {
         self.other_shards = other_shards;
+    }
+
+    /// Sets the memory for the keys of the next compaction. Returns the memory that is claimed now.
+    pub(crate) fn resize_map(&mut self, bytes: usize) -> usize {
+        self.map_bytes_max = Some(bytes);
+        self.under_way.as_ref().map_or(bytes, |it| it.map_bytes_max.max(bytes))
     }
 
     fn rate(&self, limits: &CompactionLimits) -> u64 {
@@ -275,7 +286,8 @@ impl Compactor {
         self.looked = Some(now.instant);
         for slot in self.in_turn(now, table) {
             let partition = &table[slot];
-            let plan = plan_compaction(partition, &config.compaction, is_member, now);
+            let map_bytes_max = self.map_bytes_max.unwrap_or(config.compaction.map_bytes_max);
+            let plan = plan_compaction(partition, map_bytes_max, is_member, now);
             if directories.spare_bytes(partition.log.log_directory().index) >= plan.room_needed() {
                 if !self.served.insert(partition.id) {
                     self.served = BTreeSet::from([partition.id]);
@@ -328,6 +340,8 @@ impl Compactor {
         self.under_way = Some(RunningCompaction {
             slot,
             id: partition.id,
+            map_bytes_max: plan.map_bytes_max,
+            planned_end: plan.segments.last().map(|(_, end, _)| *end),
             compaction: Compaction::new(plan),
             is_asking: false,
             giving_up: None,
@@ -379,6 +393,7 @@ impl Compactor {
                     self.replaced += old.len() as u64;
                 }
                 CompactionWant::Done(end) => {
+                    self.short_passes += u64::from(Some(end) < under_way.planned_end);
                     out.figures_mut().compacted(under_way.begun, now);
                     self.compaction_ended(slot, table);
                     let partition = &mut table[slot];
@@ -470,7 +485,7 @@ impl Compactor {
 
 fn plan_compaction(
     partition: &Partition,
-    limits: &CompactionLimits,
+    map_bytes_max: usize,
     is_member: bool,
     now: Now,
 ) -> CompactionPlan {
@@ -481,7 +496,7 @@ fn plan_compaction(
         directory: partition.log.directory().clone(),
         segments: segments.map(|it| (it.base_offset, it.end_offset, it.size)).collect(),
         first_dirty_offset: partition.first_dirty_offset,
-        map_bytes_max: limits.map_bytes_max,
+        map_bytes_max,
         settings: partition.settings.log,
         now: now.trusted,
         delete_retention: partition.settings.cleanup.delete_retention,

@@ -56,10 +56,10 @@ struct KnownDamage {
     retry_at: Instant,
 }
 
-/// The default of `socket.request.max.bytes`. A core with less memory accepts such a batch too.
-const REQUEST_BYTES_DEFAULT: usize = 100 << 20;
+/// The default of `socket.request.max.bytes`. An earlier run may have accepted such a batch.
+const REQUEST_BYTES_DEFAULT: u64 = 100 << 20;
 
-fn target(partition: &mut Partition, tail_bytes_max: usize) -> ScrubTarget<'_> {
+fn target(partition: &mut Partition, batch_bytes_max: u64) -> ScrubTarget<'_> {
     let end = partition.high_watermark().offset;
     let is_compacted = partition.settings.cleanup.compact;
     ScrubTarget {
@@ -67,7 +67,7 @@ fn target(partition: &mut Partition, tail_bytes_max: usize) -> ScrubTarget<'_> {
         log: &mut partition.log,
         epochs: &partition.epochs,
         end,
-        batch_bytes_max: tail_bytes_max.max(REQUEST_BYTES_DEFAULT) as u64,
+        batch_bytes_max: batch_bytes_max.max(REQUEST_BYTES_DEFAULT),
     }
 }
 
@@ -232,7 +232,7 @@ impl Scrubber {
                 false => self.suspect(id, task.from),
             };
         }
-        let want = task.scrub.ask(&target(partition, config.tail_bytes_max));
+        let want = task.scrub.ask(&target(partition, config.batch_bytes_max));
         self.forget_damage(&task, task.scrub.offset());
         match want {
             ScrubWant::Disk(_) if task.bytes_left == Some(0) && task.may_stop() => {
@@ -309,7 +309,7 @@ impl Scrubber {
         };
         let partition = &mut table[slot];
         let is_repaired =
-            task.scrub.completed(&mut target(partition, config.tail_bytes_max), result);
+            task.scrub.completed(&mut target(partition, config.batch_bytes_max), result);
         let (log, offset) = (&partition.log, task.scrub.offset());
         let (directory, segment) = (log.log_directory().index, log.segment_of(offset));
         if is_repaired == Ok(true) {

@@ -17,7 +17,7 @@ use crate::planted::{Bug, planted};
 use crate::store::directories::Directories;
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
-use crate::store::{DiskShortage, Owner, StoreConfig, StoreEvent};
+use crate::store::{CHECKPOINTS_PER_LOG, DiskShortage, Owner, StoreConfig, StoreEvent};
 use crate::types::{Instant, Now, PartitionSequence};
 use crate::wal::{SLOT_NAMES, SlotWriter, WalLimits};
 
@@ -235,7 +235,7 @@ impl Committer {
     /// A checkpoint syncs each changed partition. A disk that is short of operations therefore lets
     /// a small log fill further than the usual eighth.
     fn checkpoint_bytes(&self, lane: LaneIndex, config: &StoreConfig) -> u64 {
-        let is_small = config.checkpoint_bytes == config.wal.bytes_max / 8;
+        let is_small = config.checkpoint_bytes == config.wal.bytes_max / CHECKPOINTS_PER_LOG;
         let WalLimits { bytes_max, first_file_bytes, .. } = config.wal;
         let has_many_files =
             bytes_max / first_file_bytes >= HALF_FILLED_FILES_MIN && !self.lanes.are_several();

@@ -303,6 +303,14 @@ impl CommitLane {
         self.wal.create(queue);
     }
 
+    pub(super) fn resize(&mut self, target: u64, queue: &mut DiskQueue<'_>) -> u64 {
+        if self.is_closed { target } else { self.wal.resize(target, queue) }
+    }
+
+    pub(super) fn prepare_opening(&mut self, count: usize, queue: &mut DiskQueue<'_>) -> bool {
+        self.wal.prepare_opening(count, queue)
+    }
+
     pub(super) fn share_limit(&mut self, lanes: u64) {
         self.wal.share_limit(lanes);
     }

@@ -240,8 +240,34 @@ impl Committer {
         }
     }
 
+    /// Moves each log's limit towards `target`. Returns the bytes by which they stay above it.
+    pub(crate) fn resize_logs(
+        &mut self,
+        target: u64,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) -> u64 {
+        let mut excess = 0;
+        for index in self.lanes.indexes() {
+            let lane = &mut self.lanes[index];
+            let above = lane.resize(target, &mut index.queue(out)) - target;
+            // A log with changes gets a checkpoint anyway.
+            let is_quiet = lane.checkpointer.is_idle() && table.changed(index).is_empty();
+            if above > 0 && is_quiet && lane.wal().is_oversized() {
+                self.want_checkpoint(index, out);
+            }
+            excess += above;
+        }
+        excess
+    }
+
     pub(crate) fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
         self.lanes.inherited = claims;
+    }
+
+    pub(crate) fn prepare_opening(&mut self, fences: usize, out: &mut Outputs) -> bool {
+        let count = fences + self.lanes.len() + self.lanes.inherited.len();
+        self.lanes.first.prepare_opening(count, &mut LaneIndex::FIRST.queue(out))
     }
 
     /// Ends the recovery: logs the fences, claims the lanes, and assigns them to the recovered

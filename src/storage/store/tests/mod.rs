@@ -245,6 +245,8 @@ fn config() -> StoreConfig {
     };
     StoreConfig {
         wal_parent: root.join("wal"),
+        shards: 1,
+        batch_bytes_max: 1 << 20,
         lane_spare_bytes: Some(512 << 10),
         wal_id: 1,
         shard: ShardId::FIRST,

@@ -4,6 +4,8 @@
 //! small commit. While commits are small, a new file is therefore filled with zeros. While they are
 //! large, it is only allocated: the zeros would double the log's writes, and fall behind it.
 
+mod resizing;
+
 use std::collections::VecDeque;
 
 use super::WalLimits;
@@ -40,6 +42,8 @@ const NO_SLOT: u32 = u32::MAX;
 #[derive(Debug)]
 struct Slot {
     file: FileHandle,
+    /// The number in its name.
+    number: u32,
     bytes: u64,
 }
 
@@ -88,6 +92,9 @@ pub(super) struct Files {
     directory: FileName,
     limits: WalLimits,
     slots: Vec<Option<Slot>>,
+    next_number: u32,
+    /// Set while files in use keep the size limit from falling.
+    pub(super) is_oversized: bool,
     free: VecDeque<u32>,
     /// Bytes in the free files that are usable for copies of segments' partial last blocks.
     free_carries: u64,
@@ -121,6 +128,12 @@ fn small_commit_bytes(limits: &WalLimits) -> u64 {
     SMALL_COMMIT_BYTES.min(limits.commit_bytes_max / 2) as u64
 }
 
+impl WalLimits {
+    pub fn bytes_min(&self) -> u64 {
+        FIRST_FILES_MIN * self.first_file_bytes
+    }
+}
+
 impl Files {
     pub(super) fn new(directory: FileName, limits: &WalLimits) -> Self {
         let zeros_bytes = ZEROS_BYTES_MAX.min(limits.first_file_bytes) as usize;
@@ -135,6 +148,8 @@ impl Files {
             directory,
             limits: WalLimits { first_file_bytes, file_bytes_max, ..*limits },
             slots: Vec::new(),
+            next_number: 0,
+            is_oversized: false,
             free: VecDeque::new(),
             free_carries: 0,
             live: VecDeque::new(),
@@ -182,7 +197,9 @@ impl Files {
     /// Whether old files should be recycled: few files are free, or none can hold a commit of
     /// `wanted` bytes.
     pub(super) fn wants_files(&self, wanted: u64) -> bool {
-        self.free.len() < FREE_FILES_WANTED || self.free_slot(wanted, Urgency::Ordinary).is_none()
+        self.is_oversized
+            || self.free.len() < FREE_FILES_WANTED
+            || self.free_slot(wanted, Urgency::Ordinary).is_none()
     }
 
     pub(super) fn is_starved(&self) -> bool {
@@ -400,8 +417,9 @@ impl Files {
         if self.preparing.is_some() || self.starved || self.removing {
             return;
         }
+        let count = self.file_count();
         self.is_postponed =
-            self.is_frugal && self.slots.len() == 1 && self.has_place(wanted, Urgency::MakesRoom);
+            self.is_frugal && count == 1 && self.has_place(wanted, Urgency::MakesRoom);
         if self.is_postponed {
             return;
         }
@@ -409,15 +427,14 @@ impl Files {
         let holds = |slot: &Slot| slot.bytes >= needed;
         let large_enough = self.slots.iter().flatten().filter(|slot| holds(slot)).count();
         let too_small = large_enough < FREE_FILES_WANTED;
-        let is_starting = self.slots.len() < STARTING_FILES
-            && self.spare / SPARE_SHARE >= self.limits.first_file_bytes;
+        let is_starting =
+            count < STARTING_FILES && self.spare / SPARE_SHARE >= self.limits.first_file_bytes;
         if !too_small && !is_starting && self.free_slot(wanted, Urgency::Ordinary).is_some() {
             return;
         }
-        let made = u32::try_from(self.slots.len()).expect("few files");
         let mut bytes = self.next_file_bytes();
         let full = self.total_bytes() + bytes > self.bytes_max();
-        if too_small && !self.slots.is_empty() {
+        if too_small && count > 0 {
             // Once over the size limit, round up to a multiple of the maximum file size. Otherwise
             // each slightly larger commit would add yet another file.
             let step = if full { self.limits.file_bytes_max } else { self.zeros.len() as u64 };
@@ -426,12 +443,12 @@ impl Files {
         // At the size limit, wait for a checkpoint to free a file. The newest file is never freed,
         // so if it is the only one in use, exceed the limit (up to twofold) instead.
         let may_wait = self.live.len() > 1 || self.total_bytes() > 2 * self.bytes_max();
-        if full && self.slots.len() > FREE_FILES_WANTED && !too_small && may_wait {
+        if full && count > FREE_FILES_WANTED && !too_small && may_wait {
             return;
         }
         // Limit the file to the device's spare space, except the first: the WAL cannot work without
         // it.
-        if !self.slots.is_empty() {
+        if count > 0 {
             let zeros = self.zeros.len() as u64;
             let affordable = self.spare / SPARE_SHARE / zeros * zeros;
             let needed = if too_small { needed.next_multiple_of(zeros) } else { 0 };
@@ -442,8 +459,9 @@ impl Files {
             }
         }
         self.spare = self.spare.saturating_sub(bytes);
-        self.slots.push(None);
-        let path = self.path(made);
+        self.slots.resize_with(self.slots.len().max(count + 1), || None);
+        let made = self.slots.iter().position(Option::is_none).expect("one is vacant") as u32;
+        let path = self.path(self.next_number);
         self.preparing = Some(Preparing { slot: made, bytes, written: 0, file: None });
         let open = DiskOp::Open { path, mode: OpenMode::Direct, create: true };
         queue.push(Token::new(TokenKind::OpenToZero, made).get(), open);
@@ -453,16 +471,20 @@ impl Files {
     /// small files, and a busy broker still needs only a few.
     fn next_file_bytes(&self) -> u64 {
         let WalLimits { first_file_bytes, file_bytes_max, .. } = self.limits;
-        let steps = (self.slots.len() + 2).saturating_sub(STARTING_FILES).max(1) as u64;
+        let steps = (self.file_count() + 2).saturating_sub(STARTING_FILES).max(1) as u64;
         let grown = first_file_bytes.saturating_mul(steps).min(file_bytes_max);
         // The smallest size limit has room for a fourth file only if that does not grow.
         let is_tight =
-            self.slots.len() == STARTING_FILES && self.total_bytes() + grown > self.bytes_max();
+            self.file_count() == STARTING_FILES && self.total_bytes() + grown > self.bytes_max();
         if is_tight { first_file_bytes } else { grown }
     }
 
-    fn path(&self, slot: u32) -> FileName {
-        self.directory.join(&format!("{slot:02}.wal"))
+    fn file_count(&self) -> usize {
+        self.free.len() + self.live.len()
+    }
+
+    fn path(&self, number: u32) -> FileName {
+        self.directory.join(&format!("{number:02}.wal"))
     }
 
     /// Handles a disk result for the file being prepared. Returns whether the file is now ready.
@@ -498,14 +520,15 @@ impl Files {
             (TokenKind::SyncName, _) => {
                 let (slot, is_synced) = (preparing.slot, !planted(Bug::CommitWithoutSync));
                 let mode = if is_synced { OpenMode::DirectSync } else { OpenMode::Direct };
-                let open = DiskOp::Open { path: self.path(slot), mode, create: false };
+                let open = DiskOp::Open { path: self.path(self.next_number), mode, create: false };
                 queue.push(Token::new(TokenKind::OpenToCommit, slot).get(), open);
                 return Ok(false);
             }
             (TokenKind::OpenToCommit, DiskDone::Opened { file, len }) => {
                 let Preparing { slot, bytes, .. } = self.preparing.take().expect("present");
                 assert_eq!(len, bytes, "a WAL file was extended to its length");
-                self.slots[slot as usize] = Some(Slot { file, bytes });
+                self.slots[slot as usize] = Some(Slot { file, number: self.next_number, bytes });
+                self.next_number += 1;
                 self.release(slot);
                 return Ok(true);
             }
@@ -535,11 +558,9 @@ impl Files {
     /// Removes an unfinished file to release its space.
     fn abandon(&mut self, queue: &mut DiskQueue<'_>) {
         let Preparing { slot, .. } = self.preparing.take().expect("being made");
-        assert_eq!(slot as usize + 1, self.slots.len());
-        self.slots.pop();
         self.starved = true;
         self.removing = true;
-        let remove = DiskOp::Remove { path: self.path(slot) };
+        let remove = DiskOp::Remove { path: self.path(self.next_number) };
         queue.push(Token::new(TokenKind::Abandoned, slot).get(), remove);
     }
 
@@ -661,6 +682,25 @@ mod tests {
         world.prepare();
         world.fill();
         assert_eq!(world.prepare(), [64 * KIB; 4]);
+    }
+
+    #[test]
+    fn a_lower_limit_removes_free_files_and_their_names_are_not_used_again() {
+        let (mut world, mut requests) = (World::new(), Vec::new());
+        let grow = |world: &mut World| while !world.prepare().is_empty() && world.fill() > 0 {};
+        let mut resize = |world: &mut World, kib: u64| {
+            world.files.resize(kib * KIB, COMMIT, &mut DiskQueue::new(0, &mut requests)) / KIB
+        };
+        grow(&mut world);
+        assert_eq!(resize(&mut world, 512), 1024, "the files are in use");
+        assert!(world.files.is_oversized);
+        world.files.recycle(world.files.newest_generation());
+        assert_eq!([512; 4].map(|kib| resize(&mut world, kib)), [768, 576, 512, 512]);
+        assert_eq!(resize(&mut world, 2048), 2048);
+        assert_eq!((requests.len(), world.files.total_bytes()), (3, 448 * KIB));
+        grow(&mut world);
+        assert!((1792..=2048).contains(&(world.files.total_bytes() / KIB)));
+        assert_eq!(world.prepare().len(), world.files.file_count() + 3);
     }
 
     #[test]
