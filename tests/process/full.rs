@@ -251,14 +251,39 @@ pub fn many_cores_start_on_a_full_disk(scratch: &Scratch) -> Result<String, Stri
         broker = Broker::start(&world.directory(), CORES, &world.log)?;
     }
     checked += world.check(&broker, true)?;
+    if std::fs::read_to_string(&world.log).map_err(text)?.contains("cores, because") {
+        return Err(format!("a start has left cores unused: {}", broker.last_words()));
+    }
+    delete_and_end(world, broker, &[ballast])?;
+    Ok(format!("three starts with {CORES} cores, {checked} comparisons"))
+}
+
+/// The earlier logs have room for far fewer than 64 new ones. Another program takes all space that a
+/// start leaves, so that the later logs get no free file.
+pub fn more_cores_than_before_start_on_a_full_disk(scratch: &Scratch) -> Result<String, String> {
+    let (mut world, mut broker) = World::with_options(scratch, Kind::Xfs, LARGE_IMAGE_BYTES, &[])?;
+    let (mut ballast, mut checked) = (Vec::new(), 0);
+    for (end, name) in [Broker::kill, Broker::stop, Broker::kill].into_iter().zip(["a", "b", "c"]) {
+        end(broker)?;
+        ballast.push(world.fill(name, 0)?);
+        broker = Broker::start(&world.directory(), 64, &world.log)?;
+        checked += world.check(&broker, true)?;
+    }
+    if !std::fs::read_to_string(&world.log).map_err(text)?.contains("of 64 cores, because") {
+        return Err(format!("no notice names the cores: {}", broker.last_words()));
+    }
+    delete_and_end(world, broker, &ballast)?;
+    Ok(format!("three starts, {checked} comparisons"))
+}
+
+fn delete_and_end(mut world: World, broker: Broker, ballast: &[PathBuf]) -> Result<(), String> {
     let codes = delete_topics(broker.address, &[TOPIC]).map_err(text)?;
     if codes != [0] {
         return Err(format!("DeleteTopics got {codes:?}: {}", broker.last_words()));
     }
-    std::fs::remove_file(ballast).map_err(text)?;
+    ballast.iter().try_for_each(std::fs::remove_file).map_err(text)?;
     broker.stop()?;
-    world.mount.unmount()?;
-    Ok(format!("three starts with {CORES} cores, {checked} comparisons"))
+    world.mount.unmount()
 }
 
 /// On Btrfs every write needs new space, even an overwrite of a zero-filled file.

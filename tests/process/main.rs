@@ -103,6 +103,10 @@ const TESTS: &[(&str, Test)] = &[
     ),
     ("a_start_on_a_full_disk_is_clear", full::a_start_on_a_full_disk_is_clear),
     ("many_cores_start_on_a_full_disk", full::many_cores_start_on_a_full_disk),
+    (
+        "more_cores_than_before_start_on_a_full_disk",
+        full::more_cores_than_before_start_on_a_full_disk,
+    ),
     ("the_start_names_its_driver", drivers::the_start_names_its_driver),
     ("a_damaged_snapshot_ends_the_start", damage::a_damaged_snapshot_ends_the_start),
     ("a_segment_that_cannot_be_read_is_told_of", damage::a_segment_that_cannot_be_read_is_told_of),

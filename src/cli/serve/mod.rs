@@ -12,6 +12,7 @@ mod machine;
 mod options;
 mod payloads;
 pub(super) mod rehearsal;
+mod room;
 mod service;
 mod shards;
 mod signals;
@@ -161,11 +162,12 @@ fn serve(
         voice.notice(&finding.to_notice());
     }
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
+    let fewer_cores = room::fit_cores(&mut start);
     let placement = ThreadPlacement::begin(start.cores.into(), &start.settings.threads)
         .map_err(ServeError::Request)?;
     placement.warning.iter().for_each(|warning| voice.notice(warning));
     let (claim, open) = claim(&mut start, voice)?;
-    open.warnings.iter().for_each(|warning| voice.notice(warning));
+    open.warnings.iter().chain(&fewer_cores).for_each(|warning| voice.notice(warning));
     let directories = takeover::prepare(&mut start, voice)?;
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim, &placement)?;

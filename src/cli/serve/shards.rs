@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::start::Start;
 use crate::balance::{BalanceConfig, GATHERING_SHARE, gathering_shard};
 use crate::cli::node_layout::absolute;
-use crate::config::StorageSettings;
+use crate::config::{BrokerSettings, StorageSettings};
 use crate::io::FileName;
 use crate::prng::Prng;
 use crate::request::Identity;
@@ -19,6 +19,9 @@ use crate::wal::WalLimits;
 /// Default size of the first files of a write-ahead log. It is small, so that filling them with
 /// zeros does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
+/// By default the logs get this much for each core, but grow only to 1/64 of the first device.
+const WAL_BYTES_PER_CORE: u64 = 64 << 20;
+const WAL_DEVICE_SHARE: u64 = 64;
 /// A log directory gets lanes only if it can spare this many first files for each core.
 const LANE_SPARE_FILES: u64 = 8;
 /// Divisor for the size from which a partition's pending appends wait for a round: 1/16
@@ -69,8 +72,10 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let mut dice = Prng::new(now.as_nanos() as u64 ^ (u64::from(std::process::id()) << 32));
     let requests = storage.memory_bytes / REQUESTS_SHARE;
     let gathering = gathering_shard(start.cores).filter(|_| settings.balances_cores);
-    let all =
-        CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes - requests };
+    let device_bytes =
+        rustix::fs::statvfs(&start.root).map_or(0, |it| it.f_blocks.saturating_mul(it.f_frsize));
+    let wal_bytes = wal_bytes(settings, start.cores, device_bytes);
+    let all = CoreShare { wal_bytes, tail_bytes: storage.memory_bytes - requests };
     let tail_bytes_min = all.of(ShardId::FIRST, cores, gathering).tail_bytes;
     let balance = BalanceConfig { tail_bytes_min, ..BalanceConfig::default() };
     let reserve_bytes = storage.disk_reserve_bytes / u64::from(start.cores.min(RESERVE_SHARDS_MAX));
@@ -121,16 +126,26 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     (0..start.cores).map(config).collect()
 }
 
+pub(super) fn first_file_bytes(start: &Start) -> u64 {
+    wal_limits(&start.settings.storage, CoreShare::default()).first_file_bytes
+}
+
 /// The disk space of the first two files of each write-ahead log.
 pub(super) fn first_bytes(start: &Start) -> u64 {
-    let limits = wal_limits(&start.settings.storage, CoreShare::default());
-    2 * limits.first_file_bytes * u64::from(start.cores)
+    2 * first_file_bytes(start) * u64::from(start.cores)
 }
 
 /// The free space of the first log directory, if its file system reports one.
 pub(super) fn free_bytes(start: &Start) -> Option<u64> {
     let space = rustix::fs::statvfs(&start.root).ok().filter(|it| it.f_blocks > 0)?;
     Some(space.f_bavail.saturating_mul(space.f_frsize))
+}
+
+/// `wal.bytes.max`, or a default that grows with the cores.
+fn wal_bytes(settings: &BrokerSettings, cores: u16, device_bytes: u64) -> u64 {
+    let by_cores = (WAL_BYTES_PER_CORE * u64::from(cores)).min(device_bytes / WAL_DEVICE_SHARE);
+    let least = if settings.is_set("wal.bytes.max") { 0 } else { by_cores };
+    settings.storage.wal_bytes_max.max(least)
 }
 
 fn system_seed() -> [u8; 32] {
@@ -167,16 +182,26 @@ fn checkpoint_bytes(storage: &StorageSettings, wal_bytes_max: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{BrokerSettings, Machine, Sources};
+    use crate::config::{Machine, Sources};
 
     const MIB: u64 = 1 << 20;
 
-    fn limits(memory_mib: u64, cores: usize) -> (u64, u64) {
+    fn settings(overrides: &[&str]) -> BrokerSettings {
         let machine = Machine { memory_bytes: 1 << 40, cores: 2 };
-        let memory = format!("memory.bytes={}", memory_mib * MIB);
-        let overrides = [memory.as_str()];
-        let sources = Sources { file: None, overrides: &overrides, machine, strict: true };
-        let storage = BrokerSettings::resolve(&sources).unwrap().settings.storage;
+        let sources = Sources { file: None, overrides, machine, strict: true };
+        BrokerSettings::resolve(&sources).unwrap().settings
+    }
+
+    #[test]
+    fn only_the_default_size_of_the_logs_grows_with_the_cores_and_the_device() {
+        let gib = |set, cores, device: u64| wal_bytes(&settings(set), cores, device << 30) >> 30;
+        assert_eq!([2, 16, 64, 192].map(|cores| gib(&[], cores, 4000)), [1, 1, 4, 12]);
+        assert_eq!([8, 128].map(|device| gib(&[], 192, device)), [1, 2]);
+        assert_eq!(gib(&["wal.bytes.max=1073741824"], 192, 4000), 1);
+    }
+
+    fn limits(memory_mib: u64, cores: usize) -> (u64, u64) {
+        let storage = settings(&[&format!("memory.bytes={}", memory_mib * MIB)]).storage;
         let all = CoreShare { wal_bytes: storage.wal_bytes_max, tail_bytes: storage.memory_bytes };
         let limits = wal_limits(&storage, all.divided(cores));
         (limits.bytes_max / MIB, limits.file_bytes_max / MIB)
