@@ -17,7 +17,7 @@ use millstream_testing::folder::Folder;
 use millstream_testing::requests::{create_topic, metadata};
 use millstream_testing::waiting::eventually;
 
-use super::administration::set;
+use super::administration::{produce_over, set};
 use super::starting::started;
 use crate::transactional::{OK, WireProducer, code, retried};
 
@@ -39,6 +39,7 @@ type Ack<'a> = (i64, i64, &'a [i8]);
 struct Queue {
     broker: Broker,
     topic: Uuid,
+    partitions: i32,
 }
 
 impl Queue {
@@ -53,7 +54,7 @@ impl Queue {
         // After a restart, the topic already exists.
         create_topic(broker.address, TOPIC, 2, topic_settings).ok();
         let topic = metadata(broker.address).topics[TOPIC].0;
-        Self { broker, topic }
+        Self { broker, topic, partitions: 2 }
     }
 
     fn address(&self) -> SocketAddr {
@@ -68,7 +69,7 @@ impl Queue {
             ..Default::default()
         };
         retried(|| client.ask(6, &find, |it| it.coordinators.iter().next().unwrap().error_code));
-        for partition in 0..2 {
+        for partition in 0..self.partitions {
             let partitions = [initialize::PartitionData { partition, state_epoch, start_offset }];
             let partitions = Array::new(&partitions);
             let topics = [initialize::InitializeStateData { topic_id: self.topic, partitions }];
@@ -493,4 +494,32 @@ fn thousands_of_groups_and_sessions_take_little_memory_and_end_at_the_limit() {
     eventually(|| queue.metric("sessions"), |it| *it == 0.0);
     assert_eq!(queue.member("group-7", "b").fetch(&[]).acquired, [(0, 1, 2)]);
     queue.broker.stop().unwrap();
+}
+
+/// The batch of the last partition would fit, but the search for it would keep the first one waiting.
+#[test]
+fn a_nearly_full_fetch_does_not_try_all_of_its_partitions() {
+    let folder = Folder::on_disk();
+    let mut queue = Queue::start(&folder, &[], &[]);
+    assert_eq!(create_topic(queue.address(), "wide", 12, &[]), Ok(12));
+    (queue.topic, queue.partitions) = (metadata(queue.address()).topics["wide"].0, 12);
+    queue.initialize("g", 1, 0);
+    let mut member = queue.member("g", "a");
+    member.partitions = Vec::from_iter((0..12).map(|it| (queue.topic, it)));
+    (member.terms.max_bytes, member.terms.max_wait_ms) = (1500, 300);
+    // This fetch loads the share partitions. The next one begins at the second.
+    assert_eq!(member.fetch(&[]).acquired, []);
+    let mut client = Client::connect(queue.address());
+    for partition in 0..12 {
+        let bytes = if partition == 11 { 10 } else { 1000 };
+        assert_eq!(produce_over(&mut client, "wide", partition, bytes, None).0, 0);
+    }
+    member.terms.max_wait_ms = LONG_MS;
+    let mut count = member.fetch(&[]).acquired.len();
+    assert_eq!(count, 1);
+    while count < 12 {
+        let acquired = member.fetch(&[]).acquired;
+        assert!(!acquired.is_empty() && acquired.iter().all(|it| *it == (0, 0, 1)), "{acquired:?}");
+        count += acquired.len();
+    }
 }

@@ -20,6 +20,9 @@ use crate::types::{Instant, Requester, TopicPartition};
 /// A fetch with more unknown or denied partitions does not wait. Many connections can continue one
 /// session, so only the metadata may bound the memory of their waiting fetches.
 const REFUSED_WAITING_MAX: usize = 64;
+/// A fetch with records ends after this many partitions had no batch that fits. Each attempt may
+/// take a disk read, while the locks of the acquired records are already running.
+const MISFITS_MAX: u32 = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchTerms {
@@ -65,6 +68,7 @@ pub(super) struct Fetching {
     next: Option<usize>,
     records: i64,
     bytes: u64,
+    misfits: u32,
     has_ended: bool,
 }
 
@@ -104,6 +108,7 @@ impl Fetching {
             next: None,
             records: 0,
             bytes: 0,
+            misfits: 0,
             has_ended: is_idle,
         };
         // Watching would only cost a round trip if there is nothing to choose or to wait for.
@@ -126,7 +131,8 @@ impl Fetching {
     pub(super) fn supplied(&mut self, index: usize, supply: Result<Supply, ShareFailure>) {
         self.unanswered -= 1;
         let share = &mut self.shares[index];
-        if let Ok(Supply { ranges, parts, .. }) = &supply {
+        if let Ok(Supply { ranges, parts, offered_bytes }) = &supply {
+            self.misfits += u32::from(self.records > 0 && *offered_bytes > 0);
             self.records += ranges.iter().map(AcquiredRange::records).sum::<u64>().cast_signed();
             self.bytes += parts.iter().map(Part::len).sum::<u64>();
             share.is_watched = ranges.is_empty();
@@ -160,8 +166,9 @@ impl Fetching {
                 self.next = Some(0);
                 continue;
             };
-            let has_room =
-                self.records < self.terms.records_max && self.bytes < self.terms.bytes_max;
+            let has_room = self.records < self.terms.records_max
+                && self.bytes < self.terms.bytes_max
+                && self.misfits < MISFITS_MAX;
             match self.shares[next..].iter().position(|share| share.offered_bytes() > 0) {
                 Some(skipped) if has_room => self.acquire(ctx, next + skipped, may_wait),
                 _ if self.records == 0 && may_wait => self.next = None,
