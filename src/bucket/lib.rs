@@ -8,6 +8,7 @@ mod cloud;
 mod credentials;
 mod directory;
 mod failures;
+mod listings;
 mod pacer;
 mod pieces;
 mod pool;

@@ -14,6 +14,7 @@ use crate::cloud::CloudStore;
 use crate::config::{BucketLocation, TieringSettings};
 use crate::directory::DirectoryStore;
 use crate::failures::{BucketFailure, Failures, RequestKind};
+use crate::listings::SharedListings;
 use crate::pacer::{Pacer, SendRate};
 use crate::pool::TaskPool;
 use crate::probe::{ProbeError, ProbedStore};
@@ -26,6 +27,7 @@ pub(crate) type SharedStore = Arc<dyn ObjectStore + Send + Sync>;
 pub(crate) type Completion = Box<dyn FnOnce(BucketResult) + Send>;
 
 const THREADS: usize = 8;
+const CORES_PER_UPLOAD: usize = 2;
 /// A stalled lookup keeps its thread, and other consumers need the rest.
 const LOOKUP_THREADS: usize = 32;
 /// These two bound the whole manifests and the long listings that are in memory at once.
@@ -61,6 +63,7 @@ struct SharedState {
     upload_pacer: Pacer,
     send_rate: SendRate,
     failures: Mutex<Failures>,
+    listings: SharedListings,
     /// The pause after a failed probe.
     interval: Duration,
     /// `None` for a directory, whose conditional writes are this crate's own.
@@ -89,6 +92,7 @@ impl Bucket {
     pub fn start(
         settings: &TieringSettings,
         node: i32,
+        cores: usize,
         files: CacheFiles,
         release_memory: fn(),
     ) -> Result<Self, String> {
@@ -99,7 +103,7 @@ impl Bucket {
             Ok::<_, io::Error>(Self {
                 lookups: TaskPool::start("bucket-get", LOOKUP_THREADS)?,
                 changes: TaskPool::start("bucket-put", THREADS)?,
-                uploads: TaskPool::start("upload", THREADS)?,
+                uploads: TaskPool::start("upload", THREADS.max(cores / CORES_PER_UPLOAD))?,
                 manifests: TaskPool::start_with("manifest", MANIFEST_THREADS, release_memory)?,
                 surveys: TaskPool::start_with("survey", SURVEY_THREADS, release_memory)?,
                 cache: ChunkCache::start(
@@ -112,6 +116,7 @@ impl Bucket {
                     store,
                     upload_pacer: Pacer::new(),
                     send_rate,
+                    listings: SharedListings::default(),
                     failures: Mutex::new(Failures::new(settings.interval)),
                     interval: settings.interval,
                     admission: is_cloud.then(Admission::default),
@@ -149,6 +154,14 @@ impl Bucket {
                     ManifestWork::Survey => &self.surveys,
                 };
                 pool.run(move || done(perform(&*shared.store, op)));
+            }
+            BucketOp::List { folder } => {
+                if shared.listings.join(&folder, Box::new(done)) {
+                    self.changes.run(move || {
+                        let op = || BucketOp::List { folder: folder.clone() };
+                        shared.listings.serve(&folder, || perform(&*shared.store, op()));
+                    });
+                }
             }
             _ => self.changes.run(move || done(perform(&*shared.store, op))),
         }

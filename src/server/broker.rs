@@ -274,9 +274,15 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
         descriptor: RuntimeFile::of,
     };
     // mimalloc keeps freed memory for a second, in which these threads go through tens of megabytes.
-    Bucket::start(settings, config.identity.node.get(), files, release_free_memory)
-        .map(Some)
-        .map_err(StartError::Security)
+    Bucket::start(
+        settings,
+        config.identity.node.get(),
+        config.shards.into(),
+        files,
+        release_free_memory,
+    )
+    .map(Some)
+    .map_err(StartError::Security)
 }
 
 /// The connection limit: 3/4 of the file descriptor limit. The rest is reserved for files, which

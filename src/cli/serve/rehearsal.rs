@@ -21,7 +21,7 @@ use crate::types::ClusterId;
 
 /// The threads that a node needs besides two for each core.
 const SHARED_THREADS: usize = 16;
-/// The threads of the pools and the client in `millstream_bucket`.
+/// The threads of the pools and the client in `millstream_bucket`, besides one for two cores.
 const BUCKET_THREADS: usize = 88;
 /// The descriptors that a node needs before any client connects.
 const SHARED_DESCRIPTORS: usize = 32;
@@ -74,7 +74,8 @@ pub(super) fn rehearse(
     found.obstacles.extend(secured.err().map(of_setting));
     found.obstacles.extend(cluster.and_then(|it| unknown_acls(settings, it)));
     found.obstacles.extend(try_bucket(start).err());
-    let threads = SHARED_THREADS + settings.tiering.as_ref().map_or(0, |_| BUCKET_THREADS);
+    let for_bucket = BUCKET_THREADS + usize::from(start.cores / 2);
+    let threads = SHARED_THREADS + settings.tiering.as_ref().map_or(0, |_| for_bucket);
     found.obstacles.extend(ThreadPlacement::check(&settings.threads).err().map(of_setting));
     if let Err(error) = try_kernel(start, threads) {
         let Refusal { cause, remedy } = Refusal::of(&error);

@@ -1,12 +1,17 @@
 //! Feeds the [`HistoryWriter`] this shard's committed offsets and the ends of its tiered leaders.
 
+use core::time::Duration;
+
 use super::backups::offsets_of;
 use super::{Recipient, TieringHost, partitions_of};
 use crate::config::asks_for_tiering;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::tier::{BucketResult, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion};
 use crate::trace::Event;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Instant, Offset, TopicPartition};
+
+/// More shards than this begin their rounds together, so that the driver can merge their listings.
+const UNALIGNED_SHARDS_MAX: u16 = 8;
 
 impl TieringHost<'_> {
     pub(super) fn run_history(&mut self) {
@@ -14,9 +19,13 @@ impl TieringHost<'_> {
         if deadline.is_none_or(|due| due > self.now.instant) {
             return;
         }
-        let round = self.history_round();
+        let (round, mut pause) = (self.history_round(), self.settings.interval);
+        if self.view.shards > UNALIGNED_SHARDS_MAX {
+            let late = self.now.instant.since(Instant::default()).as_nanos() % pause.as_nanos();
+            pause -= Duration::from_nanos(late as u64);
+        }
         let writer = self.tiering.history.as_mut().expect("it is due");
-        if let Some(op) = writer.begin(round, self.now, self.settings.interval) {
+        if let Some(op) = writer.begin(round, self.now, pause) {
             self.ask_bucket(Recipient::History, op);
         }
     }
