@@ -13,8 +13,8 @@ use super::disk_work::DiskRates;
 const BYTES_PER_COMMIT: u64 = 64 << 10;
 const APPENDED_SHARE: u64 = 4;
 /// The least bytes a second for all shards, and for each.
-const DISK_FLOOR: u64 = 16 << 20;
-const SHARD_FLOOR: u64 = 1 << 20;
+pub(super) const DISK_FLOOR: u64 = 16 << 20;
+pub(super) const SHARD_FLOOR: u64 = 1 << 20;
 /// The nth calm window adds n times this part, which doubles the allowance within about 25 windows.
 const GROWTH_SHARE: u64 = 400;
 const CALM_WINDOWS_MAX: u64 = 100;

@@ -236,6 +236,8 @@ impl Store {
         self.scrubber.share_with(others.scrubs);
         self.moves.share_with(others.moves);
         self.compactor.share_with(others.compactions);
+        // Scrubs are not counted: most shards run one, within a rate of their own.
+        self.committer.share_floors(others.moves + others.compactions);
     }
 
     /// Continues the current compaction, or looks for the next one.

@@ -84,6 +84,10 @@ impl Committer {
             lane.scheduler_mut().yields_until = lane.scheduler().yields_until.max(until);
         }
     }
+
+    pub(crate) fn share_floors(&mut self, other_jobs: u32) {
+        self.lanes.iter_mut().for_each(|lane| lane.scheduler_mut().other_jobs = other_jobs);
+    }
 }
 
 impl Lanes {

@@ -11,6 +11,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::io::{BLOCK_BYTES, DiskOp, DiskRequest};
+use crate::store::allowance::{DISK_FLOOR, SHARD_FLOOR};
 use crate::types::Instant;
 
 /// Background bytes allowed per committed byte. Each logged byte is also written to a segment, and
@@ -78,6 +79,8 @@ pub(super) struct DiskScheduler {
     pub(super) allowance: Option<NonZeroU64>,
     /// The allowance of the disk to which the last request of maintenance copied a partition.
     pub(super) target_allowance: Option<NonZeroU64>,
+    /// The compactions and moves of the other shards. Their floors add up to at most [`DISK_FLOOR`].
+    pub(super) other_jobs: u32,
     /// While the disk is short of operations: the gap between its rounds. Each request then costs a
     /// whole piece, and no write is split.
     pub(super) saving_gap: Option<Duration>,
@@ -108,6 +111,7 @@ impl DiskScheduler {
             yields_until: Instant::new(0),
             allowance: None,
             target_allowance: None,
+            other_jobs: 0,
             saving_gap: None,
             last_grant: Instant::new(0),
             next_grant: Instant::new(0),
@@ -168,11 +172,13 @@ impl DiskScheduler {
             let micros = now.since(self.last_grant).min(IDLE).as_micros() as u64;
             (micros.saturating_mul(rate) / 1_000_000) as usize
         };
-        if let Some(allowed) = self.lowest_allowance().map(|rate| at_rate(rate.get())) {
+        let shared = |floor: u64| floor.min(DISK_FLOOR / (u64::from(self.other_jobs) + 1));
+        if let Some(rate) = self.lowest_allowance().map(NonZeroU64::get) {
+            let allowed = at_rate(if rate > SHARD_FLOOR { rate } else { shared(rate) });
             granted = if self.is_pacing { granted.min(allowed) } else { allowed };
         }
         if now < self.yields_until {
-            granted = granted.min(at_rate(MAINTENANCE_FLOOR));
+            granted = granted.min(at_rate(shared(MAINTENANCE_FLOOR)));
         }
         let unspent = usize::try_from(self.maintenance_credit).unwrap_or(0);
         let kept = unspent.min(self.earned_credit).min(EARNED_KEPT_BYTES_MAX);
@@ -354,6 +360,22 @@ mod tests {
             scheduler.release(&mut released);
         }
         assert!((60..=65).contains(&(released.len() / 4)), "{} MiB", released.len() / 4);
+    }
+
+    #[test]
+    fn the_floors_of_many_shards_do_not_add_up() {
+        let total_mib = |shards: u32, yields: bool| {
+            let mut scheduler = DiskScheduler::new(64 * MIB);
+            scheduler.other_jobs = shards - 1;
+            match yields {
+                true => scheduler.yields_until = Instant::new(u64::MAX),
+                false => scheduler.allowance = NonZeroU64::new(SHARD_FLOOR),
+            }
+            scheduler.committed(0, Instant::new(100_000_000));
+            (10 * shards as usize * scheduler.maintenance_credit as usize).div_ceil(MIB)
+        };
+        assert_eq!([1, 4, 192].map(|shards| total_mib(shards, true)), [4, 16, 16]);
+        assert_eq!([1, 16, 192].map(|shards| total_mib(shards, false)), [1, 16, 16]);
     }
 
     #[test]
