@@ -87,6 +87,13 @@ fn strangers_share_a_bounded_memory_and_do_not_keep_users_out() {
 }
 
 #[test]
+fn a_login_above_the_share_of_a_core_is_answered() {
+    let secured = Secured::start("16", &["memory.bytes=67108864"]);
+    let code = log_in(&mut Client::connect(secured.sasl), "bob", &"x".repeat(500_000)).0;
+    assert_eq!(code, ErrorCode::SaslAuthenticationFailed.code());
+}
+
+#[test]
 fn altered_users_hold_from_the_first_connection_after_a_restart() {
     let mut secured = Secured::start("2", &[]);
     let alter = |name: &str, value: &str| {
