@@ -1,5 +1,5 @@
 //! Tracks which log directories reject appends for lack of space. Each shard detects this
-//! independently and reports it to all shards, so that all replicas in a directory react together.
+//! independently and the first shard tells all, so that all replicas in a directory react together.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -33,20 +33,19 @@ pub struct SpaceWatch {
 }
 
 impl SpaceWatch {
-    /// Records that this shard found a directory full. Returns whether to notify all shards.
+    /// Records that this shard found a directory full. Returns whether to report it.
     pub fn found_full(&mut self, now: Instant, id: Uuid) -> bool {
         self.reported.insert(id, now).is_none()
     }
 
-    /// Takes a reported directory that has not been full for `FULL_FOR`. The caller must notify all
-    /// shards.
+    /// Takes a reported directory that has not been full for `FULL_FOR`. The caller must report it.
     pub fn next_recovered(&mut self, now: Instant) -> Option<Uuid> {
         let (&id, _) = self.reported.iter().find(|(_, at)| now.since(**at) >= FULL_FOR)?;
         self.reported.remove(&id);
         Some(id)
     }
 
-    /// Applies a report from any shard, including this one.
+    /// Applies a report: any shard's on the first shard, and the first shard's on the others.
     pub fn count(&mut self, id: Uuid, is_full: bool) {
         self.shortages.entry(id).or_default().shards += if is_full { 1 } else { -1 };
         self.shortages.retain(|_, shortage| shortage.shards > 0);

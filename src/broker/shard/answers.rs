@@ -400,16 +400,15 @@ impl Shard {
                 self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
             }
             Message::Disks(news) => self.disk_host().take_news(now, *news),
-            Message::DirectoryFull { id, is_full } => {
-                self.service.leading_mut().space.count(id, is_full)
-            }
+            Message::DirectoryFull { id, is_full } => self.disk_host().count_full(id, is_full),
             Message::Yield(until) => self.service.store_mut().yield_until(until),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
             Message::CollectUsage(usage) => self.throttle.hub.collect(now.instant, from, &usage),
-            Message::Used { usage } => {
-                self.throttle.quotas.used_elsewhere(&usage, now.instant);
+            Message::CollectedUsage(all) => {
+                self.throttle.quotas.used_elsewhere(&all.without(self.view.shard), now.instant)
             }
+            Message::Used { usage } => self.throttle.quotas.used_elsewhere(&usage, now.instant),
             Message::Connected { connection, address, is_served } => {
                 let (outbound, effects) = (self.service.outbound(), &mut self.effects);
                 let connection = (from, connection);

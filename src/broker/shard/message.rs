@@ -98,7 +98,8 @@ pub enum Message {
     /// The sender's disk has stalled (true) or recovered (false).
     DiskStalled(bool),
     Disks(Box<DiskNews>),
-    /// A log directory has started or stopped rejecting the sender's appends for lack of space.
+    /// A log directory has started or stopped rejecting appends for lack of space. The first shard
+    /// collects these reports, and sends the result to the others.
     DirectoryFull {
         id: Uuid,
         is_full: bool,
@@ -117,6 +118,7 @@ pub enum Message {
     },
     /// To the first shard, which passes it on: the sender's quota usage since its last report.
     CollectUsage(Usage),
+    CollectedUsage(Arc<super::quota_hub::CollectedUsage>),
     /// Quota usage on other shards.
     Used {
         usage: Usage,

@@ -24,20 +24,27 @@ impl QuotaHub {
         usage.iter().for_each(|(bucket, amount)| *own.entry(bucket.clone()).or_default() += amount);
     }
 
-    /// For each shard, the collected usage of the others.
-    pub(super) fn take(&mut self, shards: u16) -> Vec<(ShardId, Usage)> {
+    pub(super) fn take(&mut self) -> CollectedUsage {
         let (by_shard, mut total) = (core::mem::take(self).by_shard, BTreeMap::<_, f64>::new());
-        by_shard
-            .values()
-            .flatten()
-            .for_each(|(bucket, it)| *total.entry(bucket).or_default() += it);
-        let without = |own: &BTreeMap<Bucket, f64>| -> Usage {
-            let rest =
-                total.iter().map(|(it, all)| ((*it).clone(), all - own.get(*it).unwrap_or(&0.0)));
-            rest.filter(|(_, amount)| *amount > 0.0).collect()
-        };
-        let all = without(&BTreeMap::new());
-        let for_shard = |it| (it, by_shard.get(&it).map_or_else(|| Usage::clone(&all), without));
-        (0..shards).map(ShardId::new).map(for_shard).filter(|(_, it)| !it.is_empty()).collect()
+        for (bucket, amount) in by_shard.values().flatten() {
+            *total.entry(bucket).or_default() += amount;
+        }
+        let total = total.into_iter().map(|(bucket, amount)| (bucket.clone(), amount)).collect();
+        CollectedUsage { by_shard, total }
+    }
+}
+
+/// All shards get the same one, and each subtracts its own part.
+#[derive(Debug)]
+pub struct CollectedUsage {
+    by_shard: BTreeMap<ShardId, BTreeMap<Bucket, f64>>,
+    total: Vec<(Bucket, f64)>,
+}
+
+impl CollectedUsage {
+    pub(super) fn without(&self, shard: ShardId) -> Vec<(Bucket, f64)> {
+        let own = |bucket| self.by_shard.get(&shard).and_then(|it| it.get(bucket)).unwrap_or(&0.0);
+        let rest = self.total.iter().map(|(bucket, all)| (bucket.clone(), all - own(bucket)));
+        rest.filter(|(_, amount)| *amount > 0.0).collect()
     }
 }

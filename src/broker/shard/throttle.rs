@@ -272,9 +272,8 @@ impl Throttle {
             None => {}
         }
         if self.hub.deadline.is_some_and(|due| due <= now.instant) {
-            for (shard, usage) in self.hub.take(view.shards) {
-                effects.send(shard, Message::Used { usage });
-            }
+            let all = Arc::new(self.hub.take());
+            effects.send_to_all(|| Message::CollectedUsage(Arc::clone(&all)));
         }
     }
 }

@@ -1,10 +1,17 @@
 //! The first shard's part in balancing: it collects the loads of all shards, and orders one
 //! partition transfer at a time.
 
+use core::time::Duration;
+use std::sync::Arc;
+
 use super::BalanceMessage;
-use crate::balance::{BalanceConfig, Planner, TransferOrder};
+use crate::balance::{BalanceConfig, Planner, ShardLoad, TransferOrder};
 use crate::shard::Effects;
-use crate::types::{Now, ShardId};
+use crate::types::{Instant, Now, ShardId};
+
+/// The list of all loads is built at most this often in an interval. One list for each report would
+/// cost the square of the cores.
+const LISTS_PER_INTERVAL: u16 = 8;
 
 /// The progress that a message to the first shard has caused.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +24,9 @@ pub(super) enum PlanningNews {
 pub(super) struct Planning {
     pub(super) planner: Planner,
     shards: u16,
+    /// The last list of all loads, and its expiry time.
+    loads: (Arc<[ShardLoad]>, Instant),
+    loads_lifetime: Duration,
     /// The transfer in progress, and the number of shards that have yet to resume.
     transfer: Option<(Vec<TransferOrder>, u16)>,
     /// If set, no new transfer begins, and the shards stop after the current one.
@@ -26,7 +36,12 @@ pub(super) struct Planning {
 impl Planning {
     pub(super) fn new(config: BalanceConfig, shards: u16, numa_nodes: &[u16]) -> Self {
         let planner = Planner::new(config, shards).on_numa_nodes(numa_nodes);
-        Self { planner, shards, transfer: None, is_stopping: false }
+        let loads_lifetime = match shards > LISTS_PER_INTERVAL {
+            true => config.interval / LISTS_PER_INTERVAL.into(),
+            false => Duration::ZERO,
+        };
+        let loads = Default::default();
+        Self { planner, shards, loads, loads_lifetime, transfer: None, is_stopping: false }
     }
 
     pub(super) fn is_transferring(&self) -> bool {
@@ -44,7 +59,11 @@ impl Planning {
         match message {
             BalanceMessage::Load(load) => {
                 self.planner.report(now.instant, from, load);
-                effects.send_balance(from, BalanceMessage::Loads(self.planner.loads(now.instant)));
+                if self.loads.1 <= now.instant {
+                    self.loads =
+                        (self.planner.loads(now.instant), now.instant.after(self.loads_lifetime));
+                }
+                effects.send_balance(from, BalanceMessage::Loads(Arc::clone(&self.loads.0)));
                 Some(PlanningNews::LoadReported)
             }
             BalanceMessage::Refused => {

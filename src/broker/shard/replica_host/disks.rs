@@ -65,6 +65,16 @@ impl DiskHost<'_> {
         }
     }
 
+    /// Applies a report of a full directory. The first shard passes on only changes of the result.
+    pub(in crate::shard) fn count_full(&mut self, id: Uuid, is_full: bool) {
+        let space = &mut self.service.leading_mut().space;
+        let was_full = space.is_full(id);
+        space.count(id, is_full);
+        if self.view.shard == ShardId::FIRST && space.is_full(id) != was_full {
+            self.effects.send_to_others(ShardId::FIRST, || Message::DirectoryFull { id, is_full });
+        }
+    }
+
     pub(in crate::shard) fn take_news(&mut self, now: Now, news: DiskNews) {
         match news {
             DiskNews::Waits(waits) => {

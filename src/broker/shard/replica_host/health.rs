@@ -162,7 +162,7 @@ impl ShardHealth {
     ) {
         if view.is_running() {
             service.report_refusals(now.instant, |id, is_full| {
-                effects.send_to_all(|| Message::DirectoryFull { id, is_full })
+                effects.send(ShardId::FIRST, Message::DirectoryFull { id, is_full })
             });
         }
         for DirectorySpace { directory, space, is_full } in service.store().directories() {
