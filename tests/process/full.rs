@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use millstream::protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterableConfig,
@@ -98,8 +98,8 @@ impl World {
     /// Fills the file system with a file until only `left_bytes` are free.
     fn fill(&self, name: &str, left_bytes: u64) -> Result<PathBuf, String> {
         let path = self.mount.folder.join(name);
-        let file = File::create_new(&path).map_err(text)?;
-        let mut end = 0;
+        let file = File::options().create(true).append(true).open(&path).map_err(text)?;
+        let mut end = file.metadata().map_err(text)?.len();
         for step in [1 << 20, 4096] {
             loop {
                 let free = statvfs(&self.mount.folder).map_err(text)?;
@@ -254,7 +254,7 @@ pub fn many_cores_start_on_a_full_disk(scratch: &Scratch) -> Result<String, Stri
     if std::fs::read_to_string(&world.log).map_err(text)?.contains("cores, because") {
         return Err(format!("a start has left cores unused: {}", broker.last_words()));
     }
-    delete_and_end(world, broker, &[ballast])?;
+    delete_and_end(world, broker, &ballast)?;
     Ok(format!("three starts with {CORES} cores, {checked} comparisons"))
 }
 
@@ -262,26 +262,31 @@ pub fn many_cores_start_on_a_full_disk(scratch: &Scratch) -> Result<String, Stri
 /// start leaves, so that the later logs get no free file.
 pub fn more_cores_than_before_start_on_a_full_disk(scratch: &Scratch) -> Result<String, String> {
     let (mut world, mut broker) = World::with_options(scratch, Kind::Xfs, LARGE_IMAGE_BYTES, &[])?;
-    let (mut ballast, mut checked) = (Vec::new(), 0);
-    for (end, name) in [Broker::kill, Broker::stop, Broker::kill].into_iter().zip(["a", "b", "c"]) {
+    let (mut ballast, mut checked) = (PathBuf::new(), 0);
+    let unused_reserve = world.directory().join("reserve.40");
+    std::fs::write(&unused_reserve, [0; 4096]).map_err(text)?;
+    for end in [Broker::kill, Broker::stop, Broker::kill] {
         end(broker)?;
-        ballast.push(world.fill(name, 0)?);
+        ballast = world.fill("ballast", 0)?;
         broker = Broker::start(&world.directory(), 64, &world.log)?;
         checked += world.check(&broker, true)?;
     }
-    if !std::fs::read_to_string(&world.log).map_err(text)?.contains("of 64 cores, because") {
+    if !std::fs::read_to_string(&world.log).map_err(text)?.contains("too full for more") {
         return Err(format!("no notice names the cores: {}", broker.last_words()));
+    }
+    if unused_reserve.exists() {
+        return Err("a core that does not run has kept its reserve".to_owned());
     }
     delete_and_end(world, broker, &ballast)?;
     Ok(format!("three starts, {checked} comparisons"))
 }
 
-fn delete_and_end(mut world: World, broker: Broker, ballast: &[PathBuf]) -> Result<(), String> {
+fn delete_and_end(world: World, broker: Broker, ballast: &Path) -> Result<(), String> {
     let codes = delete_topics(broker.address, &[TOPIC]).map_err(text)?;
     if codes != [0] {
         return Err(format!("DeleteTopics got {codes:?}: {}", broker.last_words()));
     }
-    ballast.iter().try_for_each(std::fs::remove_file).map_err(text)?;
+    std::fs::remove_file(ballast).map_err(text)?;
     broker.stop()?;
     world.mount.unmount()
 }

@@ -31,6 +31,8 @@ const SHARED_CUTS: u32 = 5;
 const PARTITIONS: i32 = 6;
 const TOPIC: &str = "lives";
 const CORES: [u16; 3] = [1, 2, 4];
+/// The third run of each test asks for this many cores instead.
+const MANY_CORES: u16 = 64;
 const DISK_BYTES: u64 = 1 << 30;
 const SHAPE: Shape = Shape { records_max: 5, filler_bytes_max: 1500 };
 /// Batches of 260 KB on average, five of them in flight: these go straight into their segments.
@@ -216,8 +218,9 @@ fn life(
 ) -> Result<Clients, String> {
     sum.ends += 1;
     let cores = CORES[prng.below(CORES.len() as u64) as usize];
+    let cores = if sum.ends == 3 { MANY_CORES } else { cores };
     let mut broker = Broker::spawn_as(&end.directory(), cores, log, |it| vary(it, sum.ends))?;
-    if prng.percent(20) {
+    if prng.percent(20) && cores != MANY_CORES {
         sum.in_start += 1;
         std::thread::sleep(Duration::from_millis(prng.below(60)));
         end.end(broker, prng)?;

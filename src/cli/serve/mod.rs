@@ -167,7 +167,11 @@ fn serve(
         .map_err(ServeError::Request)?;
     placement.warning.iter().for_each(|warning| voice.notice(warning));
     let (claim, open) = claim(&mut start, voice)?;
-    open.warnings.iter().chain(&fewer_cores).for_each(|warning| voice.notice(warning));
+    open.warnings.iter().for_each(|warning| voice.notice(warning));
+    if let Some(notice) = fewer_cores {
+        voice.notice(&notice);
+        room::free_unused_reserves(&start);
+    }
     let directories = takeover::prepare(&mut start, voice)?;
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim, &placement)?;

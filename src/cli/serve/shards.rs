@@ -19,9 +19,9 @@ use crate::wal::WalLimits;
 /// Default size of the first files of a write-ahead log. It is small, so that filling them with
 /// zeros does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
-/// By default the logs get this much for each core, but grow only to 1/64 of the first device.
+/// By default the logs get this much for each core, but grow only to 1/32 of the free space.
 const WAL_BYTES_PER_CORE: u64 = 64 << 20;
-const WAL_DEVICE_SHARE: u64 = 64;
+const WAL_FREE_SHARE: u64 = 32;
 /// A log directory gets lanes only if it can spare this many first files for each core.
 const LANE_SPARE_FILES: u64 = 8;
 /// Divisor for the size from which a partition's pending appends wait for a round: 1/16
@@ -72,9 +72,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let mut dice = Prng::new(now.as_nanos() as u64 ^ (u64::from(std::process::id()) << 32));
     let requests = storage.memory_bytes / REQUESTS_SHARE;
     let gathering = gathering_shard(start.cores).filter(|_| settings.balances_cores);
-    let device_bytes =
-        rustix::fs::statvfs(&start.root).map_or(0, |it| it.f_blocks.saturating_mul(it.f_frsize));
-    let wal_bytes = wal_bytes(settings, start.cores, device_bytes);
+    let wal_bytes = wal_bytes(settings, start.cores, free_bytes(start).unwrap_or(0));
     let all = CoreShare { wal_bytes, tail_bytes: storage.memory_bytes - requests };
     let tail_bytes_min = all.of(ShardId::FIRST, cores, gathering).tail_bytes;
     let balance = BalanceConfig { tail_bytes_min, ..BalanceConfig::default() };
@@ -142,8 +140,8 @@ pub(super) fn free_bytes(start: &Start) -> Option<u64> {
 }
 
 /// `wal.bytes.max`, or a default that grows with the cores.
-fn wal_bytes(settings: &BrokerSettings, cores: u16, device_bytes: u64) -> u64 {
-    let by_cores = (WAL_BYTES_PER_CORE * u64::from(cores)).min(device_bytes / WAL_DEVICE_SHARE);
+fn wal_bytes(settings: &BrokerSettings, cores: u16, free_bytes: u64) -> u64 {
+    let by_cores = (WAL_BYTES_PER_CORE * u64::from(cores)).min(free_bytes / WAL_FREE_SHARE);
     let least = if settings.is_set("wal.bytes.max") { 0 } else { by_cores };
     settings.storage.wal_bytes_max.max(least)
 }
@@ -193,10 +191,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_size_of_the_logs_grows_with_the_cores_and_the_device() {
+    fn only_the_default_size_of_the_logs_grows_with_the_cores_and_the_free_space() {
         let gib = |set, cores, device: u64| wal_bytes(&settings(set), cores, device << 30) >> 30;
         assert_eq!([2, 16, 64, 192].map(|cores| gib(&[], cores, 4000)), [1, 1, 4, 12]);
-        assert_eq!([8, 128].map(|device| gib(&[], 192, device)), [1, 2]);
+        assert_eq!([8, 64].map(|device| gib(&[], 192, device)), [1, 2]);
         assert_eq!(gib(&["wal.bytes.max=1073741824"], 192, 4000), 1);
     }
 

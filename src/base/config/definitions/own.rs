@@ -152,7 +152,7 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("wal.bytes.max", Long, Some("1073741824"), from(16 << 20), ReadOnly, Effective,
         "The total disk space for the write-ahead logs of all cores, plus 24 KiB for each \
          partition that is written to, and at least 16 MiB for each core and disk; if unset, it \
-         grows to 64 MiB for each core, within 1/64 of the first disk."),
+         grows to 64 MiB for each core, within 1/32 of the first disk's free space."),
     row("wal.file.bytes", Long, Some("134217728"), from(4 << 20), ReadOnly, Effective,
         "The maximum size of a write-ahead log file; if unset, the default is adjusted to exceed \
          socket.request.max.bytes and to be at most half of wal.bytes.max."),
