@@ -132,13 +132,15 @@ impl Logins {
     }
 
     /// Counts a stranger's buffer. While the strangers have too much, returns the largest holder.
-    /// A lone holder stays, so that the number of cores does not limit the size of a token.
+    /// It stays beside a few small ones, so that the number of cores does not limit a token's size.
     pub(super) fn holds(&mut self, connection: ConnectionId, bytes: usize) -> Option<ConnectionId> {
         let (_, held) = self.strangers.get_mut(&connection)?;
         self.stranger_bytes = self.stranger_bytes - core::mem::replace(held, bytes) + bytes;
-        let holders = self.strangers.iter();
-        (self.stranger_bytes > self.stranger_bytes_max.max(bytes))
-            .then(|| holders.max_by_key(|(_, (_, bytes))| *bytes).map(|(id, _)| *id))?
+        if self.stranger_bytes <= self.stranger_bytes_max {
+            return None;
+        }
+        let (id, (_, most)) = self.strangers.iter().max_by_key(|(_, (_, bytes))| *bytes)?;
+        (self.stranger_bytes - most >= self.stranger_bytes_max.min(*most)).then_some(*id)
     }
 
     /// Removes and returns a stranger that has run out of time.
