@@ -10,6 +10,8 @@ use crate::types::{Instant, Now};
 const EVENT_ACTIVITY: u64 = 1 << 20;
 /// The activity that a running compaction adds in each review. It fades within a few reviews.
 const RENEWED_ACTIVITY: u64 = 16;
+/// A shard lends no tail memory while its recent appends exceed 1/32 of its share.
+const APPENDING_SHARE: u64 = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Borrowing {
@@ -100,7 +102,8 @@ impl BorrowingHost<'_> {
             // The floor has room for the largest transfer of partitions.
             Pool::Tails => {
                 let appended = activity.follow(store.figures().appended_bytes);
-                (share / 8 * 5, appended * u64::from(store.tail_bytes() as u64 > share / 2))
+                let floor = if appended > share / APPENDING_SHARE { share } else { share / 8 * 5 };
+                (floor, appended * u64::from(store.tail_bytes() as u64 > share / 2))
             }
             Pool::Requests => {
                 let is_short = self.request_bytes_needed() > share / 3;
@@ -128,6 +131,8 @@ impl BorrowingHost<'_> {
             }
         };
         self.borrowing.activities[pool as usize] = activity;
+        // Busy shards would otherwise pass bytes back and forth, and each change frees or allocates.
+        let floor = if weight > 0 { share } else { floor };
         PoolEntry { share, floor, weight, limit: self.borrowing.limit(pool).unwrap_or(share) }
     }
 

@@ -422,6 +422,16 @@ mod tests {
     }
 
     #[test]
+    fn borrowed_memory_keeps_more_indexes_until_it_is_returned() {
+        let mut bench = Bench::new(16 << 10);
+        assert_eq!(bench.reader.resize_views(64 << 20), 64 << 20);
+        (0..24).for_each(|it| bench.fetch(1 + it % 12, 1000));
+        assert_eq!(bench.meta_gets, 12);
+        assert!(bench.reader.usage().1 > 4 << 20);
+        assert_eq!(bench.reader.resize_views(2 << 20), 2 << 20);
+    }
+
+    #[test]
     fn one_request_finds_many_ranges_that_are_close_together() {
         let wanted = (0..40).map(|it| {
             let first = Offset::new(1 + 2 * it);

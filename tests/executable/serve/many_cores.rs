@@ -119,6 +119,43 @@ fn a_busy_core_borrows_memory_and_log_space_and_passes_them_on() {
     );
 }
 
+#[test]
+fn a_busy_core_borrows_memory_for_requests_and_for_keys() {
+    let folder = Folder::on_disk();
+    let options = "--cores 4 -smemory.bytes=64MiB -score.balancing.enable=false \
+                   -slog.cleaner.dedupe.buffer.size=1048576 -slog.cleaner.backoff.ms=100";
+    let broker = started(&folder, &Vec::from_iter(options.split(' ')));
+    let is_borrowed = |kind, share: u64| {
+        let limits = || by_core::<4>(&broker, "core_limit_bytes", kind);
+        eventually(limits, |it| {
+            it.iter().sum::<u64>() <= 4 * share && it.iter().any(|it| *it > 2 * share)
+        });
+    };
+    let mut slow = Client::connect(broker.address);
+    slow.send(&[&3_000_000_u32.to_be_bytes()[..], &vec![0; 2_500_000]].concat());
+    is_borrowed("requests", 4 * MIB);
+    drop(slow);
+
+    let settings = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")];
+    assert_eq!(create_topic(broker.address, "t", 1, &settings), Ok(1));
+    let records = String::from_iter((0..150_000).map(|it| format!("{it}:v\n")));
+    run(&broker, "produce t --key-separator :", &records);
+    is_borrowed("compaction_keys", MIB / 4);
+}
+
+#[test]
+fn a_batch_above_the_memory_of_a_core_is_not_damage() {
+    let folder = Folder::on_disk();
+    let options = "--cores 16 --controller-listen 127.0.0.1:0 -smemory.bytes=64MiB \
+                   -sscrub.interval.ms=200 -sscrub.bytes.per.second=100MiB";
+    let broker = started(&folder, &Vec::from_iter(options.split(' ')));
+    run(&broker, "topics create t --set max.message.bytes=7000000 --set segment.bytes=7000000", "");
+    (0..2).for_each(|_| run(&broker, "produce t", &"x".repeat(6_000_000)));
+    let metric = |name| broker.metric_sum(&format!("millstream_{name}")).unwrap_or(0.0);
+    let figures = || (metric("scrubbed_bytes_total"), metric("segment_damage"));
+    assert_eq!(eventually(figures, |(bytes, damage)| *bytes > 24e6 || *damage > 0.0).1, 0.0);
+}
+
 /// With an odd number of cores, each has partitions of both leaders.
 #[test]
 fn eleven_cores_replicate_over_eight_connections() {
