@@ -30,7 +30,7 @@ pub(super) fn fit_cores(start: &mut Start) -> Option<String> {
     let needed = each * u64::from(wanted);
     let (fault, cure) = match start.cores < for_size {
         true => ("full", format!("free {} there, and restart", units::bytes(needed))),
-        false => ("small", format!("use a disk of {}, or set cores", units::bytes(2 * needed))),
+        false => ("small", format!("use a disk of {}, or fewer cores", units::bytes(2 * needed))),
     };
     let Start { cores, root, .. } = &*start;
     (*cores < wanted).then(|| {
