@@ -19,5 +19,5 @@ pub use millstream_migration as migration;
 pub use millstream_security as security;
 pub use millstream_server as runtime;
 pub use millstream_storage::{log, partition, store, tier, wal};
-pub use millstream_tools::{client, load, verification};
+pub use millstream_tools::{client, load, verdict, verification};
 pub use millstream_wire::{prng, protocol, types};

@@ -4,6 +4,7 @@ use core::fmt;
 use std::io;
 
 use crate::client::ClientError;
+use crate::verdict::Verdict;
 
 /// Builds a [`CliError::Message`] from the arguments of `format!`.
 macro_rules! failure {
@@ -27,6 +28,9 @@ pub enum CliError {
     /// A check failed, and the command has already printed the result.
     #[error("what was checked does not hold")]
     Refuted,
+    /// A check lacks evidence, for these reasons.
+    #[error("could not be judged: {}", .0.join("; "))]
+    Unjudged(Vec<String>),
     /// An error message to print for the user.
     #[error("{0}")]
     Message(String),
@@ -44,6 +48,19 @@ impl CliError {
             io::ErrorKind::BrokenPipe => Self::OutputClosed,
             _ => Self::io("standard output", error),
         }
+    }
+}
+
+/// Ends a check with the exit code of its [`Verdict`]. A closed stdout hides no bad verdict.
+pub(super) fn conclude(
+    has_failed: bool,
+    doubts: &[String],
+    printed: Result<(), CliError>,
+) -> Result<(), CliError> {
+    match Verdict::of(has_failed, doubts) {
+        Verdict::Passed => printed,
+        Verdict::Unknown => Err(CliError::Unjudged(doubts.to_vec())),
+        Verdict::Failed => Err(CliError::Refuted),
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod load;
+pub mod verdict;
 pub mod verification;
 
 use millstream_base::{acl, config, record, spread};

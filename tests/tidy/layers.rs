@@ -5,7 +5,7 @@ use syn::visit::{self, Visit};
 use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
-    &["types", "limits", "prng", "planted"],
+    &["types", "limits", "prng", "planted", "verdict"],
     &["acl", "protocol", "secrets", "spread"],
     &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["log", "wal"],
