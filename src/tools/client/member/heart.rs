@@ -5,8 +5,8 @@ use core::time::Duration;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 
-use crate::client::Cluster;
 use crate::client::groups::{Membership, ask};
+use crate::client::{ClientError, Cluster};
 use crate::protocol::messages::heartbeat::HeartbeatRequest;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,17 +33,25 @@ impl Heart {
     }
 }
 
-fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<()>) {
+pub(in crate::client) fn heartbeat(
+    cluster: &mut Cluster,
+    group: &str,
+    member: &Membership,
+) -> Result<(), ClientError> {
     let request = HeartbeatRequest {
         group_id: group,
         generation_id: member.generation,
         member_id: &member.id,
         ..Default::default()
     };
+    ask(cluster, group, &request, |answer, response| {
+        answer.check(response.error_code, || "heartbeat".to_owned())
+    })
+}
+
+fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<()>) {
     while end.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let beat = ask(&mut cluster, group, &request, |answer, response| {
-            answer.check(response.error_code, || "heartbeat".to_owned())
-        });
+        let beat = heartbeat(&mut cluster, group, member);
         // Keep sending after a retriable error: a coordinator that comes back still knows the
         // member.
         if beat.is_err_and(|error| !error.is_retriable()) {
