@@ -51,7 +51,8 @@ impl Load {
         // Closing standard input stops the generators that run indefinitely.
         drop(self.child.stdin.take());
         let output = self.child.wait_with_output()?;
-        if !output.status.success() {
+        // Some loads exceed a broker on purpose, so a result counts whatever its verdict is.
+        if !output.status.success() && (!self.is_bench || output.stdout.is_empty()) {
             return Err("the generator failed".into());
         }
         if !self.is_bench {
@@ -62,6 +63,9 @@ impl Load {
         for (error, count) in &part.errors {
             eprintln!("{count} x {error}");
         }
+        if part.integrity.as_ref().is_some_and(|it| it.lost > 0) {
+            return Err("the broker has lost acknowledged records".into());
+        }
         Ok(Seen::Bench(Box::new(part), report.manifest))
     }
 
@@ -69,7 +73,7 @@ impl Load {
     pub(crate) fn end(mut self) -> Result<Figures> {
         if self.is_bench {
             if self.child.try_wait()?.is_some_and(|status| !status.success()) {
-                return Err("the load beside the measured one failed".into());
+                return self.outcome().map(|_| Figures::new());
             }
             self.child.kill()?;
             self.child.wait()?;

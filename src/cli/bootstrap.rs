@@ -85,6 +85,17 @@ impl Bootstrap {
         Ok(cluster)
     }
 
+    pub(super) fn addresses(&self) -> Result<String, CliError> {
+        Ok(self.settings()?.addresses().unwrap_or(BOOTSTRAP).to_owned())
+    }
+
+    /// Takes the addresses from another file on the command line, which ranks below the options and
+    /// their files. Returns false if those name the cluster.
+    pub(super) fn fall_back_to(&mut self, addresses: &str) -> bool {
+        !self.client.names_a_file()
+            && self.bootstrap.get_or_insert_with(|| addresses.to_owned()) == addresses
+    }
+
     /// Whether an option, a variable or a file gives the brokers' addresses.
     pub(super) fn names_a_cluster(&self) -> Result<bool, CliError> {
         Ok(self.settings()?.addresses().is_some())

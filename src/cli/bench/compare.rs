@@ -4,12 +4,11 @@ use std::path::Path;
 
 use clap::{ArgAction, Args};
 
-use super::summary::milliseconds;
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::table::Table;
 use crate::cli::{CliError, text};
-use crate::load::report::{FORMAT, Report};
+use crate::load::report::{FORMAT, Report, milliseconds};
 use crate::load::{Change, Comparison, Finding};
 
 /// Compare two results, and tell real changes from noise
@@ -44,13 +43,16 @@ pub(super) fn run(args: &CompareArgs) -> Result<(), CliError> {
     if args.json {
         return print_json(&as_json(&comparison));
     }
-    print(summary(&comparison))
+    print(summary(&comparison, ["BEFORE", "AFTER"]))
 }
 
 fn read(path: &str) -> Result<Report, CliError> {
-    let text = text::read_file(Path::new(path))?;
+    parse(path, &text::read_file(Path::new(path))?)
+}
+
+pub(super) fn parse(path: &str, text: &str) -> Result<Report, CliError> {
     let no_result = |error| failure!("{path} is not a result of `bench --json`: {error}");
-    let report: Report = serde_json::from_str(&text).map_err(no_result)?;
+    let report: Report = serde_json::from_str(text).map_err(no_result)?;
     if report.format != FORMAT {
         let format = report.format;
         bail!("{path} has format {format}, and this version reads format {FORMAT}");
@@ -58,9 +60,9 @@ fn read(path: &str) -> Result<Report, CliError> {
     Ok(report)
 }
 
-fn summary(comparison: &Comparison) -> String {
+pub(super) fn summary(comparison: &Comparison, [one, other]: [&str; 2]) -> String {
     let mut text = String::new();
-    let mut circumstances = Table::new(&["DIFFERENT SETUP", "", "BEFORE", "AFTER"]);
+    let mut circumstances = Table::new(&["DIFFERENT SETUP", "", one, other]);
     for (subject, name, before, after) in &comparison.circumstances {
         circumstances.row([subject, name, before, after].map(String::clone).into());
     }
@@ -68,7 +70,7 @@ fn summary(comparison: &Comparison) -> String {
         text += &circumstances.render(0);
         text.push('\n');
     }
-    let mut table = Table::new(&["PART", "MEASURE", "BEFORE", "AFTER", "CHANGE", "VERDICT"]);
+    let mut table = Table::new(&["PART", "MEASURE", one, other, "CHANGE", "VERDICT"]);
     for change in &comparison.changes {
         let Change { part, measure, before, after, .. } = change;
         let range = change

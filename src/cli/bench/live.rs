@@ -2,10 +2,10 @@
 
 use std::io::{self, IsTerminal as _};
 
-use super::summary::{count, milliseconds};
+use super::summary::count;
 use crate::cli::screen::{self, Size};
 use crate::load::Workload;
-use crate::load::report::Moment;
+use crate::load::report::{Moment, milliseconds};
 
 /// Maximum number of seconds shown in a latency sparkline.
 const HISTORY: usize = 60;
@@ -42,6 +42,7 @@ impl Live {
     /// Records the figures of a completed second and redraws the display.
     pub(super) fn show(&mut self, moment: &Moment) {
         self.errors += moment.errors;
+        self.history.drain(..self.history.len().saturating_sub(HISTORY));
         self.history.push(moment.clone());
         if self.is_terminal {
             let size = Size::of(io::stderr());

@@ -8,27 +8,20 @@ use std::path::{Path, PathBuf};
 
 use rustix::system::{sysinfo, uname};
 
-use crate::client::configs::{self, Resource};
+use crate::cli::units;
+use crate::client::configs::{self, Resource, Setting};
 use crate::client::load::{BrokerProcesses, Threads};
-use crate::client::{Cluster, TopicInfo, log_directories};
+use crate::client::{Cluster, TopicInfo, host_of, log_directories, nodes};
 use crate::load::report::Manifest;
 use crate::load::{Pace, Rate, Spacing, Workload};
 
 type Subject = BTreeMap<String, String>;
 
-/// Collects the manifest, which describes the run's machine, brokers, load and settings. Details
-/// that cannot be determined are omitted.
-pub(super) fn gather(
-    cluster: &mut Cluster,
-    topics: &[String],
-    workload: &Workload,
-    threads: &Threads,
-) -> Manifest {
-    let mut manifest = Manifest::new();
+/// Describes this machine and the brokers. Details that cannot be determined are omitted.
+pub(super) fn of_cluster(cluster: &Cluster) -> Manifest {
+    let (cluster, mut manifest) = (&mut nodes::impatient(cluster), Manifest::new());
     manifest.insert("machine".to_owned(), machine());
-    let infos =
-        topics.iter().filter_map(|name| cluster.topic(name, false).ok()).collect::<Vec<_>>();
-    manifest.insert("load".to_owned(), load(workload, threads, &infos));
+    let directories = log_directories::describe(cluster, |_, _| ()).unwrap_or_default();
     let brokers = cluster.brokers().cloned().unwrap_or_default();
     let addresses: Vec<_> =
         brokers.values().filter_map(|address| address.to_socket_addrs().ok()?.next()).collect();
@@ -38,22 +31,86 @@ pub(super) fn gather(
         let exe = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         subject.insert("program".to_owned(), exe.display().to_string());
         subject.extend(commit(&exe).map(|commit| ("commit".to_owned(), commit)));
-        let directories = log_directories::describe(cluster, |_, _| ()).unwrap_or_default();
         if let Some(directory) = directories.first() {
             let mount = mount(&directory.path);
             subject.extend(mount.map(|mount| ("file system".to_owned(), mount)));
         }
     }
     manifest.insert("broker".to_owned(), subject);
-    let resources = brokers.keys().next().map(|node| ("broker settings", Resource::Broker(*node)));
-    let topic = topics.first().map(|name| ("topic settings", Resource::Topic(name.clone())));
-    for (name, resource) in resources.into_iter().chain(topic) {
-        let described = configs::describe(cluster, &resource).unwrap_or_default();
-        let settings = described.into_iter().filter(|setting| setting.is_own(&resource));
-        let named = settings.map(|setting| (setting.name, setting.value.unwrap_or_default()));
-        manifest.insert(name.to_owned(), named.collect());
+    let mut nodes =
+        Subject::from_iter(cluster.identity().ok().and_then(|it| Some(("id".to_owned(), it.0?))));
+    for (node, address) in &brokers {
+        let resource = Resource::Broker(*node);
+        let settings = configs::describe(cluster, &resource).unwrap_or_default();
+        manifest.entry("broker settings".to_owned()).or_insert_with(|| own(&settings, &resource));
+        let software = nodes::software(cluster, *node, address).ok();
+        let mut facts = Vec::from_iter(software.map(|it| {
+            it.millstream_version
+                .map_or("Kafka or compatible".to_owned(), |it| format!("Millstream {it}"))
+        }));
+        facts.push(host_of(address).to_owned());
+        let sizes = ["cores", "memory.bytes", "broker.rack"].into_iter();
+        facts.extend(sizes.filter_map(|name| Some(format!("{name}={}", value(&settings, name)?))));
+        let disks =
+            directories.iter().filter(|it| it.node == *node).filter_map(|it| it.total_bytes);
+        facts
+            .extend(disks.map(|bytes| format!("a disk of {}", units::bytes(bytes.unsigned_abs()))));
+        nodes.insert(format!("node {node}"), facts.join(", "));
     }
+    manifest.insert("cluster".to_owned(), nodes);
     manifest
+}
+
+/// Describes a load and its topics. Only the loads of a scenario have a `name`.
+pub(super) fn add_load(
+    manifest: &mut Manifest,
+    cluster: &mut Cluster,
+    name: Option<&str>,
+    (topics, workload, threads): (&[String], &Workload, &Threads),
+) {
+    let infos = Vec::from_iter(topics.iter().filter_map(|name| cluster.topic(name, false).ok()));
+    let titled = |title: &str| name.map_or(title.to_owned(), |name| format!("{title}: {name}"));
+    manifest.insert(titled("load"), load(workload, threads, &infos));
+    let Some(topic) = infos.first() else { return };
+    let resource = Resource::Topic(topic.name.clone());
+    let settings = configs::describe(cluster, &resource).unwrap_or_default();
+    manifest.insert(titled("topic settings"), own(&settings, &resource));
+    if workload.producers > 0 {
+        let meaning = acknowledgement(workload.acks, topic.partitions[0].replicas.len(), &settings);
+        let all = manifest.entry("acknowledgement".to_owned()).or_default();
+        all.insert(name.unwrap_or("load").to_owned(), meaning);
+    }
+}
+
+fn own(settings: &[Setting], resource: &Resource) -> Subject {
+    let own = settings.iter().filter(|setting| setting.is_own(resource));
+    own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())).collect()
+}
+
+fn value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
+    settings.iter().find(|it| it.name == name)?.value.as_deref().filter(|it| !it.is_empty())
+}
+
+/// Says where a record was when it was acknowledged, as far as the topic's settings tell.
+fn acknowledgement(acks: i16, replicas: usize, settings: &[Setting]) -> String {
+    let least = value(settings, "min.insync.replicas").and_then(|it| it.parse::<usize>().ok());
+    let copies = match (acks, replicas, least) {
+        (0, ..) => return "only sent: with acks=0 no broker confirms a record".to_owned(),
+        (_, 1, _) => "1 copy".to_owned(),
+        (1, ..) => format!("1 of {replicas} copies, the leader's"),
+        (.., Some(least)) => {
+            format!("all in-sync copies of {replicas}, at least {}", least.min(replicas))
+        }
+        (.., None) => format!("all in-sync copies of {replicas}"),
+    };
+    let place = match (value(settings, "ack.durability"), value(settings, "flush.messages")) {
+        (Some("memory"), _) => "in memory (ack.durability=memory)",
+        (Some(_), _) => "on disk",
+        (None, Some("1")) => "on disk (flush.messages=1)",
+        (None, Some(_)) => "in memory (flush.messages is above 1)",
+        (None, None) => "on disk or in memory: the cluster does not tell",
+    };
+    format!("{copies}, {place}")
 }
 
 fn machine() -> Subject {
@@ -80,7 +137,8 @@ fn machine() -> Subject {
 
 fn load(workload: &Workload, threads: &Threads, topics: &[TopicInfo]) -> Subject {
     let records = &workload.records;
-    let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let partitions: usize =
+        topics.iter().map(|topic| workload.partitions.part.share_of(topic.partitions.len())).sum();
     let arrivals = match workload.pace {
         Pace::Unlimited => "as fast as possible",
         Pace::Rate(Rate { spacing: Spacing::Even, .. }) => "even",

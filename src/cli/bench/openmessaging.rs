@@ -1,150 +1,199 @@
 //! Reads unmodified workload and driver files of the OpenMessaging Benchmark.
+//!
+//! Its forks add fields, so an unknown field is named and not refused. A wrong value is refused.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum as _;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use super::options::{LoadOptions, payload_file};
-use crate::cli::produce::AcksArg;
-use crate::cli::{CliError, text};
-use crate::config::Properties;
-use crate::load::{Keys, Payload, PerSecond, Sizes};
-use crate::record::Codec;
+use super::BenchArgs;
+use super::options::{LoadOptions, millis, payload_file, seconds};
+use super::yaml::{Parsed, YamlNode, unknown};
+use crate::cli::produce::{AcksArg, codec};
+use crate::cli::{Bootstrap, CliError, text};
+use crate::config::{Properties, nearest};
+use crate::load::{Keys, Payload, PerSecond, Sizes, bytes};
 
 /// Number of distinct keys that the OpenMessaging Benchmark's producers use.
 const KEYS: u32 = 10_000;
 const GIB: f64 = (1 << 30) as f64;
-const MINUTE: Duration = Duration::from_secs(60);
 
-/// A workload file. Fields that only control the OpenMessaging Benchmark's own rate search are
-/// ignored.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Workload {
-    topics: Option<usize>,
-    partitions_per_topic: Option<i32>,
-    key_distributor: String,
-    message_size: Option<usize>,
-    use_randomized_payloads: bool,
-    random_bytes_ratio: f64,
-    payload_file: Option<PathBuf>,
-    subscriptions_per_topic: Option<usize>,
-    producers_per_topic: Option<usize>,
-    consumer_per_subscription: Option<usize>,
-    producer_rate: f64,
-    producer_start_rate: f64,
-    producer_increment_rate: f64,
-    producer_increment_seconds: f64,
-    #[serde(rename = "consumerBacklogSizeGB")]
-    consumer_backlog_size_gb: f64,
-    warmup_duration_minutes: Option<f64>,
-    test_duration_minutes: Option<f64>,
+/// Reads the fields of a file, and remembers which were read.
+struct Fields<'a> {
+    root: &'a YamlNode,
+    known: Vec<&'static str>,
+    remarks: Vec<String>,
 }
 
-/// The Kafka settings in an OpenMessaging Benchmark driver file. The `*_config` fields hold text in
-/// Java properties format.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Driver {
-    replication_factor: Option<i16>,
-    topic_config: String,
-    producer_config: String,
-    consumer_config: String,
+impl Fields<'_> {
+    fn read<T, E: core::fmt::Display>(
+        &mut self,
+        name: &'static str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Parsed<Option<T>> {
+        self.known.push(name);
+        self.root.get(name).filter(|it| !it.items().is_empty()).map(|it| it.read(parse)).transpose()
+    }
+
+    fn number(&mut self, name: &'static str) -> Parsed<f64> {
+        let parse = |text: &str| {
+            text.parse().ok().filter(|it| (0.0..1e15).contains(it)).ok_or("write a number")
+        };
+        Ok(self.read(name, parse)?.unwrap_or(0.0))
+    }
+
+    /// Reads text in Java's properties format. An error does not show it, since it may hold a password.
+    fn properties(&mut self, name: &'static str) -> Parsed<Vec<(String, String)>> {
+        let text = self.read(name, str::parse::<String>)?.unwrap_or_default();
+        let parsed = Properties::parse(name, &text).map_err(|error| error.to_string())?;
+        Ok(parsed.counting().map(|it| (it.name.clone(), it.value.trim().to_owned())).collect())
+    }
 }
 
-/// Converts a workload file to load options.
-pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
-    let of: Workload = read(path)?;
-    let topics = of.topics.unwrap_or(1);
-    let per_topic = |count: Option<usize>| count.map(|count| count * topics);
-    let (rate, start) = (of.producer_rate, of.producer_start_rate);
-    let steps = (rate - start) / of.producer_increment_rate;
-    let ramp = Duration::try_from_secs_f64(steps * of.producer_increment_seconds);
-    let ramp = ramp.ok().filter(|_| of.producer_increment_rate > 0.0 && rate > 0.0);
-    let minutes = |minutes: Option<f64>| minutes.map(|minutes| MINUTE.mul_f64(minutes.max(0.0)));
+/// Merges the load options. The command line overrides the driver and workload files.
+pub(super) fn with_files(
+    args: &BenchArgs,
+    bootstrap: &mut Bootstrap,
+    remarks: &mut Vec<String>,
+) -> Result<LoadOptions, CliError> {
+    let mut load = args.load.clone();
+    if let Some(path) = &args.driver {
+        load = load.or(read(path, remarks, |of| driver(of, &mut |it| bootstrap.fall_back_to(it)))?);
+    }
+    if let Some(path) = &args.workload {
+        load = load.or(read(path, remarks, |of| workload(of, path))?);
+    }
+    Ok(load)
+}
+
+fn read(
+    path: &Path,
+    remarks: &mut Vec<String>,
+    convert: impl FnOnce(&mut Fields<'_>) -> Parsed<LoadOptions>,
+) -> Result<LoadOptions, CliError> {
+    let in_file = |text: String| format!("{}: {text}", path.display());
+    let options = YamlNode::parse(&with_defaults(&text::read_file(path)?)).and_then(|root| {
+        let mut fields = Fields { root: &root, known: vec!["name"], remarks: Vec::new() };
+        let options = convert(&mut fields)?;
+        for other in root.entries()?.iter().filter(|it| !fields.known.contains(&&*it.name)) {
+            let near = nearest(&other.name, fields.known.iter().copied());
+            let hint = near.map_or(String::new(), |it| format!("; did you mean {it}?"));
+            fields.remarks.push(other.invalid(format!("not applied{hint}")));
+        }
+        remarks.extend(fields.remarks.into_iter().map(in_file));
+        Ok(options)
+    });
+    options.map_err(in_file).map_err(CliError::Message)
+}
+
+fn workload(of: &mut Fields<'_>, path: &Path) -> Parsed<LoadOptions> {
+    let topics = of.read("topics", str::parse::<usize>)?;
+    let per_topic =
+        |text: &str| text.parse::<usize>().map(|it| it.saturating_mul(topics.unwrap_or(1)));
+    let (rate, start) = (of.number("producerRate")?, of.number("producerStartRate")?);
+    let steps = (rate - start) / of.number("producerIncrementRate")?;
+    let ramp = Duration::try_from_secs_f64(steps * of.number("producerIncrementSeconds")?);
+    let ramp = ramp.ok().filter(|_| rate > 0.0);
+    let minutes = |text: &str| seconds(&format!("{text}m")).map_err(|_| "write minutes");
     Ok(LoadOptions {
-        topics: of.topics,
-        partitions: of.partitions_per_topic,
-        keys: match of.key_distributor.as_str() {
-            "KEY_ROUND_ROBIN" => Some(Keys::RoundRobin(KEYS)),
-            "RANDOM_NANO" => Some(Keys::Random(KEYS)),
-            _ => None,
-        },
-        record_size: of.message_size.map(Sizes::Fixed),
-        payload: payload(&of, path),
-        groups: of.subscriptions_per_topic,
-        producers: per_topic(of.producers_per_topic),
-        consumers: per_topic(of.consumer_per_subscription),
+        topics,
+        partitions: of.read("partitionsPerTopic", str::parse)?,
+        keys: of.read("keyDistributor", |name| match name {
+            "NO_KEY" => Ok(Keys::None),
+            "KEY_ROUND_ROBIN" => Ok(Keys::RoundRobin(KEYS)),
+            "RANDOM_NANO" => Ok(Keys::Random(KEYS)),
+            _ => Err(unknown("value", name, &["NO_KEY", "KEY_ROUND_ROBIN", "RANDOM_NANO"])),
+        })?,
+        record_size: of.read("messageSize", bytes)?.map(Sizes::Fixed),
+        payload: payload(of, path)?,
+        groups: of.read("subscriptionsPerTopic", str::parse)?,
+        producers: of.read("producersPerTopic", per_topic)?,
+        consumers: of.read("consumerPerSubscription", per_topic)?,
         // The OpenMessaging Benchmark's "GB" is 2^30 bytes.
-        backlog: Some((of.consumer_backlog_size_gb * GIB) as usize).filter(|bytes| *bytes > 0),
+        backlog: Some((of.number("consumerBacklogSizeGB")? * GIB) as usize)
+            .filter(|bytes| *bytes > 0),
         // A rate of 0 makes the OpenMessaging Benchmark search for the highest rate.
         rate: (rate > 0.0).then_some(PerSecond::Records(rate)),
         ramp,
         ramp_from: ramp.map(|_| PerSecond::Records(start)),
-        warm_up: minutes(of.warmup_duration_minutes),
-        duration: minutes(of.test_duration_minutes),
+        warm_up: of.read("warmupDurationMinutes", minutes)?,
+        duration: of.read("testDurationMinutes", minutes)?,
         ..Default::default()
     })
 }
 
-/// Returns the content for record values that the workload asks for. A payload file is looked up
-/// relative to the working directory, then relative to the parent of the workload file's directory.
-fn payload(of: &Workload, workload: &Path) -> Option<Payload> {
-    if of.use_randomized_payloads {
-        return Some(Payload::Random(of.random_bytes_ratio));
+fn truth(text: &str) -> Result<bool, String> {
+    match text.to_lowercase().as_str() {
+        "true" | "yes" | "on" => Ok(true),
+        "false" | "no" | "off" => Ok(false),
+        _ => Err("write true or false".to_owned()),
     }
-    let file = of.payload_file.as_ref()?;
-    let beside = workload.parent().and_then(Path::parent).unwrap_or(Path::new("")).join(file);
-    let found = [file, &beside].into_iter().find_map(|path| payload_file(path).ok());
-    if found.is_none() {
-        eprintln!(
-            "millstream: the payload file {} does not exist: values are random",
-            file.display()
-        );
-    }
-    found
 }
 
-/// Converts a driver file to load options.
-pub(super) fn driver(path: &Path) -> Result<LoadOptions, CliError> {
-    let of: Driver = read(path)?;
-    let properties = |text: &str| -> Result<Vec<(String, String)>, CliError> {
-        let parsed = Properties::parse(&path.display().to_string(), text);
-        let parsed = parsed.map_err(|error| CliError::Message(error.to_string()))?;
-        Ok(parsed.counting().map(|it| (it.name.clone(), it.value.clone())).collect())
-    };
+/// Returns the content for record values that the workload asks for. A payload file is looked up
+/// relative to the working directory, then relative to the parent of the workload file's directory.
+fn payload(of: &mut Fields<'_>, workload: &Path) -> Parsed<Option<Payload>> {
+    let file = of.read("payloadFile", str::parse::<PathBuf>)?;
+    if of.read("useRandomizedPayloads", truth)? == Some(true) {
+        return Ok(Some(Payload::Random(of.number("randomBytesRatio")?)));
+    }
+    let Some(file) = file else { return Ok(None) };
+    let beside = workload.parent().and_then(Path::parent).unwrap_or(Path::new("")).join(&file);
+    let found = [&file, &beside].into_iter().find_map(|path| payload_file(path).ok());
+    if found.is_none() {
+        of.remarks
+            .push(format!("the payload file {} does not exist: values are random", file.display()));
+    }
+    Ok(found)
+}
+
+/// `connect_to` gets the file's addresses, and returns whether they are used.
+fn driver(of: &mut Fields<'_>, connect_to: &mut dyn FnMut(&str) -> bool) -> Parsed<LoadOptions> {
     let mut options = LoadOptions {
-        replication_factor: of.replication_factor,
-        settings: properties(&of.topic_config)?,
+        replication_factor: of.read("replicationFactor", str::parse)?,
+        settings: of.properties("topicConfig")?,
         ..Default::default()
     };
-    for (name, value) in properties(&of.producer_config)? {
-        match name.as_str() {
-            "acks" => options.acks = AcksArg::from_str(&value, true).ok(),
-            "linger.ms" => options.linger = value.parse().ok().map(Duration::from_millis),
-            "batch.size" => options.batch_bytes = value.parse().ok(),
-            "compression.type" => options.compression = Codec::from_name(&value),
-            "enable.idempotence" => options.no_idempotence = value == "false",
-            "max.in.flight.requests.per.connection" => options.in_flight = value.parse().ok(),
-            _ => {}
+    for section in ["commonConfig", "producerConfig", "consumerConfig"] {
+        let mut left_out = Vec::new();
+        for (name, value) in of.properties(section)? {
+            let applied = match name.as_str() {
+                "bootstrap.servers" => Ok(connect_to(&value)),
+                "max.partition.fetch.bytes" if section == "producerConfig" => Ok(false),
+                "max.partition.fetch.bytes" => {
+                    bytes(&value).map(|it| options.fetch_bytes = Some(it)).map(|()| true)
+                }
+                _ if section == "consumerConfig" => Ok(false),
+                _ => apply_to_producers(&mut options, &name, &value),
+            };
+            if !applied.map_err(|error| format!("{section}: {name}={value}: {error}"))? {
+                left_out.push(name.escape_debug().to_string());
+            }
         }
-    }
-    for (name, value) in properties(&of.consumer_config)? {
-        if name == "max.partition.fetch.bytes" {
-            options.fetch_bytes = value.parse().ok();
+        if !left_out.is_empty() {
+            of.remarks.push(format!("{section}: not applied: {}", left_out.join(", ")));
         }
     }
     Ok(options)
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, CliError> {
-    // Text copied from a web page may contain non-breaking spaces, which are not YAML whitespace.
-    let text = text::read_file(path)?.replace('\u{a0}', " ");
-    serde_saphyr::from_str(&with_defaults(&text))
-        .map_err(|error| failure!("{}: {error}", path.display()))
+/// Returns false if the generator has no such property.
+fn apply_to_producers(options: &mut LoadOptions, name: &str, value: &str) -> Result<bool, String> {
+    match name {
+        "acks" => {
+            options.acks = Some(AcksArg::from_str(value, true).map_err(|_| "write 0, 1 or all")?)
+        }
+        "linger.ms" => options.linger = Some(millis(value)?),
+        "batch.size" => options.batch_bytes = Some(bytes(value)?),
+        "compression.type" => options.compression = Some(codec(value)?),
+        "enable.idempotence" => options.no_idempotence = !truth(value)?,
+        "max.in.flight.requests.per.connection" => {
+            options.in_flight = Some(value.parse().map_err(|_| "write a number")?);
+        }
+        _ => return Ok(false),
+    }
+    Ok(true)
 }
 
 /// Expands `${NAME:-default}` from the environment. Some workload files contain such placeholders
@@ -185,13 +234,13 @@ mod tests {
              producerIncrementRate: 500\nproducerIncrementSeconds: 2\nconsumerBacklogSizeGB: 2\n\
              acceptableBacklog: 7\ntestDurationMinutes: ${noSuchVariable:-15}\n",
         );
-        let options = workload(&path).unwrap();
+        let options = read(&path, &mut Vec::new(), |of| workload(of, &path)).unwrap();
         fs::remove_file(path).unwrap();
         let load = options.workload(options.pace()).unwrap();
         assert_eq!((options.topics, options.partitions()), (Some(2), 3));
         assert_eq!((load.producers, load.groups, load.consumers), (6, 2, 2));
         assert_eq!((load.keys, &load.records.sizes), (Keys::RoundRobin(KEYS), &Sizes::Fixed(94)));
-        assert_eq!((load.duration, load.backlog_bytes), (15 * MINUTE, 2 << 30));
+        assert_eq!((load.duration, load.backlog_bytes), (Duration::from_secs(900), 2 << 30));
         let (ramp, spacing) = (Duration::from_secs(16), Spacing::Even);
         assert_eq!(load.pace, Pace::Rate(Rate { from: 1_000.0, to: 5_000.0, ramp, spacing }));
     }
@@ -206,7 +255,7 @@ mod tests {
              batch.size=1048576\n  compression.type=lz4\nconsumerConfig: |\n  \
              max.partition.fetch.bytes=10485760\n",
         );
-        let options = driver(&path).unwrap();
+        let options = read(&path, &mut Vec::new(), |of| driver(of, &mut |_| true)).unwrap();
         fs::remove_file(path).unwrap();
         let load = options.workload(options.pace()).unwrap();
         assert_eq!(options.settings, [("min.insync.replicas".to_owned(), "1".to_owned())]);

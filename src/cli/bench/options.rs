@@ -12,16 +12,15 @@ use crate::cli::{CliError, units};
 use crate::client::{Acks, Cluster, SHARE_RECORDS};
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::load::{
-    FetchShape, Keys, Pace, Payload, PerSecond, Rate, RecordShape, Sizes, Spacing,
-    TransactionShape, Workload, bytes,
+    FetchShape, GeneratorPart, KEY_BYTES, Keys, Pace, PartitionChoice, Payload, PerSecond, Rate,
+    RecordShape, Sizes, Spacing, TransactionShape, Workload, bytes,
 };
 use crate::record::{Codec, Compression};
 
 const PARTITIONS: i32 = 16;
-const PRODUCERS: usize = 16;
-const CONSUMERS: usize = 4;
-const BATCH_BYTES: usize = 16 << 10;
-const RECORD_BYTES: usize = 1 << 10;
+pub(super) const PRODUCERS: usize = 16;
+pub(super) const CONSUMERS: usize = 4;
+pub(super) const SECONDS_MAX: f64 = 1e7;
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// Everything may be left out: what Kafka's own clients do by default is the default here too.
@@ -59,6 +58,12 @@ pub(super) struct LoadOptions {
     /// [default: none]
     #[arg(long, value_name = "KEYS", help_heading = "Records")]
     pub(super) keys: Option<Keys>,
+    /// Size of a key, at least 8 [default: 8]
+    #[arg(long, value_name = "BYTES", value_parser = bytes, requires = "keys", help_heading = "Records")]
+    pub(super) key_size: Option<usize>,
+    /// A header of each record; may be given several times
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = units::key_and_value, help_heading = "Records")]
+    pub(super) headers: Vec<(String, String)>,
     /// Content of values: random, zero, the share of random bytes such as 0.3, or file:PATH
     /// [default: random]
     #[arg(long, value_name = "PAYLOAD", value_parser = payload, help_heading = "Records")]
@@ -81,6 +86,10 @@ pub(super) struct LoadOptions {
     /// Maximum size of a batch [default: 16KiB]
     #[arg(long, value_name = "BYTES", value_parser = bytes, help_heading = "Producers")]
     pub(super) batch_bytes: Option<usize>,
+    /// Let this many records, on average, be due together and go to one partition
+    #[arg(long, value_name = "N", value_parser = weight, requires = "rate", conflicts_with = "flat_out",
+        help_heading = "Producers")]
+    pub(super) batch_records: Option<f64>,
     /// Milliseconds a record waits for others to fill its batch; part of the latency [default: 5]
     #[arg(long, value_name = "MS", value_parser = millis, help_heading = "Producers")]
     pub(super) linger: Option<Duration>,
@@ -133,6 +142,10 @@ pub(super) struct LoadOptions {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..),
         help_heading = "Topics")]
     pub(super) partitions: Option<i32>,
+    /// The relative rate of each partition, such as 5,1,1 [default: all alike]
+    #[arg(long, value_name = "WEIGHTS", value_parser = weight, value_delimiter = ',', requires = "rate",
+        conflicts_with = "flat_out", help_heading = "Topics")]
+    pub(super) partition_weights: Vec<f64>,
     /// Replicas of each new partition [default: the broker's default.replication.factor]
     #[arg(long, value_name = "N", help_heading = "Topics")]
     pub(super) replication_factor: Option<i16>,
@@ -140,16 +153,43 @@ pub(super) struct LoadOptions {
     #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE",
         value_parser = units::setting, help_heading = "Topics")]
     pub(super) settings: Vec<(String, String)>,
+
+    /// The factor of all rates.
+    #[arg(skip)]
+    pub(super) scale: Option<f64>,
+    /// This generator's partitions of named topics.
+    #[arg(skip)]
+    pub(super) part: GeneratorPart,
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.trim_end_matches('s').parse::<f64>().ok().filter(|it| *it <= 1e7);
-    let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    seconds.ok_or_else(|| "write seconds, such as 10 or 0.5".to_owned())
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
+    let units = [
+        ("ms", 1e-3),
+        ("s", 1.0),
+        ("m", 60.0),
+        ("min", 60.0),
+        ("h", 3_600.0),
+        ("d", 86_400.0),
+        ("", 1.0),
+    ];
+    let seconds = units.iter().find_map(|(unit, factor)| {
+        Some(text.strip_suffix(unit)?.trim().parse::<f64>().ok()? * factor)
+    });
+    let seconds =
+        seconds.filter(|it| *it <= SECONDS_MAX).and_then(|it| Duration::try_from_secs_f64(it).ok());
+    seconds
+        .ok_or_else(|| "write seconds, such as 10 or 0.5, or 5m, 2h or 3d; at most 115d".to_owned())
 }
 
-fn millis(text: &str) -> Result<Duration, String> {
-    seconds(text.trim_end_matches("ms")).map(|it| it / 1000).map_err(|_| "milliseconds".to_owned())
+pub(super) fn millis(text: &str) -> Result<Duration, String> {
+    seconds(&format!("{text}ms"))
+        .or_else(|_| seconds(text))
+        .map_err(|_| "write milliseconds".to_owned())
+}
+
+fn weight(text: &str) -> Result<f64, String> {
+    let weight = text.trim().parse().ok().filter(|it| (0.0..=1e12).contains(it));
+    weight.ok_or_else(|| "write a number that is not negative".to_owned())
 }
 
 fn spacing(text: &str) -> Result<Spacing, String> {
@@ -246,26 +286,68 @@ impl LoadOptions {
     }
 
     pub(super) fn partitions(&self) -> i32 {
-        self.partitions.unwrap_or(PARTITIONS)
+        let weighted = Some(self.partition_weights.len() as i32).filter(|count| *count > 0);
+        self.partitions.or(weighted).unwrap_or(PARTITIONS)
     }
 
-    pub(super) fn sizes(&self) -> Sizes {
-        self.record_size.clone().unwrap_or(Sizes::Fixed(RECORD_BYTES))
+    pub(super) fn topic_count(&self) -> usize {
+        if self.named.is_empty() { self.topics.unwrap_or(1).max(1) } else { self.named.len() }
+    }
+
+    pub(super) fn consumes(&self) -> bool {
+        ![self.groups, self.share_consumers.or(self.consumers)].contains(&Some(0))
+    }
+
+    pub(super) fn scale(&self) -> f64 {
+        self.scale.unwrap_or(1.0)
+    }
+
+    pub(super) fn records(&self) -> RecordShape {
+        let usual = RecordShape::default();
+        RecordShape {
+            sizes: self.record_size.clone().unwrap_or(usual.sizes),
+            payload: self.payload.clone().unwrap_or(usual.payload),
+            keyed: self.keyed(),
+            key_bytes: self.key_size.unwrap_or(usual.key_bytes),
+            headers: self.headers.clone(),
+            batch_bytes: self.batch_bytes.unwrap_or(usual.batch_bytes),
+            compression: Compression::new(self.compression.unwrap_or(Codec::None)),
+        }
+    }
+
+    fn check_ranges(&self) -> Result<(), CliError> {
+        let (weights, partitions) = (&self.partition_weights, self.partitions());
+        if !weights.is_empty() && weights.len() != partitions as usize {
+            bail!("--partition-weights has {} numbers for {partitions} partitions", weights.len());
+        }
+        if self.scale() > 0.0 && !weights.is_empty() && weights.iter().all(|it| *it == 0.0) {
+            bail!("--partition-weights are all 0");
+        }
+        if self.key_size.is_some_and(|it| !(KEY_BYTES..=1 << 20).contains(&it)) {
+            bail!("--key-size must be from {KEY_BYTES} to 1MiB");
+        }
+        if self.batch_records.is_some_and(|it| !(1.0..=1e6).contains(&it)) {
+            bail!("--batch-records must be from 1 to 1000000");
+        }
+        Ok(())
     }
 
     /// Returns the pace given by `--rate` and the ramp options.
     pub(super) fn pace(&self) -> Pace {
         let Some(rate) = self.rate else { return Pace::Unlimited };
-        let record_bytes = self.sizes().mean() + if self.keyed() { 8.0 } else { 0.0 };
+        let record_bytes = self.records().record_bytes();
         let to = rate.records(record_bytes);
         let ramp = self.ramp.unwrap_or_default();
         let from = self.ramp_from.map_or(0.0, |rate| rate.records(record_bytes));
-        Pace::Rate(Rate {
-            from: if ramp.is_zero() { to } else { from },
-            to,
-            ramp,
-            spacing: self.spacing(),
-        })
+        Pace::Rate(
+            Rate {
+                from: if ramp.is_zero() { to } else { from },
+                to,
+                ramp,
+                spacing: self.spacing(),
+            }
+            .scaled(self.scale()),
+        )
     }
 
     pub(super) fn spacing(&self) -> Spacing {
@@ -282,6 +364,7 @@ impl LoadOptions {
     ///
     /// Fails if options contradict each other.
     pub(super) fn workload(&self, pace: Pace) -> Result<Workload, CliError> {
+        self.check_ranges()?;
         let acks = self.acks.map_or(Acks::All, Acks::from);
         let producers = self.producers.unwrap_or(PRODUCERS);
         let groups = self.groups.unwrap_or(1);
@@ -299,13 +382,13 @@ impl LoadOptions {
         let seconds = if pace == Pace::Unlimited { 5 } else { 8 };
         Ok(Workload {
             pace,
-            records: RecordShape {
-                sizes: self.sizes(),
-                payload: self.payload.clone().unwrap_or(Payload::Random(1.0)),
-                keyed: self.keyed(),
-                batch_bytes: self.batch_bytes.unwrap_or(BATCH_BYTES),
-                compression: Compression::new(self.compression.unwrap_or(Codec::None)),
+            records: self.records(),
+            partitions: PartitionChoice {
+                weights: self.partition_weights.clone(),
+                part: self.part,
             },
+            batch_records: self.batch_records,
+            phases: Vec::new(),
             keys: self.keys.unwrap_or(Keys::None),
             producers,
             acks: acks.wire(),

@@ -1,7 +1,9 @@
 //! The result of a run as text.
 
 use crate::cli::table::Table;
-use crate::load::report::{Distribution, Part, Report};
+use crate::load::report::{Distribution, Part, Report, milliseconds};
+use crate::load::{Comparison, Judgement};
+use crate::verdict::Verdict;
 
 /// The summary mentions CPU steal (time taken by other virtual machines) only from this fraction
 /// on.
@@ -22,30 +24,100 @@ pub(super) fn count(number: u64) -> String {
     text
 }
 
-/// Formats milliseconds with about three significant digits.
-pub(super) fn milliseconds(ms: f64) -> String {
-    match ms {
-        ..10.0 => format!("{ms:.2}"),
-        ..100.0 => format!("{ms:.1}"),
-        _ => format!("{ms:.0}"),
-    }
+pub(super) fn text(report: &Report) -> String {
+    let Some(other) = &report.against else { return of_cluster(report) };
+    let each = report.clusters().map(|it| format!("== {}\n{}\n", it.cluster, of_cluster(it)));
+    let mut comparison =
+        Comparison::new(core::slice::from_ref(report), core::slice::from_ref(other));
+    comparison.circumstances.retain(|it| it.0 == "acknowledgement");
+    each.collect::<String>()
+        + &super::compare::summary(&comparison, [&report.cluster, &other.cluster])
 }
 
-pub(super) fn text(report: &Report) -> String {
+fn of_cluster(report: &Report) -> String {
     let mut text = String::new();
     for part in &report.parts {
         text += &of_part(part);
         text.push('\n');
     }
     if let Some(capacity) = report.capacity {
-        text += &match capacity.records_per_second {
-            Some(rate) => {
-                format!("The objectives are met up to {} records/s.\n", count(rate as u64))
-            }
-            None => "The objectives were missed at every rate that was tried.\n".to_owned(),
-        };
+        let times = capacity
+            .scale
+            .map_or(String::new(), |it| format!("{it:.2} times the scenario's rates, "));
+        let rate = capacity.records_per_second.map(|it| count(it as u64));
+        text.extend(
+            rate.map(|rate| format!("The objectives are met up to {times}{rate} records/s.\n")),
+        );
     }
-    text
+    let of = &report.assessment;
+    text += &format!("verdict: {}\n", of.verdict);
+    for (kind, reasons) in [("", &of.failures), ("unknown: ", &of.unknown), ("note: ", &of.notes)] {
+        text.extend(reasons.iter().map(|it| format!("  {kind}{it}\n")));
+    }
+    // Results from other machines carry names and messages.
+    text.replace(|it: char| it.is_control() && it != '\n', "\u{fffd}")
+}
+
+/// Returns all judgements of a part, each after the words for its load and phase.
+pub(super) fn judgements(part: &Part) -> Vec<(String, &Judgement)> {
+    let mut all = Vec::from_iter(part.judgements.iter().map(|it| (String::new(), it)));
+    for (kind, parts) in [("phase", &part.phases), ("load", &part.loads)] {
+        for inner in parts {
+            let own = judgements(inner).into_iter();
+            all.extend(own.map(|(scope, it)| (format!("{kind} {}: {scope}", inner.name), it)));
+        }
+    }
+    all
+}
+
+fn of_scenario(part: &Part) -> String {
+    let columns =
+        ["load", "phase", "asked/s", "records/s", "MB/s", "ack p99 ms", "e2e p99 ms", "e2e max ms"];
+    let (mut table, mut text) = (Table::new(&columns), String::new());
+    // A capture has too many phases and loads for a row each.
+    let has_few = part.phases.len() * part.loads.len() <= 24;
+    for load in &part.loads {
+        for of in if has_few { &load.phases } else { core::slice::from_ref(load) } {
+            let ms = |of: &Distribution, share| {
+                if of.count > 0 { milliseconds(of.quantile_ms(share)) } else { "-".to_owned() }
+            };
+            let amount = if of.asked.produces { of.acknowledged } else { of.consumed };
+            table.row(vec![
+                load.name.clone(),
+                if has_few { of.name.clone() } else { "all".to_owned() },
+                of.offered_per_second.map_or("max".to_owned(), |it| count(it.round() as u64)),
+                count(amount.records_per_second.round() as u64),
+                format!("{:.1}", amount.mb_per_second),
+                ms(&of.ack, 0.99),
+                ms(&of.end_to_end, 0.99),
+                ms(&of.end_to_end, 1.0),
+            ]);
+        }
+        text.extend(
+            load.caught_up_seconds
+                .map(|it| format!("  {} read its backlog within {it} s\n", load.name)),
+        );
+    }
+    for event in &part.events {
+        let recovery = event.recovery_seconds.map(|it| format!("recovered after {it:.1} s"));
+        let outcome = event.error.clone().or(recovery).unwrap_or_else(|| "no recovery".to_owned());
+        text += &format!("  at {:.1} s, {}: {outcome}\n", event.began, event.name);
+    }
+    if let Some(it) = part.groups {
+        text += &format!(
+            "  groups: {} commits, {} rebalances, {} records read again\n",
+            it.commits, it.rebalances, it.read_again
+        );
+    }
+    if let Some(it) = &part.integrity {
+        text += &format!(
+            "  of {} acknowledged records, {} lost and {} doubled\n",
+            count(it.checked),
+            it.lost,
+            it.doubled
+        );
+    }
+    table.render(2) + &text
 }
 
 fn of_part(part: &Part) -> String {
@@ -91,12 +163,16 @@ fn of_part(part: &Part) -> String {
     if part.throttled_seconds > 0.0 {
         text += &format!("  throttled by quotas for {:.1} s\n", part.throttled_seconds);
     }
-    for judgement in &part.judgements {
-        let verdict = if judgement.holds { "met" } else { "missed" };
-        let measured = judgement
-            .measured_ms
-            .map_or("no records were measured".to_owned(), |ms| format!("{} ms", milliseconds(ms)));
-        text += &format!("  {} {verdict}: {measured}\n", judgement.objective);
+    if !part.loads.is_empty() {
+        text += &of_scenario(part);
+    }
+    for (scope, it) in judgements(part) {
+        let verdict = match it.verdict {
+            Verdict::Passed => "met",
+            Verdict::Unknown => "could not be judged",
+            Verdict::Failed => "missed",
+        };
+        text += &format!("  {scope}{} {verdict}: {}\n", it.objective, it.reason);
     }
     for (error, count) in &part.errors {
         text += &format!("  {count} x {error}\n");

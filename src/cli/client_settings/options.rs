@@ -84,6 +84,10 @@ pub(super) fn variable_of(option: &str) -> String {
 }
 
 impl ClientOptions {
+    pub(in crate::cli) fn names_a_file(&self) -> bool {
+        self.profile.is_some() || self.command_config.is_some()
+    }
+
     /// Reads the variables. An empty one counts as unset.
     pub(super) fn from_environment() -> Result<Self, CliError> {
         let value = |option| env::var_os(variable_of(option)).filter(|value| !value.is_empty());

@@ -52,11 +52,7 @@ pub(super) fn run(args: &MaintenanceArgs) -> Result<(), CliError> {
     if begins {
         check_support(cluster)?;
     }
-    set(cluster, node, begins)?;
-    let mut in_maintenance = brokers(cluster)?;
-    in_maintenance.retain(|other| *other != node);
-    in_maintenance.extend(begins.then_some(node));
-    let partitions = move_leaderships(cluster, node, &in_maintenance)?;
+    let partitions = switch(cluster, node, begins)?;
     let led: Vec<_> = partitions.iter().filter(|(_, info)| info.leader == node).collect();
     let count = units::count(led.len() as u64, "partition");
     if !begins {
@@ -81,6 +77,19 @@ pub(super) fn run(args: &MaintenanceArgs) -> Result<(), CliError> {
     Err(CliError::Refuted)
 }
 
+/// Changes a broker's mode, and moves its leaderships. Returns all partitions.
+pub(in crate::cli) fn switch(
+    cluster: &mut Cluster,
+    node: i32,
+    begins: bool,
+) -> Result<Vec<(NamedPartition, PartitionInfo)>, CliError> {
+    set(cluster, node, begins)?;
+    let mut in_maintenance = brokers(cluster)?;
+    in_maintenance.retain(|other| *other != node);
+    in_maintenance.extend(begins.then_some(node));
+    move_leaderships(cluster, node, &in_maintenance)
+}
+
 pub(super) fn set(cluster: &mut Cluster, node: i32, is_on: bool) -> Result<(), ClientError> {
     let change = (MAINTENANCE.to_owned(), is_on.then(|| "true".to_owned()));
     configs::alter(cluster, &Resource::Broker(node), &[change], false)
@@ -97,12 +106,12 @@ fn modes(cluster: &mut Cluster) -> Result<Vec<(i32, Option<bool>)>, ClientError>
 }
 
 /// The running brokers that are in maintenance.
-pub(super) fn brokers(cluster: &mut Cluster) -> Result<Vec<i32>, ClientError> {
+pub(in crate::cli) fn brokers(cluster: &mut Cluster) -> Result<Vec<i32>, ClientError> {
     Ok(modes(cluster)?.into_iter().filter(|it| it.1 == Some(true)).map(|it| it.0).collect())
 }
 
 /// Fails if a broker runs Kafka or an older release, which would drop or ignore the setting.
-fn check_support(cluster: &mut Cluster) -> Result<(), CliError> {
+pub(in crate::cli) fn check_support(cluster: &mut Cluster) -> Result<(), CliError> {
     let Some((node, _)) = modes(cluster)?.into_iter().find(|it| it.1.is_none()) else {
         return Ok(());
     };

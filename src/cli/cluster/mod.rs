@@ -8,7 +8,7 @@ mod doctor;
 mod examination;
 mod features;
 mod health;
-mod maintenance;
+pub(super) mod maintenance;
 mod recover;
 mod self_test;
 mod status;

@@ -514,7 +514,11 @@ impl Cluster {
     }
 
     /// Fetches the cluster id, the controller's node id, and the rack of each broker that has one.
-    pub(super) fn identity(&mut self) -> Result<Identity, ClientError> {
+    ///
+    /// # Errors
+    ///
+    /// Fails if no broker responds.
+    pub fn identity(&mut self) -> Result<Identity, ClientError> {
         let answer = self.metadata(Some(&[]), false)?;
         let response: MetadataResponse<'_> = answer.decode()?;
         let racks = response.brokers.iter();

@@ -483,7 +483,7 @@ pub(super) fn damaged(topic: &str, partition: i32, offset: Offset) -> ClientErro
 }
 
 /// Fetches from one partition without waiting for new records.
-fn fetch_now(
+pub(super) fn fetch_now(
     cluster: &mut Cluster,
     topic: &TopicInfo,
     span: Span,

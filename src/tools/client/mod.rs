@@ -6,6 +6,7 @@
 
 pub mod acls;
 pub mod admin;
+pub mod capture;
 mod cluster;
 pub mod configs;
 mod connection;

@@ -49,6 +49,14 @@ impl Rate {
         Self { from: self.from * part, to: self.to * part, ..self }
     }
 
+    /// Returns the number of records that are due within `time` from the start.
+    pub fn records_within(&self, time: Duration) -> f64 {
+        let in_ramp = time.min(self.ramp).as_secs_f64();
+        let slope = (self.to - self.from) / self.ramp.as_secs_f64().max(1e-9);
+        let after_ramp = time.saturating_sub(self.ramp).as_secs_f64();
+        (self.from + slope * in_ramp / 2.0) * in_ramp + self.to * after_ramp
+    }
+
     /// Returns the time in seconds from the start until `count` records are due. This is the
     /// inverse of the rate's integral over time. The result is infinite if the final rate is zero
     /// and the count is never passed, and is never NaN.
@@ -79,19 +87,39 @@ pub struct Arrivals {
     count: f64,
     next: Instant,
     prng: Prng,
+    /// The later rates with their start times, the next one last.
+    later: Vec<(Instant, Rate)>,
+    /// The value of `count` at which the next rate begins.
+    count_end: f64,
+    /// The average number of records that are due together, and how many of them are left.
+    together: f64,
+    left: f64,
 }
 
 impl Arrivals {
     /// Creates a schedule from `start`. With even spacing, `phase` (0 to 1) shifts it by that
     /// fraction of an interval, so that several generators interleave.
     pub fn new(rate: Rate, start: Instant, phase: f64, prng: Prng) -> Self {
-        let mut arrivals = Self { rate, start, count: phase, next: start, prng };
+        Self::in_steps(vec![(start, rate)], 1.0, phase, prng)
+    }
+
+    /// Like [`Arrivals::new`], with a rate from each of several times on. On average, `together`
+    /// records are due at once.
+    pub fn in_steps(
+        mut steps: Vec<(Instant, Rate)>,
+        together: f64,
+        phase: f64,
+        prng: Prng,
+    ) -> Self {
+        let (start, rate) = steps[0];
+        steps.reverse();
+        let (count, count_end, left) = (phase * together, 0.0, together);
+        let mut arrivals =
+            Self { rate, start, count, next: start, prng, later: steps, count_end, together, left };
         if rate.spacing == Spacing::Poisson {
-            arrivals.count = 0.0;
-            arrivals.advance();
-        } else {
-            arrivals.next = arrivals.due();
+            arrivals.count = arrivals.gap();
         }
+        arrivals.next = arrivals.due();
         arrivals
     }
 
@@ -100,16 +128,40 @@ impl Arrivals {
         self.next
     }
 
-    /// Advances to the following record.
-    pub fn advance(&mut self) {
-        self.count += match self.rate.spacing {
-            Spacing::Even => 1.0,
-            Spacing::Poisson => Exp1.sample(&mut self.prng),
-        };
+    /// Advances to the following record. Returns false if it is due together with this one.
+    pub fn advance(&mut self) -> bool {
+        if self.together > 1.0 {
+            self.left -= 1.0;
+            if self.left > 0.0 {
+                return false;
+            }
+            self.left += self.together;
+        }
+        self.count += self.gap();
         self.next = self.due();
+        true
     }
 
-    fn due(&self) -> Instant {
+    fn gap(&mut self) -> f64 {
+        let factor: f64 = match self.rate.spacing {
+            Spacing::Even => return self.together,
+            Spacing::Poisson => Exp1.sample(&mut self.prng),
+        };
+        factor * self.together
+    }
+
+    #[cold]
+    fn next_step(&mut self) {
+        self.count -= self.count_end;
+        (self.start, self.rate) = self.later.pop().expect("the last step has no end");
+        let length = self.later.last().map(|(next, _)| next.since(self.start));
+        self.count_end = length.map_or(f64::INFINITY, |it| self.rate.records_within(it));
+    }
+
+    fn due(&mut self) -> Instant {
+        while self.count >= self.count_end {
+            self.next_step();
+        }
         let nanos = self.rate.seconds_until(self.count) * 1e9;
         // A zero rate gives an infinite time, which the cast saturates to "never".
         Instant::new(self.start.get().saturating_add(nanos as u64))
@@ -163,6 +215,22 @@ mod tests {
         let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
         // The standard deviation of an exponential distribution equals its mean.
         assert!((variance.sqrt() / mean - 1.0).abs() < 0.05);
+    }
+
+    #[test]
+    fn each_step_has_its_own_rate_also_if_records_come_together() {
+        let at = |seconds| START.after(Duration::from_secs(seconds));
+        let steps = [(0, 100.0), (2, 0.0), (3, 1_000.0)];
+        let steps = steps.map(|(from, rate)| (at(from), Rate::constant(rate, Spacing::Even)));
+        for together in [1.0, 2.5] {
+            let mut arrivals = Arrivals::in_steps(steps.into(), together, 0.5, Prng::new(1));
+            let (mut counts, mut times) = ([0; 4], 0);
+            while arrivals.next() < at(4) {
+                counts[arrivals.next().since(START).as_secs() as usize] += 1;
+                times += u32::from(arrivals.advance());
+            }
+            assert_eq!((counts, f64::from(times) * together), ([100, 100, 0, 1_000], 1_200.0));
+        }
     }
 
     #[test]

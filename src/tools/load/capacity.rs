@@ -33,6 +33,11 @@ impl CapacitySearch {
         Self { ceiling, held: 0.0, failed: ceiling, trying, is_confirmed: false }
     }
 
+    /// Starts a search without a known ceiling: the rate doubles from `first` until it fails.
+    pub fn upwards(first: f64) -> Self {
+        Self { trying: first, failed: f64::INFINITY, ..Self::new(first) }
+    }
+
     pub fn next(&self) -> Step {
         if self.trying > 0.0 {
             return Step::Try(self.trying);
@@ -56,6 +61,8 @@ impl CapacitySearch {
         self.trying = if self.held == 0.0 {
             let lower = self.failed / 2.0;
             if lower < self.ceiling * FLOOR { 0.0 } else { lower }
+        } else if self.failed.is_infinite() {
+            self.held * 2.0
         } else if self.failed - self.held > self.held * PRECISION {
             f64::midpoint(self.held, self.failed)
         } else if self.is_confirmed {
@@ -70,8 +77,22 @@ impl CapacitySearch {
 mod tests {
     use super::*;
 
-    fn search(ceiling: f64, mut holds: impl FnMut(f64) -> bool) -> (Option<f64>, usize) {
-        let mut search = CapacitySearch::new(ceiling);
+    fn search(ceiling: f64, holds: impl FnMut(f64) -> bool) -> (Option<f64>, usize) {
+        finish(CapacitySearch::new(ceiling), holds)
+    }
+
+    #[test]
+    fn a_search_without_a_ceiling_goes_up_or_down() {
+        for limit in [0.3, 1.0, 37.0] {
+            let found = finish(CapacitySearch::upwards(1.0), |scale| scale <= limit).0.unwrap();
+            assert!(found <= limit && found > limit * 0.94, "{found} of {limit}");
+        }
+    }
+
+    fn finish(
+        mut search: CapacitySearch,
+        mut holds: impl FnMut(f64) -> bool,
+    ) -> (Option<f64>, usize) {
         for tries in 0..100 {
             match search.next() {
                 Step::Try(rate) => search.tried(holds(rate)),

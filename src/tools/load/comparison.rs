@@ -298,7 +298,7 @@ mod tests {
         let machine = [("kernel".to_owned(), kernel.to_owned())].into();
         let manifest = [("machine".to_owned(), machine)].into();
         let started_at = String::new();
-        Report { format: FORMAT, started_at, manifest, parts, capacity: None }
+        Report { format: FORMAT, started_at, manifest, parts, ..Report::default() }
     }
 
     fn finding(comparison: &Comparison, measure: &str) -> Finding {

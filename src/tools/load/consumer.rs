@@ -29,7 +29,18 @@ pub(super) struct ConsumerRules {
     /// If set, a consumer that reaches the end of the log starts again from its initial position.
     /// Used in runs without producers.
     pub(super) again: bool,
+    /// The start of the warm-up.
+    pub(super) start: Instant,
     pub(super) window: Window,
+}
+
+/// A partition that a group has given to a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AssignedPartition {
+    pub partition: i32,
+    pub position: Offset,
+    /// The group has received the records before this offset, so they are not measured again.
+    pub received_end: Offset,
 }
 
 /// A consumer's state for one partition.
@@ -39,6 +50,7 @@ struct Reading {
     position: Offset,
     /// The initial position.
     from: Offset,
+    received_end: Offset,
     /// Index of the partition's leader in [`Consumer::nodes`].
     node: Option<usize>,
     /// True if the fetch session lacks the current position, so the next request must include it.
@@ -56,6 +68,8 @@ struct Node {
     epoch: i32,
     /// End of the backoff after an error response.
     paused_until: Instant,
+    /// True if the pending fetch is for an earlier assignment.
+    is_outdated: bool,
 }
 
 /// A consumer of partitions of one topic.
@@ -68,17 +82,40 @@ pub(super) struct Consumer {
 
 impl Consumer {
     pub(super) fn new(topic: usize, partitions: &[(i32, Offset)]) -> Self {
-        let reading = |&(partition, position): &(i32, Offset)| Reading {
+        let mut consumer = Self { topic, partitions: Vec::new(), nodes: Vec::new() };
+        consumer.assign(partitions.iter().map(|&(partition, position)| AssignedPartition {
+            partition,
+            position,
+            received_end: Offset::ZERO,
+        }));
+        consumer
+    }
+
+    /// Replaces the partitions. [`Consumer::lead`] must follow.
+    pub(super) fn assign(&mut self, partitions: impl Iterator<Item = AssignedPartition>) {
+        let reading = |AssignedPartition { partition, position, received_end }| Reading {
             partition,
             position,
             from: position,
+            received_end,
             node: None,
             is_news: true,
             is_lost: false,
         };
-        let mut partitions: Vec<Reading> = partitions.iter().map(reading).collect();
-        partitions.sort_by_key(|reading| reading.partition);
-        Self { topic, partitions, nodes: Vec::new() }
+        self.partitions = partitions.map(reading).collect();
+        self.partitions.sort_by_key(|reading| reading.partition);
+        for node in &mut self.nodes {
+            (node.epoch, node.is_outdated) = (0, true);
+        }
+    }
+
+    pub(super) fn assignment(&self) -> Vec<AssignedPartition> {
+        let assigned = |it: &Reading| AssignedPartition {
+            partition: it.partition,
+            position: it.position,
+            received_end: it.received_end.max(it.position),
+        };
+        self.partitions.iter().map(assigned).collect()
     }
 
     pub(super) fn nodes_len(&self) -> usize {
@@ -94,7 +131,13 @@ impl Consumer {
                 let known = self.nodes.iter().position(|node| node.id == leader);
                 known.unwrap_or_else(|| {
                     let paused_until = Instant::new(0);
-                    self.nodes.push(Node { id: leader, session: 0, epoch: 0, paused_until });
+                    self.nodes.push(Node {
+                        id: leader,
+                        session: 0,
+                        epoch: 0,
+                        paused_until,
+                        is_outdated: false,
+                    });
                     new.push(leader);
                     self.nodes.len() - 1
                 })
@@ -127,6 +170,7 @@ impl Consumer {
         version: i16,
         (correlation, now): (i32, Instant),
     ) -> Request {
+        self.nodes[node].is_outdated = false;
         let Node { session, epoch, .. } = self.nodes[node];
         let mut partitions = Vec::new();
         for reading in &mut self.partitions {
@@ -189,6 +233,9 @@ impl Consumer {
         }
         let session = &mut self.nodes[node];
         session.session = response.session_id;
+        if session.is_outdated {
+            return false;
+        }
         session.epoch = if response.session_id == 0 { 0 } else { session.epoch % i32::MAX + 1 };
         let mut moved = false;
         for data in response.responses.iter().flat_map(|topic| topic.partitions) {
@@ -223,7 +270,10 @@ impl Consumer {
 
     /// Sets a new position for a partition.
     pub(super) fn seek(&mut self, partition: i32, position: Offset) {
-        for reading in self.partitions.iter_mut().filter(|it| it.partition == partition) {
+        for reading in
+            self.partitions.iter_mut().filter(|it| it.partition == partition && it.is_lost)
+        {
+            reading.received_end = Offset::ZERO;
             (reading.position, reading.from) = (position, position);
             (reading.is_news, reading.is_lost) = (true, false);
         }
@@ -244,7 +294,9 @@ fn read(
         // Skip batches already read. A batch may start before the position, so test where it ends.
         if header.next_offset() > reading.position {
             (reading.position, reading.is_news) = (header.next_offset(), true);
-            if !is_hidden {
+            if !is_hidden && reading.position <= reading.received_end {
+                observed.read_again += u64::from(header.record_count.unsigned_abs());
+            } else if !is_hidden {
                 observe(
                     &batch,
                     header.base_offset.get()..=header.last_offset().get(),
@@ -272,16 +324,21 @@ pub(super) fn observe(
     observed: &mut Observed,
 ) {
     let header = batch.header();
+    let of_header =
+        Instant::new((header.base_timestamp.get().max(0) as u64).saturating_mul(1_000_000));
+    let count = offsets.end().abs_diff(*offsets.start()).saturating_add(1);
+    let records = u64::from(header.record_count.unsigned_abs()).min(count);
+    if of_header >= rules.start {
+        observed.consumed_new += records;
+        observed.longest_end_to_end = observed.longest_end_to_end.max((now.since(of_header), now));
+    }
     let mut latency = |due: Instant, count: u64| {
-        if rules.window.contains(due) {
-            observed.end_to_end.record(now.since(due), count);
+        if count > 0 && rules.window.contains(due) {
+            observed.of_phase(due).end_to_end.record(now.since(due), count);
         }
     };
-    let of_header = Instant::new(header.base_timestamp.get().max(0) as u64 * 1_000_000);
     let mut scratch = Vec::new();
     if header.attributes.codec() != Ok(Codec::None) {
-        let offsets = offsets.end().abs_diff(*offsets.start()).saturating_add(1);
-        let records = u64::from(header.record_count.unsigned_abs()).min(offsets);
         latency(of_header, records);
         let bytes = (records as f64 * rules.record_bytes) as u64;
         observed.consumed += Amount { records, bytes };

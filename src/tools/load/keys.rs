@@ -7,7 +7,7 @@ use rand_distr::{Distribution as _, Zipf};
 
 use crate::prng::Prng;
 
-pub(super) const KEY_BYTES: usize = 8;
+pub const KEY_BYTES: usize = 8;
 
 /// The distribution of record keys.
 #[derive(Clone, Copy, PartialEq, Debug)]

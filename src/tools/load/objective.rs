@@ -5,8 +5,9 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::report::{Distribution, NOT_CONSUMED, Part};
+use super::report::{Distribution, NOT_CONSUMED, Part, milliseconds};
 use crate::config::LatencyObjective;
+use crate::verdict::Verdict;
 
 /// Fraction of the offered rate that must be acknowledged for a run to pass.
 const KEPT: f64 = 0.98;
@@ -39,6 +40,11 @@ pub struct Judgement {
     /// The measured latency, or `None` if too few records arrived to determine it.
     pub measured_ms: Option<f64>,
     pub holds: bool,
+    #[serde(default)]
+    pub verdict: Verdict,
+    /// The measured latency in words, or why there is none.
+    #[serde(default)]
+    pub reason: String,
 }
 
 impl Measure {
@@ -52,20 +58,67 @@ impl Measure {
 }
 
 impl Objective {
-    /// Checks the objective against a run. A run without measurements fails.
-    pub fn judge(&self, part: &Part) -> Judgement {
-        let latencies = self.measure.of(part);
-        // Records that were never consumed count as the slowest.
-        let missing = match self.measure {
-            Measure::Ack => 0,
-            Measure::EndToEnd => part.errors.get(NOT_CONSUMED).copied().unwrap_or(0),
-        };
-        let share = self.share * (latencies.count + missing) as f64 / latencies.count as f64;
-        let measured = (latencies.count > 0 && share <= 1.0).then(|| latencies.quantile_ms(share));
-        let holds = measured.is_some_and(|measured| measured < self.limit_ms);
-        let (objective, limit_ms) = (self.text.clone(), self.limit_ms);
-        Judgement { objective, limit_ms, measured_ms: measured, holds }
+    /// The fewest samples among which the objective allows one miss.
+    fn samples_min(&self) -> u64 {
+        if self.share < 1.0 { (1.0 / (1.0 - self.share)).round() as u64 } else { 1 }
     }
+
+    pub(super) fn has_enough_samples(&self, part: &Part) -> bool {
+        self.measure.of(part).count >= self.samples_min()
+    }
+
+    /// Checks the objective against a run. `is_limited` says that the generator could not keep its
+    /// rate.
+    pub(super) fn judge(&self, part: &Part, is_limited: bool) -> Judgement {
+        let (latencies, needed) = (self.measure.of(part), self.samples_min());
+        // Records that were refused or never consumed count as the slowest.
+        let refused = part.schedule_lag.count.saturating_sub(part.ack.count);
+        let missing = match self.measure {
+            Measure::Ack => refused,
+            Measure::EndToEnd => refused.saturating_add(part.error_count(NOT_CONSUMED)),
+        };
+        let count = latencies.count;
+        let share = self.share * count.saturating_add(missing) as f64 / count as f64;
+        let measured = (count > 0 && share <= 1.0).then(|| latencies.quantile_ms(share));
+        let (verdict, reason) = match measured {
+            _ if part.asked.records.is_none() => (
+                Verdict::Unknown,
+                "latency at full speed measures only queues: set a rate".to_owned(),
+            ),
+            None if missing == 0 => (Verdict::Unknown, "no records were measured".to_owned()),
+            Some(ms) if ms < self.limit_ms && count < needed => (
+                Verdict::Unknown,
+                format!("{count} records are too few, the percentile needs {needed}"),
+            ),
+            Some(ms) if ms < self.limit_ms => (Verdict::Passed, in_words(ms)),
+            _ if is_limited => (Verdict::Unknown, "the generator did not keep its rate".to_owned()),
+            None => (Verdict::Failed, format!("{missing} records never arrived")),
+            Some(ms) => match self.excusing_delay_ms(part, ms) {
+                Some(delay) => {
+                    let (ms, delay) = (in_words(ms), in_words(delay));
+                    (Verdict::Unknown, format!("{ms}, but the generator itself was {delay} late"))
+                }
+                None => (Verdict::Failed, in_words(ms)),
+            },
+        };
+        let (objective, limit_ms, holds) =
+            (self.text.clone(), self.limit_ms, verdict == Verdict::Passed);
+        Judgement { objective, limit_ms, measured_ms: measured, holds, verdict, reason }
+    }
+
+    /// Returns the generator's own delay if that can explain a miss.
+    fn excusing_delay_ms(&self, part: &Part, measured_ms: f64) -> Option<f64> {
+        let delay = part.schedule_lag.quantile_ms(self.share);
+        let fastest = self.measure.of(part).quantile_ms(0.0) - part.schedule_lag.quantile_ms(0.0);
+        let decides = measured_ms - delay < self.limit_ms && delay > self.limit_ms / 10.0;
+        // A late generator sends a burst, which then queues in the broker.
+        let dominates = delay > measured_ms / 2.0 && fastest < self.limit_ms;
+        (decides || dominates).then_some(delay)
+    }
+}
+
+fn in_words(ms: f64) -> String {
+    format!("{} ms", milliseconds(ms))
 }
 
 impl FromStr for Objective {
@@ -86,15 +139,13 @@ impl fmt::Display for Objective {
 
 /// Returns true if a run sustained the offered rate and met all its objectives.
 pub fn holds(part: &Part) -> bool {
-    let reached = part.acknowledged.records_per_second;
-    let keeps_up = part.offered_per_second.is_none_or(|offered| reached >= offered * KEPT);
-    keeps_up && part.judgements.iter().all(|judgement| judgement.holds)
+    part.rate_share() >= KEPT && part.assessment.verdict == Verdict::Passed
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::report::Throughput;
+    use crate::load::report::{Asked, Throughput};
 
     #[test]
     fn an_objective_holds_when_its_share_stays_below_the_limit() {
@@ -103,8 +154,9 @@ mod tests {
             buckets: vec![(1.0, 989), (4.0, 10), (9.0, 1)],
             ..Default::default()
         };
-        let part = Part { ack, ..Default::default() };
-        let judge = |text: &str| text.parse::<Objective>().unwrap().judge(&part);
+        let asked = |records| Asked { records: Some(records), ..Default::default() };
+        let part = Part { ack, asked: asked(1_000.0), ..Default::default() };
+        let judge = |text: &str| text.parse::<Objective>().unwrap().judge(&part, false);
         for (text, measured, holds) in [
             ("ack.p50<1.5ms", 1.0, true),
             ("ack.p99 < 5ms", 4.0, true),
@@ -122,13 +174,17 @@ mod tests {
         for (text, holds) in
             [("e2e.p50<1.5ms", true), ("e2e.p90<5ms", true), ("e2e.p95<9999s", false)]
         {
-            assert_eq!(text.parse::<Objective>().unwrap().judge(&late).holds, holds, "{text}");
+            assert_eq!(
+                text.parse::<Objective>().unwrap().judge(&late, false).holds,
+                holds,
+                "{text}"
+            );
         }
         let judgements = vec![judge("ack.p50<1.5ms")];
-        let acknowledged = Throughput { records_per_second: 990.0, ..Default::default() };
+        let acknowledged = Throughput { records: 990, ..Default::default() };
         let part = Part { judgements, acknowledged, ..part };
-        assert!(holds(&Part { offered_per_second: Some(1_000.0), ..part.clone() }));
-        assert!(!holds(&Part { offered_per_second: Some(1_100.0), ..part }), "it is behind");
+        assert!(holds(&part));
+        assert!(!holds(&Part { asked: asked(1_100.0), ..part }), "it is behind");
         for text in ["", "ack<5ms", "ack.p99<5", "ack.p101<5ms", "lag.p50<1ms", "ack.p99<-1ms"] {
             assert!(text.parse::<Objective>().is_err(), "{text}");
         }

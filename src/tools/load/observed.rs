@@ -3,6 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
@@ -23,15 +24,19 @@ pub struct Latencies(Histogram<u64>);
 
 impl Default for Latencies {
     fn default() -> Self {
-        let bounds = Histogram::new_with_bounds(1_000, 3_600_000_000_000, 3);
-        Self(bounds.expect("the bounds are valid"))
+        // A scenario has several histograms for each phase of each load, so they grow on demand.
+        let mut histogram =
+            Histogram::new_with_bounds(1_000, 2_000, 3).expect("the bounds are valid");
+        histogram.auto(true);
+        Self(histogram)
     }
 }
 
 impl Latencies {
     /// Records `count` samples of the same latency.
     pub fn record(&mut self, latency: Duration, count: u64) {
-        self.0.saturating_record_n(latency.as_nanos() as u64, count);
+        let nanos = (latency.as_nanos() as u64).min(3_600_000_000_000);
+        self.0.record_n(nanos, count).expect("the histogram grows");
     }
 
     /// Merges another histogram into this one.
@@ -135,9 +140,56 @@ pub struct Observed {
     pub throttled: Duration,
     /// The error code of a denied request, until the generator has reported it.
     pub denial: Option<i16>,
+    /// Number of acknowledged batches.
+    pub batches: u64,
+    /// The consumed records that were written since the run began.
+    pub consumed_new: u64,
+    /// Records that a group received once more, after a rebalance.
+    pub read_again: u64,
+    pub longest_ack: LongestWait,
+    pub longest_end_to_end: LongestWait,
+    /// The latencies above are those of records that were due in one phase. This has the latencies
+    /// of the other records, by their phase.
+    pub of_other_phases: BTreeMap<usize, Observed>,
+    pub(super) phases: Option<(PhaseBounds, Window)>,
+}
+
+/// The length of the longest wait, and its end.
+pub(super) type LongestWait = (Duration, Instant);
+
+/// The start of each phase but the first. The warm-up counts to the first phase.
+#[derive(Clone, Debug, Default)]
+pub struct PhaseBounds(pub(super) Arc<[Instant]>);
+
+impl PhaseBounds {
+    pub fn phase_at(&self, at: Instant) -> usize {
+        self.0.partition_point(|start| *start <= at)
+    }
 }
 
 impl Observed {
+    /// Makes the phase at `at` the one to which this interval's own latencies belong.
+    pub(super) fn enter_phase(&mut self, bounds: &PhaseBounds, at: Instant) {
+        let (earlier, later) = bounds.0.split_at(bounds.phase_at(at));
+        let from = earlier.last().copied().unwrap_or_default();
+        let until = later.first().copied().unwrap_or(Instant::new(u64::MAX));
+        self.phases = (!bounds.0.is_empty()).then(|| (bounds.clone(), Window { from, until }));
+    }
+
+    /// Returns the measurements that take the latencies of a record that was due at `due`.
+    #[inline]
+    pub(super) fn of_phase(&mut self, due: Instant) -> &mut Self {
+        match &self.phases {
+            Some((bounds, own)) if !own.contains(due) => self.of_other_phase(bounds.phase_at(due)),
+            _ => self,
+        }
+    }
+
+    #[cold]
+    fn of_other_phase(&mut self, phase: usize) -> &mut Self {
+        self.of_other_phases.entry(phase).or_default()
+    }
+
     /// Counts one error.
     pub fn fault(&mut self, fault: Fault) {
         if let Fault::Refused(code) = fault
@@ -148,7 +200,7 @@ impl Observed {
         self.faults_of(fault, 1);
     }
 
-    fn faults_of(&mut self, fault: Fault, count: u64) {
+    pub(super) fn faults_of(&mut self, fault: Fault, count: u64) {
         *self.faults.entry(fault).or_default() += count;
     }
 
@@ -161,14 +213,17 @@ impl Observed {
 
     /// Records the acknowledgement latencies of the records that were due within `window`.
     pub(super) fn waited(&mut self, due: &[Instant], now: Instant, window: Window) {
+        if let Some(first) = due.first() {
+            self.longest_ack = self.longest_ack.max((now.since(*first), now));
+        }
         for alike in due.chunk_by(|one, other| one == other) {
             if window.contains(alike[0]) {
-                self.ack.record(now.since(alike[0]), alike.len() as u64);
+                self.of_phase(alike[0]).ack.record(now.since(alike[0]), alike.len() as u64);
             }
         }
     }
 
-    /// Merges other measurements into these.
+    /// Merges other measurements into these, without those of their other phases.
     pub fn add(&mut self, other: &Self) {
         self.acknowledged += other.acknowledged;
         self.requests += other.requests;
@@ -183,11 +238,16 @@ impl Observed {
             self.faults_of(*fault, *count);
         }
         self.throttled += other.throttled;
+        self.batches += other.batches;
+        self.consumed_new += other.consumed_new;
+        self.read_again += other.read_again;
+        self.longest_ack = self.longest_ack.max(other.longest_ack);
+        self.longest_end_to_end = self.longest_end_to_end.max(other.longest_end_to_end);
     }
 }
 
 /// The measurement period. Only records due within it count; earlier ones are the warm-up.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Window {
     /// Inclusive start.
     pub from: Instant,

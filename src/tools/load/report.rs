@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::objective::Judgement;
 use super::observed::{Amount, Latencies, Observed};
+use super::{Assessment, EventResult, GeneratorPart, Integrity};
 use crate::types::CollectTree as _;
 
 /// Version of the result format. Increase it when old files can no longer be read.
@@ -31,7 +32,7 @@ const HGRM_TICKS: u32 = 5;
 const CELLS_PER_OCTAVE: f64 = 4.0;
 
 /// A complete benchmark result: the measurements and the setup that produced them.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     /// The [`FORMAT`] version with which the report was written.
     pub format: u32,
@@ -43,6 +44,36 @@ pub struct Report {
     pub parts: Vec<Part>,
     /// The result of `--find-capacity`, if that search completed.
     pub capacity: Option<Capacity>,
+    #[serde(flatten)]
+    pub assessment: Assessment,
+    /// The inputs that were not applied as they were given.
+    #[serde(default)]
+    pub remarks: Vec<String>,
+    /// The addresses by which the cluster was reached.
+    #[serde(default)]
+    pub cluster: String,
+    /// The command that repeats the run, without the connection's options.
+    #[serde(default)]
+    pub command: String,
+    /// The text of the scenario's file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<String>,
+    /// Set in the result of `--part`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<RunShare>,
+    /// The result of the second cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub against: Option<Box<Report>>,
+}
+
+/// Identifies one generator's part of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RunShare {
+    pub part: GeneratorPart,
+    /// The start of the warm-up, in Unix milliseconds.
+    pub start_millis: u64,
+    /// A checksum of the load and its objectives.
+    pub load_checksum: u32,
 }
 
 /// The result of a capacity search.
@@ -50,13 +81,17 @@ pub struct Report {
 pub struct Capacity {
     /// The highest rate that met the objectives, or `None` if no rate did.
     pub records_per_second: Option<f64>,
+    /// That rate as a multiple of a scenario's own rates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scale: Option<f64>,
 }
 
 /// Details of the setup that can affect results, as name-value pairs grouped by subject, such as
 /// "machine".
 pub type Manifest = BTreeMap<String, BTreeMap<String, String>>;
 
-/// One part of a benchmark: the result of running a workload at one pace.
+/// One part of a benchmark: the result of running a workload at one pace. A scenario has one
+/// part with its totals, which holds a part for each load and each phase.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Part {
     /// Display name. Parts with the same name are repetitions.
@@ -93,6 +128,89 @@ pub struct Part {
     pub stolen_share: Option<f64>,
     /// The measurements of each second.
     pub timeline: Vec<Moment>,
+    #[serde(flatten)]
+    pub assessment: Assessment,
+    #[serde(default)]
+    pub objectives: Vec<String>,
+    #[serde(default)]
+    pub asked: Asked,
+    /// All acknowledged records, also those before and after the measured time.
+    #[serde(default)]
+    pub sent: Amount,
+    /// The number of batches in `sent`.
+    #[serde(default)]
+    pub batches: u64,
+    /// The share of the time in which the generator's busiest thread ran or waited for a core.
+    #[serde(default)]
+    pub generator_busy_share: f64,
+    #[serde(default)]
+    pub is_interrupted: bool,
+    /// `None` if the offsets could not be checked, as with `acks=0`.
+    #[serde(default)]
+    pub integrity: Option<Integrity>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<GroupFigures>,
+    /// The longest time that paused consumers took to read their backlog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caught_up_seconds: Option<f64>,
+    /// The periods with unusually long waits, in seconds since the end of the warm-up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disturbances: Vec<(f64, f64)>,
+    /// The evidence that could not be gathered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<String>,
+    /// The brokers' own account of their slow requests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<BrokerCause>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<EventResult>,
+    /// A record's latency counts in the phase in which it was due.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub phases: Vec<Part>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loads: Vec<Part>,
+}
+
+/// The load that was asked for, as far as the verdict depends on it.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Asked {
+    /// The records that were due in the measured time. `None` at full speed.
+    pub records: Option<f64>,
+    /// The average size of a key and a value.
+    pub record_bytes: f64,
+    pub produces: bool,
+    pub consumes: bool,
+    pub is_idempotent: bool,
+    /// Set if the program has chosen the rate, so that missing it is no failure.
+    pub is_derived: bool,
+    pub linger_ms: f64,
+    /// The most records that an aborted transaction hides, summed over all groups.
+    pub deliveries_per_transaction: u64,
+    /// With fewer asked records, a load may have none.
+    pub idle_below: f64,
+}
+
+/// The work of a load's consumer groups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct GroupFigures {
+    pub commits: u64,
+    pub failed_commits: u64,
+    pub rebalances: u64,
+    /// Records that a group received once more, because a rebalance came before their commit.
+    pub read_again: u64,
+}
+
+/// Requests that took the brokers longer than an objective's limit, for one reason.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct BrokerCause {
+    pub limit_ms: f64,
+    pub requests: u64,
+    pub cause: String,
+    pub node: Option<i32>,
+    pub log_directory: Option<String>,
+    /// The cause and its culprit in words.
+    pub text: String,
 }
 
 /// The transaction statistics of a run.
@@ -171,6 +289,9 @@ pub struct Distribution {
 pub struct Moment {
     /// Seconds since the end of the warm-up. Negative during the warm-up.
     pub second: i64,
+    /// A long scenario adds this many following seconds to the counts and the CPU times.
+    #[serde(default)]
+    pub further_seconds: u64,
     pub acknowledged: Amount,
     pub consumed: Amount,
     /// Consumer lag in records at the end of this second, summed over all groups.
@@ -189,6 +310,15 @@ pub struct Moment {
     pub generator_cpu: f64,
     /// CPU use of the brokers in cores, if they run on this machine.
     pub broker_cpu: Option<f64>,
+}
+
+/// Formats milliseconds with about three significant digits.
+pub fn milliseconds(ms: f64) -> String {
+    match ms {
+        ..10.0 => format!("{ms:.2}"),
+        ..100.0 => format!("{ms:.1}"),
+        _ => format!("{ms:.0}"),
+    }
 }
 
 fn millis(duration: Duration) -> f64 {
@@ -221,20 +351,26 @@ impl Distribution {
         // Subtract an epsilon so that floating-point error cannot push 0.999 * 1000 up to rank
         // 1000.
         let wanted = (share * self.count as f64 - 1e-6).ceil().max(1.0) as u64;
-        let mut seen = 0;
+        let mut seen = 0u64;
         let found = self.buckets.iter().find(|(_, count)| {
-            seen += count;
+            seen = seen.saturating_add(*count);
             seen >= wanted
         });
         found.or(self.buckets.last()).map_or(0.0, |(bound, _)| *bound)
     }
 
-    /// Formats the distribution as HdrHistogram's percentile output, in milliseconds.
-    pub fn hgrm(&self) -> String {
+    /// Returns the histogram from which this distribution was made.
+    pub(super) fn latencies(&self) -> Latencies {
         let mut latencies = Latencies::default();
         for (bound, count) in &self.buckets {
-            latencies.record(Duration::from_secs_f64(bound / 1e3), *count);
+            latencies.record(Duration::from_nanos((bound * 1e6).round() as u64), *count);
         }
+        latencies
+    }
+
+    /// Formats the distribution as HdrHistogram's percentile output, in milliseconds.
+    pub fn hgrm(&self) -> String {
+        let latencies = self.latencies();
         let histogram = latencies.histogram();
         let (mut text, mut total) = (String::new(), 0);
         text += "       Value     Percentile TotalCount 1/(1-Percentile)\n\n";
@@ -277,6 +413,7 @@ impl Moment {
             acknowledged: observed.acknowledged,
             consumed: observed.consumed,
             behind: 0,
+            further_seconds: 0,
             ack_ms: three(&observed.ack),
             end_to_end_ms: three(&observed.end_to_end),
             ack_cells: cells(&observed.ack),
@@ -346,6 +483,8 @@ impl Part {
             throttled_seconds: total.throttled.as_secs_f64(),
             generator_cpu_seconds: generator_cpu,
             timeline,
+            sent: total.acknowledged,
+            batches: total.batches,
             ..Self::default()
         }
     }

@@ -38,16 +38,27 @@ impl Sizes {
                 let exponential: f64 = Exp1.sample(prng);
                 bounded(exponential * *mean as f64, *mean)
             }
-            Self::Mix(parts) => {
-                let total: f64 = parts.iter().map(|(_, weight)| weight).sum();
-                let mut left = prng.below(1 << 53) as f64 / (1_u64 << 53) as f64 * total;
-                let found = parts.iter().find(|(_, weight)| {
-                    left -= weight;
-                    left < 0.0
-                });
-                found.or(parts.last()).map_or(0, |(size, _)| *size)
-            }
+            Self::Mix(parts) => size_at(parts, prng.below(1 << 53) as f64 / (1_u64 << 53) as f64),
         }
+    }
+
+    /// Returns the size of a sample in which even the rarest size is within a few percent of its share.
+    pub(super) fn fair_count(&self) -> f64 {
+        let Self::Mix(parts) = self else { return 1_000.0 };
+        let weights = || parts.iter().map(|(_, weight)| *weight);
+        40.0 * weights().sum::<f64>() / weights().fold(f64::MAX, f64::min)
+    }
+
+    /// Returns sizes in an order in which every stretch has nearly the whole distribution.
+    pub(super) fn sample(&self, count: usize, prng: &mut Prng) -> Vec<usize> {
+        const DRAWS: usize = 32 << 10;
+        let shares = (0..count).map(evenly_spread);
+        if let Self::Mix(parts) = self {
+            return shares.map(|share| size_at(parts, share)).collect();
+        }
+        let mut drawn: Vec<usize> = (0..DRAWS).map(|_| self.draw(prng)).collect();
+        drawn.sort_unstable();
+        shares.map(|share| drawn[(share * DRAWS as f64) as usize]).collect()
     }
 
     pub fn mean(&self) -> f64 {
@@ -60,6 +71,20 @@ impl Sizes {
             }
         }
     }
+}
+
+fn size_at(parts: &[(usize, f64)], share: f64) -> usize {
+    let mut left = share * parts.iter().map(|(_, weight)| weight).sum::<f64>();
+    let found = parts.iter().find(|(_, weight)| {
+        left -= weight;
+        left < 0.0
+    });
+    found.or(parts.last()).map_or(0, |(size, _)| *size)
+}
+
+/// The golden ratio sequence: any stretch of it covers the range from 0 to 1 evenly.
+pub(super) fn evenly_spread(index: usize) -> f64 {
+    (0.5 + index as f64 * 0.618_033_988_749_895).fract()
 }
 
 impl FromStr for Sizes {

@@ -2,6 +2,7 @@
 //! truncated to the needed number of records and patched with their due times and keys. That costs
 //! a few nanoseconds per record and one checksum per batch.
 
+use core::iter::Peekable;
 use core::num::NonZeroU32;
 
 use super::keys::{KEY_BYTES, key_bytes};
@@ -10,15 +11,10 @@ use super::sizes::Sizes;
 use crate::prng::Prng;
 use crate::record::{
     Attributes, Batch, BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, HEADER_BYTES,
-    NewRecord, Producer, compress, seal,
+    Header, NewRecord, Producer, compress, seal,
 };
 use crate::types::{Instant, LeaderEpoch, Offset, Timestamp};
 
-/// Approximate total size of all templates: large enough for varied data, and small enough for the
-/// CPU cache.
-const POOL_BYTES: usize = 2 << 20;
-const TEMPLATES_MIN: usize = 8;
-const TEMPLATES_MAX: usize = 256;
 /// Size of the due time stored at the start of a value.
 pub(super) const STAMP_BYTES: usize = 8;
 
@@ -30,9 +26,39 @@ pub struct RecordShape {
     pub payload: Payload,
     /// Whether records have keys.
     pub keyed: bool,
+    /// At least [`KEY_BYTES`]. A longer key is padded.
+    pub key_bytes: usize,
+    pub headers: Vec<(String, String)>,
     /// Maximum batch size. A batch always holds at least one record.
     pub batch_bytes: usize,
     pub compression: Compression,
+}
+
+impl Default for RecordShape {
+    fn default() -> Self {
+        Self {
+            sizes: Sizes::Fixed(1 << 10),
+            payload: Payload::Random(1.0),
+            keyed: false,
+            key_bytes: KEY_BYTES,
+            headers: Vec::new(),
+            batch_bytes: 16 << 10,
+            compression: Compression::default(),
+        }
+    }
+}
+
+impl RecordShape {
+    /// Returns the average size of a record's key and value.
+    pub fn record_bytes(&self) -> f64 {
+        self.sizes.mean() + if self.keyed { self.key_bytes as f64 } else { 0.0 }
+    }
+
+    /// The room that a record needs beside its value: key, headers, lengths and deltas.
+    pub(super) fn overhead_bytes(&self) -> usize {
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.len() + 6);
+        self.key_bytes + 16 + headers.sum::<usize>()
+    }
 }
 
 /// A prebuilt batch with placeholders for due times and keys.
@@ -53,6 +79,8 @@ struct Place {
     key_at: Option<NonZeroU32>,
     /// Position of the due time, or `None` if the value is too small to hold it.
     stamp_at: Option<NonZeroU32>,
+    /// Position of the key's length. The bytes from here on do not depend on the record's offset.
+    body_at: u32,
     end: u32,
     /// Cumulative bytes of keys and values, up to and including this record.
     payload_end: u32,
@@ -66,27 +94,29 @@ pub(super) struct Due {
 }
 
 impl Template {
-    pub(super) fn pool(shape: &RecordShape, prng: &mut Prng) -> Vec<Self> {
-        let mut values = PayloadWriter::new(shape.payload.clone());
-        let count = POOL_BYTES / shape.batch_bytes.max(1);
-        let count = count.clamp(TEMPLATES_MIN, TEMPLATES_MAX);
-        (0..count).map(|_| Self::new(shape, &mut values, prng)).collect()
-    }
-
-    fn new(shape: &RecordShape, values: &mut PayloadWriter, prng: &mut Prng) -> Self {
+    /// Takes as many of `sizes` as fit into a batch.
+    pub(super) fn new(
+        shape: &RecordShape,
+        sizes: &mut Peekable<impl Iterator<Item = usize>>,
+        values: &mut PayloadWriter,
+        prng: &mut Prng,
+    ) -> Self {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let mut ends = Vec::new();
-        let key = key_bytes(0);
-        loop {
-            let value = values.value(shape.sizes.draw(prng), prng);
-            // Allow 16 bytes for the record's lengths and deltas.
-            let more = value.len() + KEY_BYTES + 16;
-            if !ends.is_empty() && builder.total_bytes() + more > shape.batch_bytes {
-                break;
-            }
+        let key = vec![b'0'; shape.key_bytes];
+        let headers =
+            Vec::from_iter(shape.headers.iter().map(|(name, value)| Header {
+                key: name.as_bytes(),
+                value: Some(value.as_bytes()),
+            }));
+        let room = shape.batch_bytes.saturating_sub(shape.overhead_bytes());
+        while let Some(size) =
+            sizes.next_if(|it| ends.is_empty() || builder.total_bytes() + it <= room)
+        {
+            let value = values.value(size, prng);
             let key = shape.keyed.then_some(&key[..]);
             let timestamp = Timestamp::new(0);
-            let record = NewRecord { timestamp, key, value: Some(&value), headers: &[] };
+            let record = NewRecord { timestamp, key, value: Some(&value), headers: &headers };
             builder.append(&record).expect("sizes are far below a batch's limit");
             ends.push(builder.total_bytes() as u32);
         }
@@ -126,33 +156,70 @@ impl Template {
         out: &mut Vec<u8>,
     ) -> Option<usize> {
         let count = records.len();
-        let first = records.clone().next().map_or(Instant::new(0), |record| record.at);
         let is_plain = self.compression.codec() == Codec::None;
         let keyed = self.records[0].key_at.is_some();
         if !is_plain && count == self.len() && !keyed {
             out.clear();
             out.extend_from_slice(&self.compressed);
-        } else {
-            let end = self.records[count - 1].end as usize;
-            if held < count {
-                out.clear();
-                out.extend_from_slice(&self.bytes[..end]);
-            }
-            out.truncate(end);
-            for (record, place) in records.zip(&self.records) {
-                if let Some(at) = place.key_at {
-                    out[at.get() as usize..][..KEY_BYTES].copy_from_slice(&key_bytes(record.key));
-                }
-                if let Some(at) = place.stamp_at {
-                    let stamp = record.at.get().to_be_bytes();
-                    out[at.get() as usize..][..STAMP_BYTES].copy_from_slice(&stamp);
-                }
-            }
-            if !is_plain {
-                let plain = core::mem::take(out);
-                compress_section(self.compression, &plain, out);
-            }
+            self.write_header(records, producer, out);
+            return None;
         }
+        let end = self.records[count - 1].end as usize;
+        if held < count {
+            out.clear();
+            out.extend_from_slice(&self.bytes[..end]);
+        }
+        out.truncate(end);
+        for (record, place) in records.clone().zip(&self.records) {
+            place.patch(record, 0, out);
+        }
+        self.finish(records, producer, out);
+        is_plain.then_some(count)
+    }
+
+    /// Returns the size of a record at any offset of a batch.
+    pub(super) fn encoded_bytes_max(&self, record: usize) -> usize {
+        let body = (self.records[record].end - self.records[record].body_at) as usize;
+        body + 6 + varint(body + 6).count()
+    }
+
+    /// Appends one record to another batch, at the offset `delta`. Returns the size of its key and
+    /// value.
+    pub(super) fn append(&self, record: usize, delta: usize, due: Due, out: &mut Vec<u8>) -> u64 {
+        let place = &self.records[record];
+        let body = &self.bytes[place.body_at as usize..place.end as usize];
+        // The zeros are the attributes and the timestamp's delta.
+        out.extend(
+            varint(2 + varint(delta).count() + body.len()).chain([0, 0]).chain(varint(delta)),
+        );
+        let at = out.len();
+        out.extend_from_slice(body);
+        place.patch(due, place.body_at, &mut out[at..]);
+        self.payload_bytes(record + 1) - self.payload_bytes(record)
+    }
+
+    /// Compresses the records in `out`, and writes the header before them.
+    pub(super) fn finish(
+        &self,
+        records: impl ExactSizeIterator<Item = Due>,
+        producer: Producer,
+        out: &mut Vec<u8>,
+    ) {
+        if self.compression.codec() != Codec::None {
+            let plain = core::mem::take(out);
+            compress_section(self.compression, &plain, out);
+        }
+        self.write_header(records, producer, out);
+    }
+
+    fn write_header(
+        &self,
+        mut records: impl ExactSizeIterator<Item = Due>,
+        producer: Producer,
+        out: &mut [u8],
+    ) {
+        let count = records.len();
+        let first = records.next().map_or(Instant::new(0), |record| record.at);
         let timestamp = Timestamp::new((first.get() / 1_000_000) as i64);
         let header = BatchHeader {
             base_offset: Offset::ZERO,
@@ -171,8 +238,28 @@ impl Template {
             record_count: count as i32,
         };
         seal(header, out);
-        is_plain.then_some(count)
     }
+}
+
+impl Place {
+    /// Writes a record's key and due time. `out` begins at the position `from` of the template.
+    #[inline]
+    fn patch(&self, record: Due, from: u32, out: &mut [u8]) {
+        if let Some(at) = self.key_at {
+            out[(at.get() - from) as usize..][..KEY_BYTES].copy_from_slice(&key_bytes(record.key));
+        }
+        if let Some(at) = self.stamp_at {
+            let stamp = record.at.get().to_be_bytes();
+            out[(at.get() - from) as usize..][..STAMP_BYTES].copy_from_slice(&stamp);
+        }
+    }
+}
+
+/// The bytes of a number in the zigzag encoding of records.
+fn varint(number: usize) -> impl Iterator<Item = u8> {
+    let rests =
+        core::iter::successors(Some(number << 1), |rest| (*rest > 0x7f).then_some(rest >> 7));
+    rests.map(|rest| if rest > 0x7f { rest as u8 | 0x80 } else { rest as u8 })
 }
 
 /// Appends a copy of `batch` with its records compressed.
@@ -185,7 +272,7 @@ fn places(bytes: &[u8], ends: &[u32]) -> Vec<Place> {
     let batch = Batch::first(bytes).expect("built here");
     let mut scratch = Vec::new();
     let records = batch.records(usize::MAX, &mut scratch).expect("not compressed");
-    let mut payload_end = 0;
+    let (mut payload_end, mut start) = (0, HEADER_BYTES as u32);
     let at = |part: &[u8]| NonZeroU32::new((part.as_ptr().addr() - bytes.as_ptr().addr()) as u32);
     records
         .zip(ends)
@@ -194,7 +281,11 @@ fn places(bytes: &[u8], ends: &[u32]) -> Vec<Place> {
             let value = record.value.unwrap_or_default();
             payload_end += (record.key.map_or(0, <[u8]>::len) + value.len()) as u32;
             let stamp_at = at(value).filter(|_| value.len() >= STAMP_BYTES);
-            Place { key_at: record.key.and_then(at), stamp_at, end: *end, payload_end }
+            // Four varints come first: the length, the attributes and two deltas.
+            let mut varint_ends = (start..*end).filter(|at| bytes[*at as usize] < 0x80);
+            let body_at = varint_ends.nth(3).expect("built here") + 1;
+            start = *end;
+            Place { key_at: record.key.and_then(at), stamp_at, body_at, end: *end, payload_end }
         })
         .collect()
 }
@@ -209,9 +300,13 @@ mod tests {
             sizes: sizes.parse().unwrap(),
             payload: Payload::Random(0.5),
             keyed,
-            batch_bytes: 16 << 10,
             compression: Compression::new(codec),
+            ..RecordShape::default()
         }
+    }
+
+    fn templates_of(shape: &RecordShape, prng: &mut Prng) -> Vec<Template> {
+        crate::load::stream::RecordStream::new(shape, prng).templates
     }
 
     fn due(count: u64) -> Vec<Due> {
@@ -221,14 +316,14 @@ mod tests {
 
     #[test]
     fn a_part_of_a_template_is_a_valid_batch_with_its_own_times_and_keys() {
-        let templates = Template::pool(&shape("0..2000", true, Codec::None), &mut Prng::new(1));
+        let templates = templates_of(&shape("0..2000", true, Codec::None), &mut Prng::new(1));
         let producer =
             Producer { id: ProducerId::new(7), epoch: ProducerEpoch::new(1), base_sequence: 40 };
         let (mut out, mut scratch) = (Vec::new(), Vec::new());
         for template in &templates {
             assert!(template.bytes.len() <= 16 << 10);
             let mut held = 0;
-            for count in [template.len(), template.len() / 2, 1, template.len()] {
+            for count in [template.len(), template.len().div_ceil(2), 1, template.len()] {
                 let due = due(count as u64);
                 held = template.write(due.iter().copied(), producer, held, &mut out).unwrap();
                 let batch = Batch::first(&out).unwrap();
@@ -259,7 +354,7 @@ mod tests {
         let mut scratch = Vec::new();
         for codec in Codec::ALL {
             for keyed in [false, true] {
-                let pool = Template::pool(&shape("1000", keyed, codec), &mut Prng::new(1));
+                let pool = templates_of(&shape("1000", keyed, codec), &mut Prng::new(1));
                 for count in [1, pool[0].len()] {
                     let mut out = Vec::new();
                     let due = due(count as u64);
@@ -275,7 +370,7 @@ mod tests {
 
     #[test]
     fn a_record_larger_than_a_batch_is_a_batch() {
-        let templates = Template::pool(&shape("100k", false, Codec::None), &mut Prng::new(1));
+        let templates = templates_of(&shape("100k", false, Codec::None), &mut Prng::new(1));
         assert!(templates.iter().all(|template| template.len() == 1));
     }
 }

@@ -15,7 +15,7 @@ use crate::protocol::messages::produce::{
 use crate::protocol::{
     ApiKey, Array, ErrorCode, Message as _, Records, RequestHeader, Writer, write_response,
 };
-use crate::record::{Batch, Compression, Producer as Identity};
+use crate::record::{Batch, Producer as Identity};
 use crate::types::{Instant, Offset, ProducerEpoch, ProducerId, Uuid};
 
 const START: Instant = Instant::new(1_700_000_000_000_000_000);
@@ -53,16 +53,10 @@ struct World {
     identities: i64,
 }
 
-fn workload(pace: Pace) -> Workload {
+pub(crate) fn workload(pace: Pace) -> Workload {
     Workload {
         pace,
-        records: RecordShape {
-            sizes: Sizes::Fixed(1_000),
-            payload: Payload::Random(1.0),
-            keyed: false,
-            batch_bytes: 16 << 10,
-            compression: Compression::default(),
-        },
+        records: RecordShape { sizes: Sizes::Fixed(1_000), ..RecordShape::default() },
         keys: Keys::None,
         producers: 2,
         acks: -1,
@@ -79,6 +73,9 @@ fn workload(pace: Pace) -> Workload {
         backlog_bytes: 0,
         warm_up: Duration::ZERO,
         duration: Duration::from_secs(10),
+        partitions: PartitionChoice::default(),
+        batch_records: None,
+        phases: Vec::new(),
     }
 }
 
@@ -88,8 +85,7 @@ fn constant(per_second: f64) -> Pace {
 
 impl World {
     fn new(workload: &Workload) -> Self {
-        let window = Window { from: START, until: START.after(workload.duration) };
-        let rules = Arc::new(Rules::new(workload, window, 1));
+        let rules = Arc::new(Rules::new(workload, 1).starting_at(workload, START));
         let arrivals = match workload.pace {
             Pace::Unlimited => None,
             Pace::Rate(rate) => Some(Arrivals::new(rate, START, 0.0, Prng::new(1))),
@@ -506,6 +502,19 @@ fn batches_to_a_new_leader_do_not_overtake_those_to_the_old_one() {
         assert_eq!((world.identities, world.stored()), (1, 300));
         assert!((0..3).all(|partition| world.due(partition).is_sorted()));
     }
+}
+
+#[test]
+fn records_that_a_group_receives_again_are_measured_once() {
+    let mut world = World::new(&workload(constant(1_000.0)));
+    world.run(Duration::from_millis(100));
+    let mut partitions = world.generator.assignment(0);
+    partitions.iter_mut().for_each(|it| it.position = Offset::ZERO);
+    let before = world.observed.consumed.records;
+    world.generator.assign(0, partitions, world.now);
+    world.run(Duration::from_millis(100));
+    world.finish();
+    assert_eq!((world.observed.end_to_end.count(), world.observed.read_again), (200, before));
 }
 
 fn led_by(node: i32) -> Arc<Topology> {

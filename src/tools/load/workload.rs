@@ -2,16 +2,20 @@
 
 use core::time::Duration;
 
-use super::arrivals::Pace;
+use super::arrivals::{Pace, Rate};
 use super::consumer::ConsumerRules;
 use super::generator::Rules;
 use super::keys::Keys;
-use super::observed::Window;
+use super::observed::{PhaseBounds, Window};
+use super::partitions::PartitionChoice;
 use super::producer::ProducerRules;
+use super::report::Asked;
 use super::share_session::ShareFetchLimits;
-use super::template::{RecordShape, Template};
+use super::stream::RecordStream;
+use super::template::RecordShape;
 use super::transaction_protocol::ProducerProtocol;
 use crate::prng::Prng;
+use crate::types::Instant;
 
 /// The parameters of a run's producers and consumers.
 #[derive(Clone, PartialEq, Debug)]
@@ -51,9 +55,77 @@ pub struct Workload {
     pub warm_up: Duration,
     /// Length of the measurement.
     pub duration: Duration,
+    pub partitions: PartitionChoice,
+    /// If set, this many records on average are due together, for one partition.
+    pub batch_records: Option<f64>,
+    /// The phases of a scenario, which fill `duration`. Their rates replace that of `pace`.
+    pub phases: Vec<LoadPhase>,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct LoadPhase {
+    pub name: String,
+    pub seconds: u64,
+    pub rate: Rate,
+    pub pauses_consumers: bool,
 }
 
 impl Workload {
+    /// The consumers of a scenario join groups, and its timeline is bounded.
+    pub fn is_scenario(&self) -> bool {
+        !self.phases.is_empty()
+    }
+
+    /// Returns true if the consumers leave a backlog on purpose.
+    pub fn builds_backlog(&self) -> bool {
+        self.backlog_bytes > 0 || self.phases.iter().any(|it| it.pauses_consumers)
+    }
+
+    /// Returns each phase with its start, counted from the end of the warm-up.
+    pub fn timed_phases(&self) -> impl Iterator<Item = (Duration, &LoadPhase)> {
+        self.phases.iter().scan(0, |end, phase| {
+            *end += phase.seconds;
+            Some((Duration::from_secs(*end - phase.seconds), phase))
+        })
+    }
+
+    /// Returns each rate with its start, counted from the start of the warm-up. Returns `None` for
+    /// a load at full speed.
+    pub fn steps(&self) -> Option<Vec<(Duration, Rate)>> {
+        let Pace::Rate(rate) = self.pace else { return None };
+        let first =
+            self.phases.first().map_or(rate, |it| Rate::constant(it.rate.from, rate.spacing));
+        let phases = self.timed_phases().map(|(at, phase)| (self.warm_up + at, phase.rate));
+        Some([(Duration::ZERO, first)].into_iter().chain(phases).collect())
+    }
+
+    /// Describes the load between two times, counted from the end of the warm-up.
+    pub fn asked(&self, from: Duration, until: Duration) -> Asked {
+        let records = self.steps().filter(|_| self.producers > 0).map(|steps| {
+            let ends = steps.iter().skip(1).map(|it| it.0).chain([Duration::MAX]);
+            let of_step = |((start, rate), end): (&(Duration, Rate), Duration)| {
+                let by = |at: Duration| {
+                    rate.records_within((self.warm_up + at).clamp(*start, end) - *start)
+                };
+                by(until) - by(from)
+            };
+            steps.iter().zip(ends).map(of_step).sum()
+        });
+        let together = self.batch_records.unwrap_or(1.0);
+        Asked {
+            records: records.or((self.producers == 0).then_some(0.0)),
+            record_bytes: self.records.record_bytes(),
+            produces: self.producers > 0,
+            consumes: self.groups > 0,
+            is_idempotent: self.idempotent,
+            is_derived: false,
+            linger_ms: self.linger.as_secs_f64() * 1e3,
+            deliveries_per_transaction: self.transactions.map_or(0, |it| it.records * self.groups)
+                as u64,
+            idle_below: if self.is_scenario() { 10.0 * together } else { 0.0 },
+        }
+    }
+
     /// Returns true if consumers start again when they reach the end.
     pub fn repeats(&self) -> bool {
         self.producers == 0 && self.from_beginning
@@ -94,17 +166,20 @@ impl Default for FetchShape {
 
 impl Rules {
     /// Builds the batch templates and the other state that a workload's generators share.
-    pub fn new(workload: &Workload, window: Window, seed: u64) -> Self {
-        let mut templates = Template::pool(&workload.records, &mut Prng::new(seed));
-        for template in &mut templates {
+    /// [`Rules::starting_at`] must follow: the start is set only after this slow step.
+    pub fn new(workload: &Workload, seed: u64) -> Self {
+        let mut stream = RecordStream::new(&workload.records, &mut Prng::new(seed));
+        for template in &mut stream.templates {
             template.is_transactional = workload.transactions.is_some();
         }
-        let records: usize = templates.iter().map(Template::len).sum();
-        let bytes: u64 = templates.iter().map(|it| it.payload_bytes(it.len())).sum();
+        let (record_bytes, window) = (stream.record_bytes(), Window::default());
+        let paused = workload.phases.iter().enumerate().filter(|(_, it)| it.pauses_consumers);
         let fetch = workload.fetch;
         Self {
             producers: ProducerRules {
-                templates,
+                stream,
+                partitions: workload.partitions.clone(),
+                keeps_together: workload.batch_records.is_some(),
                 linger: workload.linger,
                 acks: workload.acks,
                 delivery_timeout: workload.delivery_timeout,
@@ -112,7 +187,8 @@ impl Rules {
             },
             consumers: ConsumerRules {
                 fetch,
-                record_bytes: bytes as f64 / records as f64,
+                record_bytes,
+                start: window.from,
                 read_committed: workload.transactions.is_some(),
                 again: workload.repeats(),
                 window,
@@ -125,7 +201,25 @@ impl Rules {
             keys: workload.keys,
             transactions: workload.transactions,
             in_flight_max: workload.in_flight_max.max(1),
+            phases: PhaseBounds::default(),
+            paused_phases: paused.map(|(at, _)| at).collect(),
         }
+    }
+
+    /// Sets the start of the warm-up.
+    #[must_use]
+    pub fn starting_at(mut self, workload: &Workload, start: Instant) -> Self {
+        let from = start.after(workload.warm_up);
+        let window = Window { from, until: from.after(workload.duration) };
+        (self.producers.window, self.consumers.window, self.consumers.start) =
+            (window, window, start);
+        self.phases =
+            PhaseBounds(workload.timed_phases().skip(1).map(|it| from.after(it.0)).collect());
+        self
+    }
+
+    pub fn window(&self) -> Window {
+        self.producers.window
     }
 
     /// Returns the average size of a record's key and value.

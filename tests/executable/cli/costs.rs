@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use millstream_testing::command::Load;
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 
@@ -35,13 +36,13 @@ fn counts(broker: &Node) -> Counts {
 fn produce_until(broker: &Node, bytes: f64) -> Counts {
     let load =
         "bench --topic t --rate 150MB --groups 0 --producers 2 --batch-bytes 1MB --linger 500";
-    let load = format!("{load} --warm-up 0 --duration 2");
+    let load = format!("{load} --warm-up 0 --duration 2 --json");
     for _ in 0..50 {
         let counts = counts(broker);
         if counts.received_bytes >= bytes {
             return counts;
         }
-        broker.run(&load.split(' ').collect::<Vec<_>>());
+        super::bench::sound(Load::start(broker.command(&load.split(' ').collect::<Vec<_>>())));
     }
     panic!("the broker has not received {bytes} bytes");
 }

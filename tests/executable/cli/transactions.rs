@@ -313,7 +313,7 @@ fn bench_commits_every_record_in_both_protocols_while_the_broker_is_killed() {
              --transaction-version {version}"
         );
         let mut broker = start("");
-        let part = &parse(&disturbed(&mut broker, &line, Node::restart).output())["parts"][0];
+        let part = &super::bench::sound(disturbed(&mut broker, &line, Node::restart))["parts"][0];
         assert_eq!(part["ack"]["count"], 1500, "{}", part["errors"]);
         // Each producer has 37 full transactions and a last one of ten records.
         eventually(|| end(&broker, "read_committed").as_i64(), |it| *it >= Some(1500 + 2 * 38));

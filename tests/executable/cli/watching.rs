@@ -50,19 +50,9 @@ fn requests_that_waited_during_a_checkpoint_say_so() {
         broker
     };
     let named = |broker: &Node, rate: &str| {
-        broker.run(&[
-            "bench",
-            "-t",
-            "t",
-            "--rate",
-            rate,
-            "--groups",
-            "0",
-            "--warm-up",
-            "0",
-            "-d",
-            "1",
-        ]);
+        let line = format!("bench --json -t t --rate {rate} --groups 0 --warm-up 0 -d 1");
+        let command = broker.command(&Vec::from_iter(line.split(' ')));
+        super::bench::sound(millstream_testing::command::Load::start(command));
         let json = broker.watch(&["slowlog", "--api", "produce", "--json"]);
         let table = broker.watch(&["slowlog", "--api", "produce"]);
         let rows: Vec<Value> = serde_json::from_str(&json).unwrap();

@@ -14,11 +14,13 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::thread::{CpuSet, sched_setaffinity, set_current_timer_slack};
 use rustix::time::Timespec;
 
-use super::clock::{Clock, thread_cpu};
+use super::clock::{Clock, ThreadTimes};
 use super::securing::SocketPhase;
 use super::socket::{ReadBuffers, Socket};
 use crate::client::{ClientError, TlsSession, host_of, tls_failure};
-use crate::load::{Action, Fault, Generator, Observed, Topology, Window};
+use crate::load::{
+    Action, AssignedPartition, Fault, Generator, Observed, OffsetTally, Topology, Window,
+};
 use crate::record::Producer as Identity;
 use crate::security::connector::Connector;
 use crate::types::{Instant, Offset};
@@ -49,6 +51,12 @@ pub(super) enum Command {
         partition: i32,
         position: Offset,
     },
+    /// Report a consumer's positions, and then give it the `next` partitions, if those are set.
+    Assignment {
+        consumer: usize,
+        next: Option<Vec<AssignedPartition>>,
+        reply: Sender<Vec<AssignedPartition>>,
+    },
     /// The groups of a team's first `passes` passes exist.
     ShareGroups {
         team: usize,
@@ -65,15 +73,15 @@ pub(super) enum Command {
 /// A message from a driver to the coordinating thread.
 pub(super) enum News {
     /// The measurements of one second, numbered from the start of the measurement window.
-    Second { second: i64, observed: Box<Observed>, cpu: Duration },
+    Second { second: i64, observed: Box<Observed>, times: ThreadTimes },
     /// An action that needs a blocking cluster lookup, which the coordinating thread performs.
     Wants(Action),
     /// The driver has stopped generating, and all its records are acknowledged or have failed.
     Idle,
     /// A TLS handshake or a login has failed.
     Rejected(ClientError),
-    /// The driver has exited.
-    Ended,
+    /// The driver has exited, with these acknowledgements by topic and partition.
+    Ended(BTreeMap<(usize, i32), OffsetTally>),
 }
 
 /// The state of one load thread: its generator and its channels to the coordinating thread.
@@ -83,6 +91,8 @@ pub(super) struct Driver {
     pub(super) connector: Arc<Connector>,
     pub(super) clock: Clock,
     pub(super) window: Window,
+    /// The first second to report, which is the same for all drivers.
+    pub(super) first_second: i64,
     pub(super) commands: Receiver<Command>,
     pub(super) news: Sender<(usize, News)>,
     /// Index of this driver among all drivers.
@@ -114,16 +124,19 @@ impl Driver {
         let (shared, next_sweep) = (ReadBuffers::default(), self.clock.now());
         let mut io = Io { epoll, sockets: Vec::new(), shared, next_sweep };
         let mut events = Vec::with_capacity(EVENTS_MAX);
-        let (mut second, mut cpu, mut is_idle, mut stopping) = (None, thread_cpu(), false, false);
+        let (mut second, mut times) = (self.first_second, ThreadTimes::default());
+        let (mut is_idle, mut stopping) = (false, false);
+        self.generator.begin_interval(start_of(second, self.window), self.clock.now());
         loop {
             let now = self.clock.now();
             let current = second_of(now, self.window);
             // Report every elapsed second, even after a stall: a second's result is complete only
             // when all drivers have reported it.
-            for over in second.unwrap_or(current)..current {
-                self.report(over, &mut cpu);
+            for over in second..current {
+                self.report(over, &mut times);
+                self.generator.begin_interval(start_of(over + 1, self.window), now);
             }
-            second = Some(current);
+            second = current;
             loop {
                 match self.commands.try_recv() {
                     Ok(Command::Stop) => {
@@ -132,8 +145,8 @@ impl Driver {
                     }
                     Ok(Command::End) | Err(TryRecvError::Disconnected) => {
                         self.generator.abandon(now);
-                        self.report(current, &mut cpu);
-                        self.tell(News::Ended);
+                        self.report(current, &mut times);
+                        self.tell(News::Ended(self.generator.tallies()));
                         return Ok(());
                     }
                     Ok(command) => self.obey(command, now),
@@ -165,10 +178,9 @@ impl Driver {
         let _ = self.news.send((self.index, news));
     }
 
-    fn report(&mut self, second: i64, cpu: &mut Duration) {
-        let before = core::mem::replace(cpu, thread_cpu());
+    fn report(&mut self, second: i64, times: &mut ThreadTimes) {
         let observed = Box::new(self.generator.take_observed());
-        self.tell(News::Second { second, observed, cpu: *cpu - before });
+        self.tell(News::Second { second, observed, times: times.lap() });
     }
 
     fn obey(&mut self, command: Command, now: Instant) {
@@ -185,6 +197,10 @@ impl Driver {
             }
             Command::ShareGroups { team, passes } => {
                 self.generator.share_groups_prepared(team, passes)
+            }
+            Command::Assignment { consumer, next, reply } => {
+                drop(reply.send(self.generator.assignment(consumer)));
+                next.into_iter().for_each(|next| self.generator.assign(consumer, next, now));
             }
             Command::Consume => self.generator.release_consumers(now),
             Command::Stop | Command::End => {}
@@ -375,6 +391,10 @@ impl Io {
 
 /// Returns the number of whole seconds from the start of the measurement window to `now`. The
 /// result is negative during warm-up.
-fn second_of(now: Instant, window: Window) -> i64 {
+pub(super) fn second_of(now: Instant, window: Window) -> i64 {
     (now.get() as i64 - window.from.get() as i64).div_euclid(1_000_000_000)
+}
+
+pub(super) fn start_of(second: i64, window: Window) -> Instant {
+    Instant::new(window.from.get().saturating_add_signed(second * 1_000_000_000))
 }

@@ -2,31 +2,36 @@
 //! coordinates: it prepares the drivers, performs their cluster lookups and merges their
 //! measurements.
 
+mod audit;
 mod clock;
 mod driver;
 mod gathering;
+mod membership;
 mod preparation;
 mod processes;
 mod securing;
 mod sharing;
 mod socket;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use self::clock::Clock;
-use self::driver::{Addresses, Command, Driver, News};
+use self::audit::Audit;
+pub use self::clock::Clock;
+use self::driver::{Addresses, Command, Driver, News, second_of};
 use self::gathering::Gathering;
+use self::membership::Groups;
+pub use self::membership::REBALANCE;
 use self::preparation::{PATIENCE, PreparedMember, identity, learn, members, transactional_ids};
 pub use self::processes::BrokerProcesses;
 use self::sharing::ShareTeams;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
 use crate::config::SecurityProtocol;
 use crate::load::report::{Moment, Part};
-use crate::load::{Action, Arrivals, Generator, Pace, Rules, Topology, Window, Workload};
+use crate::load::{Action, Arrivals, Generator, Rules, Topology, Window, Workload};
 use crate::prng::Prng;
 use crate::record::Producer as Identity;
 use crate::types::Instant;
@@ -39,6 +44,8 @@ const SECURING: Duration = Duration::from_millis(5);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// After the run has stopped, consumers count as finished once they receive nothing for this long.
 const SILENCE: Duration = Duration::from_secs(3);
+/// The limit of that silence while records are missing, which allows for a change of leaders.
+const SILENCE_BEHIND: Duration = Duration::from_secs(15);
 /// Minimum interval between rounds of cluster lookups for the drivers.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
@@ -59,9 +66,29 @@ pub enum Flow {
     Stop,
 }
 
-/// Runs a workload on existing topics. The callback `watch` receives the figures of each second, in
-/// order. It is also called for the seconds after the workload's duration, in which outstanding
-/// responses arrive.
+/// A workload, and where it runs.
+#[derive(Debug)]
+pub struct LoadSetup<'a> {
+    /// Topics that exist.
+    pub topics: &'a [String],
+    /// Set if no other client writes to the topics.
+    pub owns_topics: bool,
+    pub workload: &'a Workload,
+    pub threads: &'a Threads,
+    /// Loads that run together share a clock.
+    pub clock: Clock,
+    /// Whether to measure the brokers on this machine. One of several loads is enough for that.
+    pub measures_brokers: bool,
+    /// Each increase makes one member of each group leave and join again.
+    pub rebalances: Arc<AtomicUsize>,
+}
+
+/// Is called when a load is ready, with the time that it needs to connect. Returns the start of
+/// the warm-up, not much earlier than that time before it.
+pub type AwaitStart<'a> = dyn FnMut(Duration) -> Result<Instant, ClientError> + 'a;
+
+/// Runs a workload. The callback `watch` receives the figures of each second, in order. It is also
+/// called for the seconds after the workload's duration, in which outstanding responses arrive.
 ///
 /// # Errors
 ///
@@ -69,66 +96,67 @@ pub enum Flow {
 /// Other failures are counted, and the run continues.
 pub fn run(
     cluster: &mut Cluster,
-    topics: &[String],
-    workload: &Workload,
-    threads: &Threads,
+    setup: &LoadSetup<'_>,
+    start: &mut AwaitStart<'_>,
     watch: &mut dyn FnMut(&Moment) -> Flow,
 ) -> Result<Part, ClientError> {
     let mut infos = Vec::new();
-    for name in topics {
+    for name in setup.topics {
         infos.push(cluster.await_topic(name, false, Patience::new(PATIENCE))?);
     }
-    let mut teams = ShareTeams::default();
-    let prepared = teams.prepare(cluster, &mut infos, workload, Clock::new().now().get());
-    let part = prepared.and_then(|()| drive(cluster, infos, &mut teams, workload, threads, watch));
+    let (mut teams, mut groups) = (ShareTeams::default(), Groups::default());
+    let prepared = teams.prepare(cluster, &mut infos, setup.workload, setup.clock.now().get());
+    let part = prepared
+        .and_then(|()| drive(cluster, infos, (&mut teams, &mut groups), setup, start, watch));
     teams.remove(cluster);
+    groups.remove(cluster);
     part
 }
 
 fn drive(
     cluster: &mut Cluster,
     mut infos: Vec<TopicInfo>,
-    teams: &mut ShareTeams,
-    workload: &Workload,
-    threads: &Threads,
+    (teams, groups): (&mut ShareTeams, &mut Groups),
+    setup: &LoadSetup<'_>,
+    start: &mut AwaitStart<'_>,
     watch: &mut dyn FnMut(&Moment) -> Flow,
 ) -> Result<Part, ClientError> {
-    let (members, behind) = members(cluster, &mut infos, workload)?;
+    let &LoadSetup { workload, threads, clock, .. } = setup;
+    let (mut members, behind) = members(cluster, &mut infos, workload)?;
     let (readers, behind) = (members.len() + teams.consumers_len(), behind + teams.backlog());
-    let clock = Clock::new();
     let seed = clock.now().get();
     let ids = transactional_ids(workload, seed);
     let identify = |producer| identity(cluster, workload, ids.get(producer), PATIENCE);
     let identities = (0..workload.producers).map(identify).collect::<Result<_, _>>()?;
+    let count = threads.count.clamp(1, workload.producers.max(readers).max(1));
+    let (commands, receivers): (Vec<_>, Vec<_>) = (0..count).map(|_| channel()).unzip();
+    if workload.is_scenario() {
+        groups.form(cluster, setup, &mut members, &commands, seed)?;
+    }
+    let audit = Audit::begin(cluster, &infos, setup);
     let (topology, addresses) = learn(cluster, &infos, workload, &ids)?;
-    let brokers = BrokerProcesses::find(addresses.values().map(|address| &address.socket));
-    let connections = (workload.producers + readers) * addresses.len();
+    let sockets = addresses.values().map(|address| &address.socket);
+    let brokers = setup.measures_brokers.then(|| BrokerProcesses::find(sockets));
+    let rules = Rules::new(workload, seed);
+    let start = start(time_to_connect(cluster, (workload.producers + readers) * addresses.len()))?;
     // Start on a whole millisecond, since some records carry their due time only in milliseconds.
-    let start = clock.now().after(time_to_connect(cluster, connections));
     let start = Instant::new(start.get() / 1_000_000 * 1_000_000);
-    let from = start.after(workload.warm_up);
-    let window = Window { from, until: from.after(workload.duration) };
+    let (rules, topology) = (Arc::new(rules.starting_at(workload, start)), Arc::new(topology));
+    let (window, first_second) = (rules.window(), second_of(clock.now(), rules.window()));
     let cast = Cast { identities, transactional_ids: ids, members, seed, topics: infos.len() };
-    let count = threads.count.clamp(1, cast.identities.len().max(readers).max(1));
     let (news_sender, news) = channel();
-    let rules = Arc::new(Rules::new(workload, window, seed));
-    let topology = Arc::new(topology);
-    let (mut commands, mut handles, mut consumers) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for index in 0..count {
-        let (sender, own_commands) = channel();
-        commands.push(sender);
+    let mut handles = Vec::new();
+    for (index, commands) in receivers.into_iter().enumerate() {
         let mut generator = cast.generator((index, count), workload, &rules, &topology, start);
         teams.add_to(&mut generator, (index, count));
-        for (place, member) in cast.members.iter().skip(index).step_by(count).enumerate() {
-            consumers.insert((index, place), member.topic);
-        }
         let driver = Driver {
             generator,
             addresses: addresses.clone(),
             connector: Arc::clone(cluster.connector()),
             clock,
             window,
-            commands: own_commands,
+            first_second,
+            commands,
             news: news_sender.clone(),
             index,
             cpu: threads.cpus.get(index % threads.cpus.len().max(1)).copied(),
@@ -136,22 +164,25 @@ fn drive(
         handles.push(thread::spawn(move || driver.run()));
     }
     drop(news_sender);
-    let run = Run {
+    groups.begin();
+    let mut run = Run {
         cluster,
         workload,
         topics: infos,
-        transactional_ids: cast.transactional_ids,
-        consumers,
+        cast,
         teams,
+        groups,
+        audit,
         commands,
         news,
         clock,
         wishes: Vec::new(),
         tried_at: clock.now(),
         backlog: workload.backlog_bytes as f64 / rules.record_bytes(),
-        gathering: Gathering::new((count, workload.groups), behind, brokers, workload.duration),
+        gathering: Gathering::new(workload, &rules, count, behind, brokers.unwrap_or_default()),
     };
-    run.lead(window, handles, watch)
+    let stopped_at = run.lead(window, watch);
+    run.finish(handles, stopped_at.map(|at| at.min(window.until).since(window.from)))
 }
 
 fn time_to_connect(cluster: &Cluster, connections: usize) -> Duration {
@@ -184,14 +215,13 @@ impl Cast {
     ) -> Generator {
         let producers = (index..self.identities.len()).step_by(count);
         let mut prng = Prng::new(self.seed ^ index as u64);
-        let arrivals = match workload.pace {
-            Pace::Unlimited => None,
-            Pace::Rate(rate) => {
-                let share = producers.len() as f64 / self.identities.len().max(1) as f64;
-                let phase = index as f64 / count as f64;
-                Some(Arrivals::new(rate.scaled(share), start, phase, prng.fork()))
-            }
-        };
+        let arrivals = workload.steps().map(|steps| {
+            let share = producers.len() as f64 / self.identities.len().max(1) as f64;
+            let steps = steps.iter().map(|(at, rate)| (start.after(*at), rate.scaled(share)));
+            let (together, phase) =
+                (workload.batch_records.unwrap_or(1.0), index as f64 / count as f64);
+            Arrivals::in_steps(steps.collect(), together, phase, prng.fork())
+        });
         let (rules, topology) = (Arc::clone(rules), Arc::clone(topology));
         let mut generator = Generator::new(rules, topology, start, arrivals, prng.next_u64());
         for producer in producers {
@@ -216,9 +246,9 @@ struct Run<'a> {
     cluster: &'a mut Cluster,
     workload: &'a Workload,
     topics: Vec<TopicInfo>,
-    transactional_ids: Vec<String>,
-    /// Topic index of each consumer, keyed by driver and by the consumer's index in that driver.
-    consumers: BTreeMap<(usize, usize), usize>,
+    cast: Cast,
+    groups: &'a Groups,
+    audit: Audit,
     teams: &'a mut ShareTeams,
     commands: Vec<Sender<Command>>,
     news: Receiver<(usize, News)>,
@@ -228,18 +258,19 @@ struct Run<'a> {
     tried_at: Instant,
     /// Number of records that must accumulate before consumers start. Zero once they have started.
     backlog: f64,
-    gathering: Gathering,
+    gathering: Gathering<'a>,
 }
 
 impl Run<'_> {
+    /// Serves the drivers until they have ended. Returns the time at which the load stopped.
     fn lead(
-        mut self,
+        &mut self,
         window: Window,
-        handles: Vec<JoinHandle<std::io::Result<()>>>,
         watch: &mut dyn FnMut(&Moment) -> Flow,
-    ) -> Result<Part, ClientError> {
-        let (mut stopped_at, mut ended, mut idle) = (None, 0, 0);
+    ) -> Result<Instant, ClientError> {
+        let (mut stopped_at, mut ended, mut idle, mut idle_in) = (None, 0, 0, i64::MAX);
         let (mut last_consumed_at, mut is_over) = (self.clock.now(), false);
+        let mut has_heard_all = true;
         while ended < self.commands.len() {
             let now = self.clock.now();
             if stopped_at.is_none() && now >= window.until {
@@ -247,34 +278,46 @@ impl Run<'_> {
                 self.tell_all(|| Command::Stop);
                 self.consume_when(true);
             }
-            if let Some(stopped_at) = stopped_at.filter(|_| !is_over) {
-                let is_silent = now.since(last_consumed_at.max(stopped_at)) > SILENCE;
+            // A slow lookup leaves reports in the channel, which may show that the consumers go on.
+            if let Some(stopped_at) = stopped_at.filter(|_| !is_over && has_heard_all) {
+                let silence = if self.gathering.missing() > 0 { SILENCE_BEHIND } else { SILENCE };
+                let is_silent = now.since(last_consumed_at.max(stopped_at)) > silence;
                 // Wait for consumers only if this run produced records for them to read.
                 let awaits = self.workload.groups > 0 && self.workload.producers > 0;
-                let has_all = !awaits || is_silent;
-                let has_backlog = self.workload.backlog_bytes > 0;
+                let has_all = !awaits || is_silent || self.gathering.has_all_of(idle_in);
+                let has_backlog = self.workload.builds_backlog() && self.gathering.missing() > 0;
                 let since = if has_backlog { last_consumed_at.max(stopped_at) } else { stopped_at };
                 if idle == self.commands.len() && has_all || now.since(since) > DRAIN_MAX {
                     is_over = true;
                     self.tell_all(|| Command::End);
                 }
             }
-            // An early return closes the channels, which ends the drivers.
-            self.fulfil_wishes(now)?;
-            match self.news.recv_timeout(Duration::from_millis(50)) {
-                Ok((_, News::Ended)) => ended += 1,
+            if has_heard_all && !is_over {
+                self.fulfil_wishes(now)?;
+            }
+            self.groups.check()?;
+            let waiting = self.news.try_recv();
+            has_heard_all = waiting.is_err();
+            match waiting.or_else(|_| self.news.recv_timeout(Duration::from_millis(50))) {
+                Ok((_, News::Ended(tallies))) => {
+                    ended += 1;
+                    self.audit.add(tallies);
+                }
                 // Consumers can read the last records only from now on.
-                Ok((_, News::Idle)) => (idle, last_consumed_at) = (idle + 1, self.clock.now()),
+                Ok((_, News::Idle)) => {
+                    (idle, last_consumed_at) = (idle + 1, self.clock.now());
+                    idle_in = second_of(last_consumed_at, window);
+                }
                 Ok((_, News::Rejected(error))) => return Err(error),
                 Ok((driver, News::Wants(action))) => self.wish(driver, action),
-                Ok((_, News::Second { second, observed, cpu })) => {
+                Ok((driver, News::Second { second, observed, times })) => {
                     if observed.consumed.records > 0 {
                         last_consumed_at = now;
                     }
-                    self.gathering.add(second, &observed, cpu);
+                    self.gathering.add(driver, second, &observed, times);
                     while let Some(moment) = self.gathering.next(false) {
                         let is_there = moment.behind as f64 >= self.backlog;
-                        if watch(moment) == Flow::Stop && stopped_at.is_none() {
+                        if watch(&moment) == Flow::Stop && stopped_at.is_none() {
                             stopped_at = Some(now);
                             self.commands.iter().for_each(|it| drop(it.send(Command::Stop)));
                         }
@@ -282,23 +325,30 @@ impl Run<'_> {
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
-                // A thread has failed, and joining it below returns the error.
+                // A thread has failed, and joining it returns the error.
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
         while let Some(moment) = self.gathering.next(true) {
-            watch(moment);
+            watch(&moment);
         }
+        Ok(stopped_at.unwrap_or(window.until))
+    }
+
+    fn finish(
+        self,
+        handles: Vec<JoinHandle<std::io::Result<()>>>,
+        measured: Result<Duration, ClientError>,
+    ) -> Result<Part, ClientError> {
+        self.tell_all(|| Command::Stop);
+        self.tell_all(|| Command::End);
         for handle in handles {
             let failed =
                 |error| ClientError::Invalid(format!("a thread of the generator: {error}"));
             handle.join().expect("a driver does not panic").map_err(failed)?;
         }
-        let until = stopped_at.map_or(window.until, |stopped_at| stopped_at.min(window.until));
-        let mut part = self.gathering.finish(until.since(window.from));
-        if let Pace::Rate(rate) = self.workload.pace {
-            part.offered_per_second = Some(rate.to);
-        }
+        let mut part = self.gathering.finish(measured?, self.groups.figures());
+        self.audit.conclude(self.cluster, self.workload, &mut part);
         Ok(part)
     }
 
@@ -348,18 +398,19 @@ impl Run<'_> {
                     topic.update(self.cluster.topic(&topic.name, false)?);
                 }
                 let (topology, addresses): (_, Addresses) =
-                    learn(self.cluster, &self.topics, self.workload, &self.transactional_ids)?;
+                    learn(self.cluster, &self.topics, self.workload, &self.cast.transactional_ids)?;
                 let topology = Arc::new(topology);
                 self.tell_all(|| Command::Topology(Arc::clone(&topology), addresses.clone()));
                 return Ok(());
             }
             Action::Identify { producer } => {
-                let id = self.transactional_ids.get(driver + producer * self.commands.len());
+                let id = self.cast.transactional_ids.get(driver + producer * self.commands.len());
                 let identity = identity(self.cluster, self.workload, id, Duration::ZERO)?;
                 Command::Identify { producer, identity }
             }
             Action::Locate { consumer, partition } => {
-                let topic = &mut self.topics[self.consumers[&(driver, consumer)]];
+                let member = &self.cast.members[driver + consumer * self.commands.len()];
+                let topic = &mut self.topics[member.topic];
                 let once = Patience::new(Duration::ZERO);
                 let found = offsets(self.cluster, topic, &[partition], OffsetAt::End, once)?;
                 Command::Seek { consumer, partition, position: found[&partition] }

@@ -23,8 +23,15 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// A consumer's assigned partitions of one topic, with their start offsets.
 #[derive(Debug)]
 pub(super) struct PreparedMember {
+    pub(super) group: usize,
     pub(super) topic: usize,
     pub(super) partitions: Vec<(i32, Offset)>,
+}
+
+/// Returns the partitions that this generator writes and reads.
+pub(super) fn own_partitions(topic: &TopicInfo, workload: &Workload) -> Vec<i32> {
+    let all = topic.partitions.iter().map(|info| info.index);
+    all.filter(|index| workload.partitions.part.owns(*index as usize)).collect()
 }
 
 /// Assigns each topic's partitions to the consumers of each group. Returns the consumers and the
@@ -40,7 +47,7 @@ pub(super) fn members(
     }
     let topics_len = topics.len();
     for (topic, info) in topics.iter_mut().enumerate() {
-        let partitions: Vec<i32> = info.partitions.iter().map(|info| info.index).collect();
+        let partitions = own_partitions(info, workload);
         let mut at = |at| offsets(cluster, info, &partitions, at, Patience::new(PATIENCE));
         let ends = at(OffsetAt::End)?;
         let positions = if workload.from_beginning { at(OffsetAt::Start)? } else { ends.clone() };
@@ -51,10 +58,10 @@ pub(super) fn members(
         // Each topic gets at least one consumer, and each consumer at least one partition.
         let share = (topic..workload.consumers).step_by(topics_len).len();
         let count = share.clamp(1, partitions.len());
-        for member in (0..workload.groups).flat_map(|_| 0..count) {
+        for (group, member) in (0..workload.groups * count).map(|it| (it / count, it % count)) {
             let own = positions.iter().skip(member).step_by(count);
             let partitions = own.map(|(partition, offset)| (*partition, *offset)).collect();
-            members.push(PreparedMember { topic, partitions });
+            members.push(PreparedMember { group, topic, partitions });
         }
     }
     Ok((members, records))

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::preparation::PATIENCE;
+use super::preparation::{PATIENCE, own_partitions};
 use crate::client::groups::{self, NamedPartition};
 use crate::client::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets, share_groups};
 use crate::load::{Generator, ShareTeam, Workload};
@@ -43,7 +43,7 @@ impl ShareTeams {
             (workload.transactions.is_some(), workload.repeats());
         let topics_len = topics.len();
         for (topic, info) in topics.iter_mut().enumerate() {
-            let partitions: Vec<i32> = info.partitions.iter().map(|info| info.index).collect();
+            let partitions = own_partitions(info, workload);
             let mut at = |at| offsets(cluster, info, &partitions, at, Patience::new(PATIENCE));
             let mut ends = at(OffsetAt::End)?;
             let starts = if workload.from_beginning { at(OffsetAt::Start)? } else { ends.clone() };

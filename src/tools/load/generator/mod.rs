@@ -11,7 +11,7 @@ use super::arrivals::Arrivals;
 use super::consumer::{Consumer, ConsumerRules};
 use super::keys::{KeyDrawer, Keys};
 use super::link::{Link, Outgoing};
-use super::observed::{Fault, Observed};
+use super::observed::{Fault, Observed, PhaseBounds};
 use super::producer::{Producer, ProducerRules, produce_request};
 use super::share_reader::ShareReader;
 use super::share_session::ShareFetchLimits;
@@ -25,6 +25,7 @@ use crate::record::Producer as Identity;
 use crate::types::{Instant, Offset};
 
 mod coordinators;
+mod scenario;
 mod sharing;
 
 /// Maximum number of generated records waiting to be batched. At this limit, generation pauses.
@@ -89,6 +90,9 @@ pub struct Rules {
     pub(super) transactions: Option<TransactionShape>,
     /// Maximum number of requests in flight from one producer to one broker.
     pub(super) in_flight_max: usize,
+    pub phases: PhaseBounds,
+    /// The phases in which the consumers do not fetch.
+    pub(super) paused_phases: Vec<usize>,
 }
 
 /// The producers and consumers of one thread.
@@ -118,6 +122,8 @@ pub struct Generator {
     until: Instant,
     /// True while `RECORDS_WAITING_MAX` records are waiting, which pauses the schedule.
     is_full: bool,
+    /// The end of the last such pause. The cluster caused it, so it is no delay of the generator.
+    resumed_at: Instant,
     next_check: Instant,
     /// Pool of request buffers for reuse.
     frames: Vec<Writer>,
@@ -140,6 +146,7 @@ impl Generator {
             keys: KeyDrawer::new(rules.keys, seed),
             until: rules.producers.window.until,
             is_full: false,
+            resumed_at: start,
             rules,
             topology,
             arrivals,
@@ -165,7 +172,14 @@ impl Generator {
     pub fn add_producer(&mut self, topic: usize, identity: Identity, first: usize) {
         let partitions = self.topology.topics[topic].leaders.len();
         let only_full = self.fills_batches();
-        self.producers.push(Producer::new(topic, partitions, identity, first, only_full));
+        self.producers.push(Producer::new(
+            topic,
+            partitions,
+            identity,
+            first,
+            only_full,
+            &self.rules.producers,
+        ));
         self.lead_producer(self.producers.len() - 1);
     }
 
@@ -264,19 +278,28 @@ impl Generator {
         let Some(arrivals) = &mut self.arrivals else { return };
         let mut waiting: usize = self.producers.iter().map(|it| it.records_waiting).sum();
         let mut touched = Vec::new();
+        if self.is_full {
+            self.resumed_at = now;
+        }
         while arrivals.next() <= now
             && arrivals.next() < self.until
             && waiting < RECORDS_WAITING_MAX
         {
             let at = arrivals.next();
-            arrivals.advance();
+            let is_last_of_its_time = arrivals.advance();
             if self.rules.producers.window.contains(at) {
-                self.observed.schedule_lag.record(now.since(at), 1);
+                let lag = now.since(at.max(self.resumed_at));
+                self.observed.of_phase(at).schedule_lag.record(lag, 1);
             }
             let key = self.keys.draw(&mut self.prng);
             let producer = &mut self.producers[self.next_producer];
             touched.extend(producer.accept(at, key, &self.rules.producers));
-            self.next_producer = (self.next_producer + 1) % self.producers.len();
+            if is_last_of_its_time {
+                if self.rules.producers.keeps_together {
+                    producer.next_turn();
+                }
+                self.next_producer = (self.next_producer + 1) % self.producers.len();
+            }
             waiting += 1;
         }
         self.is_full = waiting == RECORDS_WAITING_MAX;
@@ -627,7 +650,7 @@ impl Generator {
         let rules = Arc::clone(&self.rules);
         while let Some(at) = self.next_arrival() {
             self.observed.give_up(&[at], now, rules.producers.window);
-            self.arrivals.iter_mut().for_each(Arrivals::advance);
+            self.arrivals.as_mut().map(Arrivals::advance);
         }
         for link in &mut self.links {
             for batch in link.closed(now).into_iter().flat_map(|request| request.batches) {

@@ -8,9 +8,12 @@ use std::collections::{BTreeSet, VecDeque};
 use smallvec::SmallVec;
 
 pub(super) use self::transaction::Transactional;
+use super::integrity::OffsetTally;
 use super::link::{Outgoing, Request};
 use super::observed::{Amount, Fault, Observed, Window};
-use super::template::{Due, Template};
+use super::partitions::PartitionChoice;
+use super::stream::RecordStream;
+use super::template::Due;
 use super::topology::Topic;
 use crate::protocol::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
@@ -31,7 +34,10 @@ const REPLICATION_TIMEOUT_MS: i32 = 30_000;
 /// Settings shared by all producers.
 #[derive(Debug)]
 pub(super) struct ProducerRules {
-    pub(super) templates: Vec<Template>,
+    pub(super) stream: RecordStream,
+    pub(super) partitions: PartitionChoice,
+    /// Set if records that are due together go to one partition, whatever their keys.
+    pub(super) keeps_together: bool,
     pub(super) linger: Duration,
     /// The request's `acks` field: 0, 1, or -1 for all.
     pub(super) acks: i16,
@@ -56,8 +62,9 @@ struct Lane {
     awaits_old_leader: bool,
     under_way: u32,
     next_sequence: i32,
-    /// Index of the template for the next batch, modulo the number of templates.
-    template: usize,
+    /// Position of the next batch in the [`RecordStream`].
+    position: usize,
+    acknowledged: OffsetTally,
     /// The send time with which this partition is entered in `Node::waiting`, or `None` if it is
     /// not queued there.
     waits_until: Option<Instant>,
@@ -92,6 +99,9 @@ pub(super) struct Producer {
     only_full: bool,
     /// Index of the partition that currently receives the records without a key.
     sticky: usize,
+    /// The partitions in the order of their turns, and the turn of `sticky`.
+    turns: Vec<u32>,
+    turn: usize,
     next_number: u64,
     under_way: u32,
     /// Number of records that are not in a batch yet.
@@ -110,9 +120,16 @@ impl Producer {
         identity: Identity,
         first: usize,
         only_full: bool,
+        rules: &ProducerRules,
     ) -> Self {
-        // Start each partition at a different template, so that their bytes differ.
-        let lanes = (0..partitions).map(|template| Lane { template, ..Lane::default() });
+        // Start each partition at a different position, so that their bytes differ.
+        let positions = (0..partitions)
+            .map(|it| rules.stream.first_position(first * partitions + it, only_full));
+        let lanes = positions.map(|position| Lane { position, ..Lane::default() });
+        let turns = rules.partitions.turns(partitions);
+        // Producers that walk the same stretch of weighted turns would add up its error.
+        let turn =
+            if rules.partitions.weights.is_empty() { first } else { first * 97 } % turns.len();
         Self {
             topic,
             identity,
@@ -121,7 +138,9 @@ impl Producer {
             lanes: lanes.collect(),
             nodes: Vec::new(),
             only_full,
-            sticky: first % partitions.max(1),
+            sticky: turns[turn] as usize,
+            turns,
+            turn,
             next_number: 0,
             under_way: 0,
             records_waiting: 0,
@@ -129,6 +148,16 @@ impl Producer {
             spare: Vec::new(),
             transactional: None,
         }
+    }
+
+    /// Sends the following records without a key to the next partition.
+    pub(super) fn next_turn(&mut self) {
+        self.turn = (self.turn + 1) % self.turns.len();
+        self.sticky = self.turns[self.turn] as usize;
+    }
+
+    pub(super) fn tallies(&self) -> impl Iterator<Item = OffsetTally> {
+        self.lanes.iter().map(|lane| lane.acknowledged)
     }
 
     pub(super) fn nodes_len(&self) -> usize {
@@ -153,7 +182,7 @@ impl Producer {
             node.waiting.clear();
         }
         for (lane, leader) in topic.leaders.iter().enumerate().take(self.lanes.len()) {
-            let node = (*leader >= 0).then(|| {
+            let node = (*leader >= 0 && rules.partitions.weight(lane) > 0.0).then(|| {
                 let known = self.nodes.iter().position(|node| node.id == *leader);
                 known.unwrap_or_else(|| {
                     let (id, link) = (*leader, next_link + new.len());
@@ -197,21 +226,21 @@ impl Producer {
     /// if the partition's send time may have changed.
     fn place(&mut self, at: Instant, key: Option<u32>, rules: &ProducerRules) -> Option<usize> {
         let index = match key {
-            Some(key) => {
+            Some(key) if !rules.keeps_together => {
                 let hash = murmur2(&super::keys::key_bytes(key)) & 0x7fff_ffff;
-                hash as usize % self.lanes.len()
+                self.turns[hash as usize % self.turns.len()] as usize
             }
-            None => self.sticky,
+            _ => self.sticky,
         };
-        let full = rules.templates[self.lanes[index].template % rules.templates.len()].len();
+        let full = rules.stream.full(self.lanes[index].position);
         let lane = &mut self.lanes[index];
         lane.records.push_back(Due { at, key: key.unwrap_or(0) });
         if let Some(own) = &mut self.transactional {
             own.include(index, 1);
         }
         let count = lane.records.len();
-        if key.is_none() && count.is_multiple_of(full) {
-            self.sticky = (index + 1) % self.lanes.len();
+        if key.is_none() && count.is_multiple_of(full) && !rules.keeps_together {
+            self.next_turn();
         }
         if count != 1 && count != full {
             return None;
@@ -225,7 +254,7 @@ impl Producer {
     fn refresh(&mut self, index: usize, rules: &ProducerRules) {
         let lane = &mut self.lanes[index];
         let Some(node) = lane.node else { return };
-        let full = rules.templates[lane.template % rules.templates.len()].len();
+        let full = rules.stream.full(lane.position);
         let flushes = self.transactional.as_ref().is_some_and(Transactional::is_committing);
         let wanted = match (lane.again.is_empty(), lane.records.front()) {
             _ if lane.awaits_old_leader => None,
@@ -296,7 +325,7 @@ impl Producer {
             let index = node.lanes[node.next];
             let lane = &mut self.lanes[index];
             if lane.again.is_empty() && !lane.awaits_old_leader {
-                let full = rules.templates[lane.template % rules.templates.len()].len();
+                let full = rules.stream.full(lane.position);
                 lane.records.extend(core::iter::repeat_n(Due { at: now, key: 0 }, full));
                 self.records_waiting += full;
                 return self.refresh(index, rules);
@@ -311,37 +340,24 @@ impl Producer {
         if let Some(batch) = lane.again.pop_front() {
             return batch;
         }
-        let mut template = lane.template % rules.templates.len();
-        let full = rules.templates[template].len();
-        lane.template += 1;
-        let count = lane.records.len().min(full);
+        let count = lane.records.len().min(rules.stream.full(lane.position));
         self.records_waiting -= count;
         if self.only_full {
             lane.records.range_mut(..count).for_each(|record| record.at = now);
         }
         let mut batch = self.spare.pop().unwrap_or_default();
-        // If the spare buffer already holds a full template, reuse that one to avoid a copy.
-        let held =
-            batch.holds.filter(|(of, count)| *count == full && rules.templates[*of].len() == full);
-        let held = held.map_or(0, |(of, count)| {
-            template = of;
-            count
-        });
-        let of = &rules.templates[template];
         let sequence = if self.identity == Identity::NONE { -1 } else { lane.next_sequence };
         lane.next_sequence = lane.next_sequence.wrapping_add(count as i32) & i32::MAX;
         let identity = Identity { base_sequence: sequence, ..self.identity };
-        batch.holds = of
-            .write(lane.records.range(..count).copied(), identity, held, &mut batch.bytes)
-            .map(|count| (template, count));
+        let records = lane.records.range(..count).copied();
+        lane.position = rules.stream.write(lane.position, records, identity, &mut batch);
         batch.due.clear();
         batch.due.extend(lane.records.drain(..count).map(|record| record.at));
         batch.partition = index as i32;
-        batch.payload_bytes = of.payload_bytes(count);
         batch.number = self.next_number;
         self.next_number += 1;
-        if self.sticky == index {
-            self.sticky = (index + 1) % self.lanes.len();
+        if self.sticky == index && !rules.keeps_together {
+            self.next_turn();
         }
         batch
     }
@@ -357,6 +373,8 @@ impl Producer {
     ) -> bool {
         let code = ErrorCode::from_code(answer.error_code);
         if matches!(code, Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber)) {
+            let tally = &mut self.lanes[batch.partition as usize].acknowledged;
+            tally.acknowledge(answer.base_offset, batch.due.len() as u64);
             self.acknowledged(batch, now, rules, observed);
             return false;
         }
@@ -383,8 +401,8 @@ impl Producer {
                 code != ErrorCode::ConcurrentTransactions
             }
             _ => {
-                // These records will never be stored. Count the delivery timeout as their latency.
-                observed.give_up(&batch.due, now.after(rules.delivery_timeout), rules.window);
+                // Refused records have no latency. Objectives count them as the slowest.
+                observed.faults_of(Fault::GivenUp, batch.due.len() as u64);
                 self.skip(&batch, rules);
                 false
             }
@@ -401,6 +419,7 @@ impl Producer {
     ) {
         let (records, bytes) = (batch.due.len() as u64, batch.payload_bytes);
         observed.acknowledged += Amount { records, bytes };
+        observed.batches += 1;
         observed.waited(&batch.due, now, rules.window);
         self.settled(batch.partition as usize, rules);
         self.spare.push(batch);

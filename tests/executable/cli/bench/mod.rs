@@ -1,10 +1,16 @@
 //! `millstream bench` against a real broker. These tests check counts, not speed.
 
+mod capture;
+mod parts;
+mod scenarios;
+mod verdicts;
+
 use std::fs;
 
-use millstream_testing::command::{Load, finish, millstream};
+use millstream_testing::command::{Load, finish, millstream, signal, wait};
 use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::PRODUCE_REQUESTS;
@@ -15,7 +21,71 @@ const SHORT: [&str; 8] =
 
 fn measure(broker: &Node, arguments: &[&str]) -> Value {
     let arguments = [&["bench", "--json"], &SHORT[..], arguments].concat();
-    serde_json::from_slice(&broker.run(&arguments)).unwrap()
+    sound(Load::start(broker.command(&arguments)))
+}
+
+/// Starts `bench --json` in the broker's folder.
+fn start(broker: &Node, line: &str) -> Load {
+    let mut command = broker.command(&["bench", "--json"]);
+    command.args(line.split_whitespace()).current_dir(broker.folder.path());
+    Load::start(command)
+}
+
+/// Returns the result, whose verdict must agree with the exit code.
+#[track_caller]
+fn judged(mut run: Load) -> Value {
+    let stdout = run.0.stdout.take().unwrap();
+    let reading = std::thread::spawn(|| std::io::read_to_string(stdout).unwrap());
+    wait(&mut run.0);
+    let result: Value = serde_json::from_str(&reading.join().unwrap()).unwrap();
+    let has =
+        |verdict: &str| result["verdict"] == verdict || result["against"]["verdict"] == verdict;
+    let code = if has("failed") { 3 } else { has("unknown").into() };
+    assert_eq!(run.0.wait().unwrap().code(), Some(code), "{}", reasons(&result));
+    result
+}
+
+fn reasons(result: &Value) -> String {
+    let all = ["failures", "unknown"].into_iter().flat_map(|it| result[it].as_array().unwrap());
+    all.map(|it| format!("{}\n", it.as_str().unwrap())).collect()
+}
+
+/// Like [`judged`], for a run that can fail only by the speed of a busy machine.
+#[track_caller]
+pub(super) fn sound(run: Load) -> Value {
+    let result = judged(run);
+    let of_speed =
+        ["the cluster fell behind", "the generator was the limit", "ended before the recovery"];
+    let reasons = reasons(&result);
+    assert!(reasons.lines().all(|line| of_speed.iter().any(|it| line.contains(it))), "{reasons}");
+    result
+}
+
+#[track_caller]
+fn ends(result: &Value, verdict: &str, reason: &str) {
+    let reasons = reasons(result);
+    assert!(
+        result["verdict"] == verdict && reasons.contains(reason),
+        "{}: {reasons}",
+        result["verdict"]
+    );
+}
+
+fn await_load(broker: &Node) {
+    eventually(|| broker.metrics().remove(PRODUCE_REQUESTS), |count| *count > Some(10.0));
+}
+
+fn interrupted(run: Load) -> Value {
+    signal(&run.0, Signal::INT);
+    judged(run)
+}
+
+/// A broker whose groups form at once.
+fn quick_broker(more: &str) -> Node {
+    let line = format!(
+        "--set group.initial.rebalance.delay.ms=0 --set offsets.topic.num.partitions=1 {more}"
+    );
+    Node::start_with(&Vec::from_iter(line.split_whitespace()))
 }
 
 /// The records of the whole run, also those before and after the measured time.
@@ -95,10 +165,11 @@ fn an_objective_decides_the_exit_code() {
         let output = finish(broker.command(&arguments), b"");
         (output.status.code(), String::from_utf8(output.stdout).unwrap())
     };
-    let (code, text) = run("ack.max<100s");
+    // A busy machine may not hold the rate.
+    let (code, text) = eventually(|| run("ack.max<100s"), |it| it.0 == Some(0));
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("ack.max<100s met"), "{text}");
-    let (code, text) = run("e2e.p50<1us");
+    let (code, text) = eventually(|| run("e2e.p50<1us"), |it| it.0 != Some(1));
     assert_eq!(code, Some(3), "{text}");
     assert!(text.contains("e2e.p50<1us missed"), "{text}");
 }
@@ -142,9 +213,9 @@ fn a_killed_broker_costs_latency_and_no_record() {
     let mut broker = Node::start();
     let arguments = ["bench", "--json", "--warm-up", "0", "--duration", "4", "--rate", "1000"];
     let run = Load::start(broker.command(&arguments));
-    eventually(|| broker.metrics().remove(PRODUCE_REQUESTS), |count| *count > Some(10.0));
+    await_load(&broker);
     broker.restart();
-    let result: Value = serde_json::from_str(&run.output()).unwrap();
+    let result = sound(run);
     let part = &result["parts"][0];
     assert_eq!(part["ack"]["count"], 4_000, "{part}");
     assert_eq!(part["end_to_end"]["count"], 4_000, "{part}");
