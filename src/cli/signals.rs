@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use crate::cli::CliError;
@@ -35,6 +35,19 @@ impl Signals {
             registered.map_err(|error| CliError::io("signals cannot be waited for", &error))?;
         }
         Ok(signals)
+    }
+
+    /// Lets the loss of the terminal request a graceful stop too, except under `nohup`.
+    pub(super) fn include_hangup(&self) -> Result<(), CliError> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = status
+            .lines()
+            .find_map(|it| u64::from_str_radix(it.strip_prefix("SigIgn:")?.trim(), 16).ok());
+        if ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) == 0) {
+            flag::register(SIGHUP, Arc::clone(&self.asked))
+                .map_err(|error| CliError::io("SIGHUP", &error))?;
+        }
+        Ok(())
     }
 
     pub(super) fn asked_to_end(&self) -> bool {

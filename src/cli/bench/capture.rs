@@ -74,6 +74,7 @@ pub(super) fn run(args: &CaptureArgs) -> Result<(), CliError> {
     let mut capture = Capture::begin(own, topics, args.read_rate as f64);
     let lengths = watch(&mut capture, args.duration.as_secs(), &Signals::register()?);
     capture.find_groups();
+    let is_counted = capture.topics.iter().all(|it| it.gained.len() >= it.info.partitions.len());
     gaps.extend(capture.gaps);
     let (written, idle): (Vec<_>, Vec<_>) =
         capture.topics.into_iter().partition(|it| offsets(it) > 0.0);
@@ -104,7 +105,7 @@ pub(super) fn run(args: &CaptureArgs) -> Result<(), CliError> {
     text += "name: captured traffic\n# objectives: [ack.p99<20ms, e2e.p99<50ms]\nloads:\n";
     text.extend(topics.iter().map(|it| load_text(&mut cluster, it, &lengths)));
     print(text + &phases_text(&topics, &lengths))?;
-    if unread.is_empty() {
+    if unread.is_empty() && is_counted {
         Ok(())
     } else {
         Err(failure!("the scenario lacks a part of the traffic"))

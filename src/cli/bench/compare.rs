@@ -75,6 +75,8 @@ pub(super) fn summary(comparison: &Comparison, [one, other]: [&str; 2]) -> Strin
         let Change { part, measure, before, after, .. } = change;
         let range = change
             .percent
+            // Two turns can give a range of many powers of ten.
+            .filter(|(_, high)| *high < 1e4 || change.finding != Finding::Noise)
             .map_or("?".to_owned(), |(low, high)| format!("{low:+.0} to {high:+.0} %"));
         let [before, after] = [*before, *after].map(milliseconds);
         let finding = word(change.finding).to_owned();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::arguments::quoted;
+use super::arguments::{TypedOption, quoted};
 use super::trial::{READY, start_time};
 use super::{compare, merge};
 use crate::cli::signals::Signals;
@@ -52,6 +52,34 @@ pub(super) struct GeneratorOptions {
 type PartLine = (usize, Option<String>);
 
 impl GeneratorOptions {
+    /// Fails if the parts would show a secret on their command lines. Names a login that they lack.
+    pub(super) fn check_login(&self, typed: &[TypedOption]) -> Result<(), CliError> {
+        if self.hosts.is_empty() {
+            return Ok(());
+        }
+        if let Some(it) =
+            typed.iter().find(|it| ["password", "command-property"].contains(&&*it.name))
+        {
+            bail!("--{} would be visible on all hosts: use --profile or --password-file", it.name);
+        }
+        let names = [
+            "PROFILE",
+            "COMMAND_CONFIG",
+            "TLS",
+            "TLS_CA",
+            "TLS_CERT",
+            "USER",
+            "PASSWORD",
+            "TOKEN",
+            "TOKEN_FILE",
+        ];
+        let names = names.iter().map(|it| format!("MILLSTREAM_{it}"));
+        for name in names.filter(|it| std::env::var_os(it).is_some()) {
+            eprintln!("millstream: {name} is not passed on to the hosts: use --profile");
+        }
+        Ok(())
+    }
+
     /// Runs `bench` with `arguments` on all hosts, and merges the results.
     pub(super) fn run(
         &self,
@@ -66,10 +94,11 @@ impl GeneratorOptions {
         drop(sender);
         tell(&mut children, &serde_json::Value::from(scenario).to_string());
         let (mut leads, mut results, mut failed) = (Vec::new(), vec![None; children.len()], None);
-        loop {
+        let mut outstanding = children.len();
+        while outstanding > 0 {
             match lines.recv_timeout(Duration::from_millis(50)) {
                 Ok((index, Some(line))) if line.starts_with("{\"format\"") => {
-                    results[index] = Some(line)
+                    outstanding -= usize::from(results[index].replace(line).is_none());
                 }
                 Ok((_, Some(line))) if line.starts_with(READY) => {
                     leads.push(line[READY.len()..].parse::<u32>().unwrap_or(0));
@@ -78,7 +107,9 @@ impl GeneratorOptions {
                         tell(&mut children, &format!("[{},{lead}]", timestamp::now().get()));
                     }
                 }
-                Ok((index, None)) if results[index].is_none() => failed = failed.or(Some(index)),
+                Ok((index, None)) if results[index].is_none() => {
+                    (failed, outstanding) = (failed.or(Some(index)), outstanding - 1)
+                }
                 // A login script may print other lines.
                 Ok(_) | Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -88,7 +119,10 @@ impl GeneratorOptions {
                 children.iter_mut().for_each(|it| it.stdin = None);
             }
         }
-        let statuses = Vec::from_iter(children.iter_mut().map(Child::wait));
+        // A process that an event has left behind keeps ssh from ending.
+        while lines.recv_timeout(Duration::from_secs(2)).is_ok() {}
+        let statuses =
+            Vec::from_iter(children.iter_mut().map(|it| it.kill().and_then(|()| it.wait())));
         if let Some(index) = failed {
             let status =
                 statuses[index].as_ref().map_or_else(ToString::to_string, ToString::to_string);

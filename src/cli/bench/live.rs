@@ -1,6 +1,6 @@
 //! Progress of a run, redrawn every second on a terminal.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use super::summary::count;
 use crate::cli::screen::{self, Size};
@@ -52,7 +52,12 @@ impl Live {
 
     fn draw(&mut self, text: &str, size: Size) {
         let (text, lines) = size.fit(text);
-        eprint!("{}{text}", screen::up(core::mem::replace(&mut self.lines, lines)));
+        // The run must clean up even if the terminal is gone.
+        _ = write!(
+            io::stderr(),
+            "{}{text}",
+            screen::up(core::mem::replace(&mut self.lines, lines))
+        );
     }
 
     fn text(&self, columns: usize) -> String {

@@ -29,6 +29,11 @@ pub(super) struct MergeArgs {
 }
 
 pub(super) fn run(args: &MergeArgs) -> Result<(), CliError> {
+    args.result
+        .publish(&read(args).and_then(merged).inspect_err(|it| args.result.publish_error(it))?)
+}
+
+fn read(args: &MergeArgs) -> Result<Vec<Report>, CliError> {
     let mut reports = Vec::new();
     for file in &args.files {
         let text = text::read_file(Path::new(if file == "-" { "/dev/stdin" } else { file }))?;
@@ -37,7 +42,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<(), CliError> {
             reports.push(parse(file, result)?);
         }
     }
-    args.result.publish(&merged(reports)?)
+    Ok(reports)
 }
 
 /// Fails unless the reports are all parts of one run, each once.

@@ -64,16 +64,26 @@ pub(super) fn run(args: &BenchArgs) -> Result<Report, CliError> {
         _ if args.generators.controlled => StartRule::Controlled,
         time => time.map_or(StartRule::AtOnce, StartRule::At),
     };
+    args.generators.check_login(&typed)?;
     let mut targets = targets(args, bootstrap, &typed)?;
     let mut series =
         Series { args, typed, load, scenario, signals: Signals::register()?, start, remarks };
-    let is_complete = series.run(&mut targets)?;
+    series.signals.include_hangup()?;
+    let (is_complete, error) = match series.run(&mut targets) {
+        Ok(is_complete) => (is_complete, None),
+        Err(error) if targets.iter().all(|it| it.report.is_none()) => return Err(error),
+        Err(error) => (false, Some(error.to_string())),
+    };
     let mut reports = targets.into_iter().map(|target| {
         let mut report = target.report.unwrap_or(Report { format: FORMAT, ..Report::default() });
         report.command = format!("millstream bench{}", without(&series.typed, &OF_PLACE));
         report.assess(args.find_capacity);
-        let is_unjudged = report.parts.iter().all(|it| it.objectives.is_empty());
-        if !args.objectives.is_empty() && is_unjudged || !is_complete && !is_unjudged {
+        error.iter().for_each(|it| report.assessment.add(Verdict::Unknown, it.clone()));
+        let is_unjudged =
+            report.parts.iter().all(|it| it.objectives.is_empty() && it.loads.is_empty());
+        if !args.objectives.is_empty() && is_unjudged
+            || !is_complete && !is_unjudged && report.assessment.unknown.is_empty()
+        {
             report.assessment.add(Verdict::Unknown, "the run ended early".to_owned());
         }
         report
@@ -118,6 +128,7 @@ fn targets(
             .try_get_matches_from(second);
         let bootstrap = matches.and_then(|it| Bootstrap::from_arg_matches(&it));
         let mut bootstrap = bootstrap.map_err(|error| failure!("--against: {error}"))?;
+        bootstrap.client.ignores_environment = true;
         bootstrap.timeout = args.bootstrap.timeout;
         let profile = args.against_profile.iter().map(|it| format!(" --profile={}", quoted(it)));
         all.push((bootstrap, profile.collect()));
@@ -198,7 +209,8 @@ impl Series<'_> {
         };
         let of_machine = ["scenario", "workload", "driver", "threads", "cpus"];
         let load = without(&self.typed, &[&OF_PLACE[..], &of_machine].concat());
-        let load_checksum = crc32c(format!("{load}{text:?}{:?}", self.load).as_bytes());
+        let of_files = LoadOptions { payload: None, ..self.load.clone() };
+        let load_checksum = crc32c(format!("{load}{text:?}{of_files:?}").as_bytes());
         let start_millis = trial.start_millis;
         Ok(Report {
             format: FORMAT,
@@ -218,6 +230,12 @@ impl Target {
         let report = self.report.get_or_insert(new);
         report.parts.extend(parts);
         let Some(last) = report.parts.last().filter(|_| searches) else { return };
+        if let Step::Try(scale) = self.search.next()
+            && report.parts.iter().all(|it| it.lacks_only_samples())
+        {
+            self.search = CapacitySearch::upwards(2.0 * scale);
+            return;
+        }
         self.search.tried(holds(last));
         // The last run confirms the scale that is found.
         if let Step::Found(scale) = self.search.next() {

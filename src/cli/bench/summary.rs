@@ -44,7 +44,7 @@ fn of_cluster(report: &Report) -> String {
         let times = capacity
             .scale
             .map_or(String::new(), |it| format!("{it:.2} times the scenario's rates, "));
-        let rate = capacity.records_per_second.map(|it| count(it as u64));
+        let rate = capacity.records_per_second.map(|it| count(it.round() as u64));
         text.extend(
             rate.map(|rate| format!("The objectives are met up to {times}{rate} records/s.\n")),
         );

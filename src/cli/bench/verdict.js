@@ -98,9 +98,9 @@ export class Overview {
       const gap = result.manifest.cluster?.causes;
       if (gap || !lines.length) lines.push(gap ?? "none: the brokers counted no slow write, so look at the clients, the network and the events");
       return [element("b", { class: `mark ${it.verdict}` }, `${MARKS[it.verdict]} ${it.objective}`), it.scope, it.reason,
-        element("div", {}, ...(it.verdict === "passed" ? [] : lines).map(line => element("div", {}, line)))];
+        element("div", {}, ...(it.verdict === "failed" ? lines : []).map(line => element("div", {}, line)))];
     });
-    return this.table("Objectives", ["objective", "of", "measured", all.some(it => it.verdict !== "passed") ? "the brokers' causes" : ""], rows);
+    return this.table("Objectives", ["objective", "of", "measured", all.some(it => it.verdict === "failed") ? "the brokers' causes" : ""], rows);
   }
 
   /** @param {Part} part */
@@ -116,10 +116,10 @@ export class Overview {
     const { number, ms } = this.drawing;
     /** @param {Distribution} of @param {string} name */
     const quantile = (of, name) => of.count ? ms(of.quantiles_ms[name]) : "–";
-    return this.table(title, ["", "#asked/s", "#records/s", "#MB/s", "#ack p50", "#ack p99", "#e2e p99", "#e2e max"], parts.map(it => [
+    return this.table(title, ["", "#asked/s", "#records/s", "#MB/s", "#ack p99", "#e2e p99", "#e2e max"], parts.map(it => [
       it.name + (it.caught_up_seconds ? ` (backlog read within ${it.caught_up_seconds} s)` : ""),
       it.offered_per_second === null ? "max" : number(it.offered_per_second), number(it.acknowledged.records_per_second),
-      number(it.acknowledged.mb_per_second), quantile(it.ack, "p50"), quantile(it.ack, "p99"), quantile(it.end_to_end, "p99"), quantile(it.end_to_end, "max")]));
+      number(it.acknowledged.mb_per_second), quantile(it.ack, "p99"), quantile(it.end_to_end, "p99"), quantile(it.end_to_end, "max")]));
   }
 
   /** The medians of both clusters' turns. */
@@ -136,6 +136,16 @@ export class Overview {
         if (!medians.every(Boolean)) return [];
         return [[name, ...values.map((it, at) => `${text(medians[at])} (${text(it[0])} to ${text(it[it.length - 1])})`), (medians[1] / medians[0]).toFixed(2)]];
       })));
+  }
+
+  /** @param {Part} part @returns {(Judgement & { from: number, until: number })[]} Each objective with its time. */
+  limits(part) {
+    let until = 0;
+    const ofPhases = (part.phases ?? []).flatMap(phase => {
+      until += phase.seconds;
+      return phase.judgements.map(it => ({ ...it, from: until - phase.seconds, until }));
+    });
+    return [...part.judgements.map(it => ({ ...it, from: 0, until: part.seconds })), ...ofPhases];
   }
 
   /** Shades the phases and marks the events. @param {Part} run @param {(seconds: number) => number} x */
@@ -170,12 +180,16 @@ export class Overview {
     const [unit, suffix] = timeUnit(run.seconds);
     /** @param {number} seconds */
     const x = seconds => AXIS + Math.min(1, Math.max(0, seconds / run.seconds)) * (width - AXIS);
-    const y = logarithmic(Math.min(...values), Math.max(...values), LATENCY_BOTTOM, LATENCY_TOP);
+    const limits = [run, load].flatMap(it => this.limits(it)), range = [...values, ...limits.map(it => it.limit_ms)];
+    const y = logarithmic(Math.min(...range), Math.max(...range), LATENCY_BOTTOM, LATENCY_TOP);
     const low = linear(Math.max(...alike.flatMap(it => [rate(it, "acknowledged"), rate(it, "consumed")])), RATE_BOTTOM, RATE_TOP);
     const svg = element("svg", { viewBox: `0 0 ${width} ${RATE_BOTTOM + 22}`, role: "img" }, ...this.marks(run, x));
     /** @param {number} at @param {string} text */
     const rule = (at, text) => svg.append(element("line", { class: "grid", x1: AXIS, x2: width, y1: at, y2: at }),
       element("text", { x: AXIS - 7, y: at + 4, "text-anchor": "end" }, text));
+    svg.append(element("rect", { x: 0, width, y: LATENCY_BOTTOM + 1, height: RATE_TOP - LATENCY_BOTTOM - 2, fill: "var(--card)" }),
+      ...limits.map(it => element("line", { class: `limit ${it.objective.startsWith("ack") ? "ack" : "end"}`,
+        x1: x(it.from), x2: x(it.until), y1: y(it.limit_ms), y2: y(it.limit_ms) })));
     y.ticks.forEach(it => rule(y(it), ms(it)));
     for (const it of [0, Math.max(...low.ticks)]) rule(low(it), it.toLocaleString("en", { notation: "compact" }) + "/s");
     for (const it of linear(run.seconds / unit, 0, 1).ticks.filter(tick => tick * unit <= run.seconds)) {
@@ -198,6 +212,6 @@ export class Overview {
     }
     return [element("figure", { class: "card" }, element("h3", {}, `Latency and rate over time: ${load === run ? "all loads" : load.name}`),
       element("figcaption", {}, key("--ack", "acknowledged"), key("--end", "consumed"), ...(run.events ? [key("--event", "event, until recovery")] : []),
-        " Above: p99, and the maximum as a thin line. Below: records."), svg)];
+        " Thick: p99. Thin: maximum. Dashed: objective."), svg)];
   }
 }

@@ -59,7 +59,8 @@ impl ClientSettings {
         }
         let variable = env::var(options::variable_of(option)).ok();
         let mut merged = Layer::default();
-        for (source, given) in [(options, given), (&environment, variable.as_deref())] {
+        let lower = (!options.ignores_environment).then_some((&environment, variable.as_deref()));
+        for (source, given) in [(options, given)].into_iter().chain(lower) {
             let mut layer = source.layer()?;
             if let Some(given) = given {
                 layer.set(addresses, given.to_owned(), source.written(option))?;

@@ -67,6 +67,9 @@ pub(in crate::cli) struct ClientOptions {
     tls_key_password: Option<Secret>,
     #[arg(skip)]
     is_environment: bool,
+    /// Set for a second cluster, which must not get the first one's login.
+    #[arg(skip)]
+    pub(in crate::cli) ignores_environment: bool,
 }
 
 fn secret(text: &str) -> Result<Secret, String> {
@@ -114,6 +117,7 @@ impl ClientOptions {
             token: text("token").map(Secret),
             tls_key_password: text("tls-key-password").map(Secret),
             is_environment: true,
+            ignores_environment: false,
         })
     }
 

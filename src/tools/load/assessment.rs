@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::objective::{Judgement, Objective, holds};
+use super::objective::{Judgement, Objective, TOO_FEW, holds};
 use super::observed::Fault;
-use super::report::{Capacity, NOT_CONSUMED, Part, Report};
+use super::report::{Capacity, Moment, NOT_CONSUMED, Part, Report};
 use crate::verdict::Verdict;
 
 /// A rate is not held if a smaller share is acknowledged in time, and records queue for long.
@@ -89,8 +89,17 @@ impl Report {
     fn check_capacity(&self, capacity: Capacity, found: &mut Assessment) {
         let rate = |part: &Part| part.offered_per_second.unwrap_or(f64::INFINITY);
         let bounds = self.parts.iter().filter(|it| !holds(it) || it.offered_per_second.is_none());
-        let mut bounds: Vec<&Part> = bounds.collect();
+        // The rates of a single load are rounded.
+        let held = capacity.records_per_second.unwrap_or(-1.0);
+        let mut bounds: Vec<&Part> = bounds.filter(|it| rate(it) > held + 0.5).collect();
         bounds.sort_by(|one, other| rate(one).total_cmp(&rate(other)));
+        if self.parts.iter().any(|it| (rate(it) - held).abs() <= 0.5 && it.throttled_seconds > 0.0)
+        {
+            found.add(
+                Verdict::Passed,
+                "a quota throttled the clients, so that rate may not last".to_owned(),
+            );
+        }
         let Some(next) = bounds.first() else { return };
         let failed = bounds.iter().find(|it| it.assessment.verdict == Verdict::Failed);
         if capacity.records_per_second.is_none() {
@@ -122,15 +131,23 @@ impl Part {
         let is_limited =
             self.generator_limits_rate() || loads.iter().any(Self::generator_limits_rate);
         self.judge_objectives(totals, is_limited);
+        let has_phases = self.phases.len() > 1;
         for (at, phase) in self.phases.iter_mut().enumerate() {
             phase.judge_objectives(totals.and_then(|it| it.phases.get(at)), is_limited);
+            if loads.is_empty() && has_phases {
+                // A burst may queue up. Its objectives say how far.
+                let mut found = core::mem::take(&mut phase.assessment);
+                phase.check_rate(Verdict::Passed, &mut found);
+                phase.assessment = found;
+            }
             self.assessment.include(&format!("phase {}: ", phase.name), &phase.assessment);
         }
         let mut found = core::mem::take(&mut self.assessment);
         if loads.is_empty() {
             self.check_delivery(&mut found);
             self.check_integrity(&mut found);
-            self.check_load(&mut found);
+            self.check_rate(Verdict::Failed, &mut found);
+            self.check_sizes(&mut found);
         } else if self.ack.count == 0 && self.consumed.records == 0 {
             found.add(Verdict::Unknown, "no record was measured".to_owned());
         }
@@ -167,19 +184,34 @@ impl Part {
         self.judgements = judgements;
     }
 
-    pub(super) fn error_count(&self, name: &str) -> u64 {
+    /// The records that the groups lack, beyond those that aborted transactions may hide.
+    pub(super) fn not_consumed(&self) -> u64 {
+        let aborted = self.error_count(&Fault::Aborted.to_string());
+        let hidden = aborted.saturating_mul(self.asked.deliveries_per_transaction);
+        self.error_count(NOT_CONSUMED).saturating_sub(hidden)
+    }
+
+    fn error_count(&self, name: &str) -> u64 {
         self.errors.get(name).copied().unwrap_or(0)
     }
 
     /// The share of the asked records that were acknowledged within the measured time.
     pub fn rate_share(&self) -> f64 {
-        let asked = self.asked.records.filter(|asked| *asked >= 1.0);
+        // With random arrivals, fewer records than the rate's average may have been due.
+        let due = self.ack.count.max(self.schedule_lag.count) as f64;
+        let asked = self.asked.records.map(|asked| asked.min(due)).filter(|asked| *asked >= 1.0);
         asked.map_or(1.0, |asked| self.acknowledged.records as f64 / asked)
     }
 
     fn is_behind(&self) -> bool {
         self.rate_share() < RATE_KEPT
             && self.ack.quantile_ms(1.0) > QUEUED_MS + self.asked.linger_ms
+    }
+
+    /// Returns true if more records would give the run a verdict.
+    pub fn lacks_only_samples(&self) -> bool {
+        self.assessment.verdict == Verdict::Unknown
+            && self.assessment.unknown.iter().all(|it| it.contains(TOO_FEW))
     }
 
     pub fn generator_was_busy(&self) -> bool {
@@ -201,10 +233,9 @@ impl Part {
         } else if self.asked.produces && self.ack.count == 0 {
             found.add(self.without_samples(), "no record was measured".to_owned());
         }
-        let aborted = self.error_count(&Fault::Aborted.to_string());
-        let hidden = aborted.saturating_mul(self.asked.deliveries_per_transaction);
-        let has_consumed = self.timeline.iter().any(|it| it.consumed.records > 0);
-        if let count @ 1.. = self.error_count(NOT_CONSUMED).saturating_sub(hidden) {
+        let has_consumed = self.consumed.records > 0
+            || self.timeline.iter().any(|it| self.asked.produces && it.consumed.records > 0);
+        if let count @ 1.. = self.not_consumed() {
             found.add(blame, format!("{count} acknowledged records were not consumed"));
         } else if self.asked.consumes && !has_consumed {
             found.add(self.without_samples(), "the consumers received nothing".to_owned());
@@ -219,10 +250,7 @@ impl Part {
     }
 
     fn check_integrity(&self, found: &mut Assessment) {
-        if !self.phases.is_empty()
-            && self.asked.produces
-            && self.integrity.as_ref().is_none_or(|it| it.unexplained > 0)
-        {
+        if self.asked.produces && self.integrity.as_ref().is_none_or(|it| it.unexplained > 0) {
             let reason = "a full check for lost and doubled records needs acknowledgements, no \
                           transactions and no other producers";
             found.add(Verdict::Passed, reason.to_owned());
@@ -242,8 +270,7 @@ impl Part {
         }
     }
 
-    /// Compares what was sent with what was asked.
-    fn check_load(&self, found: &mut Assessment) {
+    fn check_rate(&self, if_behind: Verdict, found: &mut Assessment) {
         let binding = |verdict| if self.asked.is_derived { Verdict::Passed } else { verdict };
         let reached = format!("{:.0} % of the rate was reached", 100.0 * self.rate_share());
         let late_ms = self.schedule_lag.quantile_ms(0.99);
@@ -251,7 +278,7 @@ impl Part {
         if self.generator_limits_rate() {
             found.add(binding(Verdict::Unknown), limit(&reached));
         } else if self.is_behind() {
-            found.add(binding(Verdict::Failed), format!("the cluster fell behind: {reached}"));
+            found.add(binding(if_behind), format!("the cluster fell behind: {reached}"));
         } else if late_ms >= LATE_MS {
             found.add(binding(Verdict::Unknown), limit(&format!("it was {late_ms:.0} ms late")));
         } else if self.rate_share() < RATE_KEPT && self.ack.count >= 100 {
@@ -259,6 +286,9 @@ impl Part {
         } else if self.asked.records.is_none() && self.generator_was_busy() {
             found.add(Verdict::Passed, limit("the cluster may take more"));
         }
+    }
+
+    fn check_sizes(&self, found: &mut Assessment) {
         let (sent, asked) =
             (self.sent.bytes as f64 / self.sent.records as f64, self.asked.record_bytes);
         if (sent - asked).abs() > asked * SIZE_TOLERANCE + 1.0 {
@@ -269,9 +299,21 @@ impl Part {
     }
 
     fn check_events(&mut self, found: &mut Assessment) {
-        let is_stuck = self.error_count(NOT_CONSUMED) > 0 && self.transactions.is_none();
+        let is_stuck = self.not_consumed() > 0;
         for event in &mut self.events {
             let recovery = event.recovery(&self.disturbances, self.seconds);
+            let until = event.ended + 2.0;
+            let is_during = |it: &&Moment| {
+                (event.began - 1.0 - it.further_seconds as f64..until).contains(&(it.second as f64))
+            };
+            if recovery == Some(0.0)
+                && self.timeline.iter().filter(is_during).all(|it| it.acknowledged.records == 0)
+            {
+                found.add(
+                    Verdict::Unknown,
+                    format!("event {}: no record was sent at that time", event.name),
+                );
+            }
             event.recovery_seconds = recovery.filter(|_| !is_stuck && event.error.is_none());
             let limit = event.recover_within_seconds.unwrap_or(f64::INFINITY);
             let (verdict, reason) = match (&event.error, event.recovery_seconds) {

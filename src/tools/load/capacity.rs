@@ -4,6 +4,7 @@
 const PRECISION: f64 = 0.05;
 /// The search gives up if the rate falls below this fraction of the full-speed rate.
 const FLOOR: f64 = 1.0 / 256.0;
+const PASSES_DOUBTED: u32 = 4;
 
 /// The next step of the search.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -24,13 +25,25 @@ pub struct CapacitySearch {
     trying: f64,
     /// True once the highest passing rate has passed a second time.
     is_confirmed: bool,
+    /// The passes since the last failure. Many in a row suggest that the failure was bad luck.
+    passes: u32,
+    /// The lowest failing rate before the last failure, until that failure has been tried again.
+    failed_before: Option<f64>,
 }
 
 impl CapacitySearch {
     /// Starts a search below `ceiling`, the rate that the cluster reached at full speed.
     pub fn new(ceiling: f64) -> Self {
         let trying = ceiling / 2.0;
-        Self { ceiling, held: 0.0, failed: ceiling, trying, is_confirmed: false }
+        Self {
+            ceiling,
+            held: 0.0,
+            failed: ceiling,
+            trying,
+            is_confirmed: false,
+            passes: 0,
+            failed_before: None,
+        }
     }
 
     /// Starts a search without a known ceiling: the rate doubles from `first` until it fails.
@@ -50,8 +63,12 @@ impl CapacitySearch {
         let tried = core::mem::take(&mut self.trying);
         if holds {
             self.is_confirmed = tried == self.held;
-            self.held = tried;
+            (self.held, self.passes) = (tried, self.passes + u32::from(!self.is_confirmed));
+            if tried == self.failed {
+                self.failed = self.failed_before.take().unwrap_or(tried);
+            }
         } else {
+            (self.passes, self.failed_before) = (0, Some(self.failed).filter(|it| *it != tried));
             self.failed = tried;
             if tried == self.held {
                 // The rate passed once but failed its confirmation run, so search below it.
@@ -65,6 +82,8 @@ impl CapacitySearch {
             self.held * 2.0
         } else if self.failed - self.held > self.held * PRECISION {
             f64::midpoint(self.held, self.failed)
+        } else if self.passes >= PASSES_DOUBTED && self.failed_before.is_some() {
+            self.failed
         } else if self.is_confirmed {
             0.0
         } else {
@@ -111,6 +130,13 @@ mod tests {
             assert!(tries <= 14, "{tries}");
         }
         assert_eq!(search(100_000.0, |_| false).0, None);
+    }
+
+    #[test]
+    fn one_unlucky_run_does_not_cap_the_search() {
+        let mut is_unlucky = true;
+        let holds = |scale| scale <= 9.0 && !(scale == 2.0 && core::mem::take(&mut is_unlucky));
+        assert!(finish(CapacitySearch::upwards(1.0), holds).0 > Some(8.5));
     }
 
     #[test]

@@ -5,12 +5,13 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::report::{Distribution, NOT_CONSUMED, Part, milliseconds};
+use super::report::{Distribution, Part, milliseconds};
 use crate::config::LatencyObjective;
 use crate::verdict::Verdict;
 
 /// Fraction of the offered rate that must be acknowledged for a run to pass.
 const KEPT: f64 = 0.98;
+pub(super) const TOO_FEW: &str = "records are too few, the percentile needs";
 
 /// The kind of latency. Both kinds start when the record was due to be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,7 +76,7 @@ impl Objective {
         let refused = part.schedule_lag.count.saturating_sub(part.ack.count);
         let missing = match self.measure {
             Measure::Ack => refused,
-            Measure::EndToEnd => refused.saturating_add(part.error_count(NOT_CONSUMED)),
+            Measure::EndToEnd => refused.saturating_add(part.not_consumed()),
         };
         let count = latencies.count;
         let share = self.share * count.saturating_add(missing) as f64 / count as f64;
@@ -85,11 +86,13 @@ impl Objective {
                 Verdict::Unknown,
                 "latency at full speed measures only queues: set a rate".to_owned(),
             ),
+            _ if self.measure == Measure::Ack && part.asked.has_no_acks => {
+                (Verdict::Unknown, "with acks=0 there are no acknowledgements".to_owned())
+            }
             None if missing == 0 => (Verdict::Unknown, "no records were measured".to_owned()),
-            Some(ms) if ms < self.limit_ms && count < needed => (
-                Verdict::Unknown,
-                format!("{count} records are too few, the percentile needs {needed}"),
-            ),
+            Some(ms) if ms < self.limit_ms && count < needed => {
+                (Verdict::Unknown, format!("{count} {TOO_FEW} {needed}"))
+            }
             Some(ms) if ms < self.limit_ms => (Verdict::Passed, in_words(ms)),
             _ if is_limited => (Verdict::Unknown, "the generator did not keep its rate".to_owned()),
             None => (Verdict::Failed, format!("{missing} records never arrived")),
@@ -145,7 +148,7 @@ pub fn holds(part: &Part) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::report::{Asked, Throughput};
+    use crate::load::report::{Asked, NOT_CONSUMED, Throughput};
 
     #[test]
     fn an_objective_holds_when_its_share_stays_below_the_limit() {
@@ -184,7 +187,8 @@ mod tests {
         let acknowledged = Throughput { records: 990, ..Default::default() };
         let part = Part { judgements, acknowledged, ..part };
         assert!(holds(&part));
-        assert!(!holds(&Part { asked: asked(1_100.0), ..part }), "it is behind");
+        let acknowledged = Throughput { records: 900, ..acknowledged };
+        assert!(!holds(&Part { acknowledged, ..part }), "it is behind");
         for text in ["", "ack<5ms", "ack.p99<5", "ack.p101<5ms", "lag.p50<1ms", "ack.p99<-1ms"] {
             assert!(text.parse::<Objective>().is_err(), "{text}");
         }

@@ -20,6 +20,11 @@ pub struct Disturbances {
 }
 
 impl Disturbances {
+    /// Learns the usual wait anew, as at a higher rate.
+    pub fn forget_usual(&mut self) {
+        self.usual_seconds = None;
+    }
+
     /// Takes the longest wait that has ended in a second.
     pub fn observe(&mut self, wait: Wait) {
         let seconds = wait.1 - wait.0;

@@ -182,6 +182,7 @@ pub struct Asked {
     pub produces: bool,
     pub consumes: bool,
     pub is_idempotent: bool,
+    pub has_no_acks: bool,
     /// Set if the program has chosen the rate, so that missing it is no failure.
     pub is_derived: bool,
     pub linger_ms: f64,

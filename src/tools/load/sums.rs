@@ -95,6 +95,9 @@ impl Asked {
     fn add(&mut self, other: &Self) {
         self.records = self.records.zip(other.records).map(|(one, other)| one + other);
         self.produces |= other.produces;
+        self.has_no_acks |= other.has_no_acks;
+        self.deliveries_per_transaction =
+            self.deliveries_per_transaction.max(other.deliveries_per_transaction);
         self.consumes |= other.consumes;
     }
 }
@@ -145,6 +148,7 @@ impl Part {
         add_optional(&mut self.stolen_share, &other.stolen_share, |most, it| *most = most.max(*it));
         self.add_timeline(&other.timeline);
         self.asked.add(&other.asked);
+        self.offered_per_second = self.asked.records.and(self.offered_per_second);
         self.sent.add(other.sent);
         add_count(&mut self.batches, other.batches);
         self.is_interrupted |= other.is_interrupted;

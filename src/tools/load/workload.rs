@@ -118,6 +118,7 @@ impl Workload {
             produces: self.producers > 0,
             consumes: self.groups > 0,
             is_idempotent: self.idempotent,
+            has_no_acks: self.acks == 0,
             is_derived: false,
             linger_ms: self.linger.as_secs_f64() * 1e3,
             deliveries_per_transaction: self.transactions.map_or(0, |it| it.records * self.groups)

@@ -155,6 +155,14 @@ impl Scenario {
 /// A load's `own` fields in a phase come before those of the `phase`.
 fn in_phase(load: &ScenarioLoad, phase: &YamlNode, own: Option<&YamlNode>) -> Parsed<LoadInPhase> {
     let field = |name| own.and_then(|it| it.get(name)).or(phase.get(name));
+    let (produces, consumes) = (load.options.producers != Some(0), load.options.consumes());
+    for (name, has_clients) in
+        [("rate", produces), ("ramp-from", produces), ("consumers", consumes)]
+    {
+        if let Some(field) = own.and_then(|it| it.get(name)).filter(|_| !has_clients) {
+            return Err(field.invalid("the load has no such clients"));
+        }
+    }
     let record_bytes = load.options.records().record_bytes();
     let usual = load.options.rate.map_or(0.0, |it| it.records(record_bytes));
     let parse = |text: &str| {

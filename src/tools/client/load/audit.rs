@@ -47,7 +47,9 @@ impl Audit {
     }
 
     pub(super) fn conclude(mut self, cluster: &Cluster, workload: &Workload, part: &mut Part) {
-        let Some(before) = self.before.take() else { return };
+        // Without acknowledgements, the lookup still shows that the leaders answer.
+        let is_acknowledged = self.before.is_some();
+        let before = self.before.take().unwrap_or(Ok(Ends::new()));
         let is_alone = self.owns_topics
             && workload.transactions.is_none()
             && !part.errors.contains_key(&Fault::GivenUp.to_string());
@@ -55,7 +57,7 @@ impl Audit {
         let mut cluster = cluster.apart();
         cluster.set_timeout(PATIENCE.min(cluster.timeout()));
         match before.and_then(|before| self.compare(&mut cluster, workload, &before, is_alone)) {
-            Ok(found) => part.integrity = Some(found),
+            Ok(found) => part.integrity = is_acknowledged.then_some(found),
             Err(error) => part.gaps.push(format!("no check for lost records: {}", error.cause())),
         }
     }

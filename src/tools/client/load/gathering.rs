@@ -168,6 +168,10 @@ impl<'a> Gathering<'a> {
         if is_measured {
             self.phases[phase].1.extend(moment);
         }
+        let rate = |phase: usize| self.workload.phases[phase].rate.to;
+        if rate(phase) > 1.5 * rate(self.phase_of(moment.second - 1)) {
+            self.disturbances.forget_usual();
+        }
         let mut longest = observed.longest_ack;
         if self.workload.phases[phase].pauses_consumers && (is_measured || moment.second < 0) {
             self.paused_in = Some(moment.second);

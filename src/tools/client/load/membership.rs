@@ -169,9 +169,12 @@ impl Groups {
         }
         let mut cluster = cluster.apart();
         cluster.set_timeout(LEAVING_MAX);
-        let mut errors = self.groups.keys().filter_map(|id| groups::delete(&mut cluster, id).err());
-        if let Some(error) = errors.find(|it| it.code() != Some(ErrorCode::GroupIdNotFound)) {
+        let errors = self.groups.keys().filter_map(|id| groups::delete(&mut cluster, id).err());
+        for error in errors.filter(|it| it.code() != Some(ErrorCode::GroupIdNotFound)) {
             eprintln!("millstream: {error}; `millstream groups list` shows the groups left");
+            if error.code() != Some(ErrorCode::NonEmptyGroup) {
+                return;
+            }
         }
     }
 }

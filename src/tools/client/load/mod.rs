@@ -285,7 +285,8 @@ impl Run<'_> {
                 // Wait for consumers only if this run produced records for them to read.
                 let awaits = self.workload.groups > 0 && self.workload.producers > 0;
                 let has_all = !awaits || is_silent || self.gathering.has_all_of(idle_in);
-                let has_backlog = self.workload.builds_backlog() && self.gathering.missing() > 0;
+                let has_backlog = (idle == self.commands.len() || self.workload.builds_backlog())
+                    && self.gathering.missing() > 0;
                 let since = if has_backlog { last_consumed_at.max(stopped_at) } else { stopped_at };
                 if idle == self.commands.len() && has_all || now.since(since) > DRAIN_MAX {
                     is_over = true;

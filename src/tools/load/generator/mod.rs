@@ -648,7 +648,9 @@ impl Generator {
     /// latency, although the true latency would be higher.
     pub fn abandon(&mut self, now: Instant) {
         let rules = Arc::clone(&self.rules);
-        while let Some(at) = self.next_arrival() {
+        // The limit keeps an absurd rate from holding up the end.
+        for _ in 0..4 * RECORDS_WAITING_MAX {
+            let Some(at) = self.next_arrival() else { break };
             self.observed.give_up(&[at], now, rules.producers.window);
             self.arrivals.as_mut().map(Arrivals::advance);
         }

@@ -12,7 +12,11 @@ impl Generator {
     pub fn begin_interval(&mut self, at: Instant, now: Instant) {
         self.observed.enter_phase(&self.rules.phases, at);
         let paused = &self.rules.paused_phases;
-        if paused.contains(&self.rules.phases.phase_at(at)) && at < self.until {
+        // A pause begins a second late, or the last records of the phase before would wait for its end.
+        let times = [Instant::new(at.get().saturating_sub(1)), at];
+        if times.iter().all(|it| paused.contains(&self.rules.phases.phase_at(*it)))
+            && at < self.until
+        {
             self.hold_consumers();
         } else if !paused.is_empty() && self.holds_consumers {
             self.release_consumers(now);
