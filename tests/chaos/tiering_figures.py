@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import admin
+import benchmarks
 from broker import BINARY
 from cases.tiering import LATEST_TIERED, listed
 from cluster import expect, say
@@ -37,7 +38,7 @@ def fill(cluster, topic, replicas, size):
     admin.create(cluster, topic, [replicas], PLAIN | {"min.insync.replicas": 1})
     load = ("--topic", topic, "--rate", "200MB", "--groups", 0, "--warm-up", 0, "--batch-bytes", "128KiB")
     while (missing := size - admin.sizes(node).get((topic, 0), 0)) > 0:
-        bench(node, *load, "--record-size", "16KiB", "--duration", max(1, missing // 200_000_000))
+        benchmarks.result("-b", node.bootstrap, *load, "--record-size", "16KiB", "-d", max(1, missing // 200_000_000))
     return admin.sizes(node)[topic, 0]
 
 

@@ -6,6 +6,7 @@ import pathlib
 import re
 import subprocess
 
+import benchmarks
 from broker import BINARY, millstream
 from clients import JAVA, Failed
 from transactions import Producer
@@ -88,6 +89,6 @@ def of_kafka(kafka, scratch):
     millstream(kafka.bootstrap, "verify", "--transactions", "--duration", "2", "--producers", "2")
     for version in "12":
         load = f"--transaction-records 20 --transaction-version {version} --rate 200 -d 1 --producers 2 -p 2"
-        part = json.loads(millstream(kafka.bootstrap, "bench", "--json", *load.split()))["parts"][0]
+        part = benchmarks.result("--bootstrap", kafka.bootstrap, *load.split())["parts"][0]
         same("records that bench consumed", part["end_to_end"]["count"], part["ack"]["count"])
     return told

@@ -8,6 +8,7 @@ import subprocess
 import time
 
 import admin
+import benchmarks
 import faults
 import wire
 from broker import BINARY, ROOT
@@ -45,7 +46,7 @@ def founding(cluster):
     expect("the records after a restart", admin.read(cluster, "created-on-use"), ["hello"])
     status = json.loads(cluster.run("cluster", "status", "--json"))
     expect("the nodes in the status", [(it["voter"], it["fenced"]) for it in status["nodes"]], [(True, False)] * 3)
-    cluster.run("bench", "--rate", 200, "--duration", 1, "--warm-up", 0, "--partitions", 3, "--producers", 3)
+    benchmarks.result("-b", cluster.bootstrap, "--rate", 200, "-d", 1, "--warm-up", 0, "--partitions", 3, "--producers", 3)
     return Traffic(cluster).finish()
 
 
