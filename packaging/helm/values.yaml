@@ -150,3 +150,38 @@ metrics:
     enabled: false
     labels:
       grafana_dashboard: "1"
+
+# A Job that runs `millstream bench` on this cluster. It needs Kubernetes 1.29.
+bench:
+  # While this is set, each install and upgrade starts a run.
+  enabled: false
+  # The number of pods that divide the load.
+  parts: 2
+  # A name that `millstream bench scenarios` lists. Without a scenario, args describe the load.
+  scenario: low-latency
+  # The text of a scenario, which replaces that name.
+  scenarioText: ""
+  # Further arguments, such as [--scale=2, --duration=600].
+  args: []
+  # The common start, such as "2027-01-31T12:00:00Z". Default: startDelaySeconds after helm has rendered the chart.
+  startAt: ""
+  startDelaySeconds: 120
+  # A SCRAM user, and a Secret with its password under the key "password". Default: the administrator.
+  user: ""
+  passwordSecretName: ""
+  # A Secret with ca.crt, and for tls.clientAuth with tls.crt and tls.key. Default: that of the nodes.
+  tlsSecretName: ""
+  # A CPU limit would add its pauses to the latencies.
+  resources:
+    requests:
+      cpu: "2"
+      memory: 1Gi
+  # Default: if possible, machines without a broker or another part.
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  podLabels: {}
+  # For files that the scenario or args name.
+  extraVolumes: []
+  extraVolumeMounts: []

@@ -35,6 +35,9 @@ REJECTED = {
     "tls.enabled=true,tls.clientAuth=required,acls.enabled=true,metrics.serviceMonitor.enabled=true": "tokenSecretName",
     r"config.node\.id=1": "must not have node.id",
     r"config.log\.dirs=/data": "must not have log.dirs",
+    "bench.parts=0": "parts",
+    "bench.startAt=noon": "startAt",
+    "bench.enabled=true,bench.user=load": "need each other",
 }
 
 
@@ -97,7 +100,31 @@ def check_objects(release):
     require(pod["securityContext"]["runAsNonRoot"], "the pods may run as root")
 
 
+def check_job(values: str, scenario: str, *options: str) -> None:
+    start, without = "2027-01-31T12:00:00Z", Release(values)
+    release = Release(values, "--set", f"bench.enabled=true,bench.parts=5,bench.startAt={start}", *options)
+    require(not without.all("Job"), "the benchmark runs by default")
+    require(all(item in release.objects for item in without.objects), "the benchmark changes the cluster")
+    added = {item["kind"]: item for item in release.objects if item not in without.objects}
+    for item in added.values():
+        validate(item, KUBERNETES, strict=True)
+    job = added["Job"]["spec"]
+    template = job.pop("template")
+    # Any other limit would end all parts when one fails.
+    expected = {"completionMode": "Indexed", "completions": 5, "parallelism": 5, "backoffLimitPerIndex": 0}
+    require(job == expected and template["spec"]["restartPolicy"] == "Never", f"the Job has {job}")
+    command, labels = template["spec"]["containers"][0]["command"], template["metadata"]["labels"]
+    require(command[-2:] == [f"--start-at={start}", f"--scenario={scenario}"], f"the parts run {command}")
+    require(not any(selects(it["spec"]["selector"], labels) for it in release.all("Service")), "a service has a part")
+    if "from" in without.one("NetworkPolicy")["spec"]["ingress"][1]:
+        (peer,) = added["NetworkPolicy"]["spec"]["ingress"][0]["from"]
+        require(selects(peer["podSelector"]["matchLabels"], labels), "the network policy keeps the parts out")
+
+
 def check_chart(_folder):
+    check_job("plain", "low-latency")
+    check_job("single", "fan-out", "--set", "bench.scenario=fan-out")
+    check_job("secured", "/etc/millstream/bench/scenario.yaml", "--set", "bench.scenarioText=name: mine")
     for values in [None, *(path.stem for path in sorted(HERE.glob("values/*.yaml")))]:
         shell(HELM, "lint", "--strict", CHART, *TARGET, *values_option(values))
         check_objects(Release(values))

@@ -5,6 +5,7 @@ import json
 import re
 import ssl
 
+import jobs
 from chart import Release, require
 from kubernetes import MILLSTREAM, SIGSYS, Cluster, Pod, get, zone_of
 from sandbox import PYTHON, Failed, shell
@@ -174,6 +175,8 @@ def secured(folder):
         status, page = scrape(cluster, pod)
         require(status == 200, f"cannot scrape {pod.name}: {status} {page}")
         (folder / f"{pod.name}.metrics").write_text(page)
+    jobs.check_plain_load(cluster, "secured")
+    jobs.check_own_scenario(cluster)
 
 
 def check_entrypoint(cluster, profile, ordinal):
@@ -241,3 +244,4 @@ def single(folder):
 
     page = cluster.wait("a skipped compaction and an upload", page_with_rare_metrics)
     (folder / f"{pod.name}.metrics").write_text(page)
+    jobs.check_plain_load(cluster, "single")

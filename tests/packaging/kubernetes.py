@@ -167,7 +167,9 @@ class Pod:
                 write_files(folder, release.one("ConfigMap", volume["configMap"]["name"])["data"], 0o644, group)
             elif "secret" in volume:
                 secret = volume["secret"]
-                write_files(folder, self.cluster.secrets[secret["secretName"]], secret["defaultMode"], group)
+                files = self.cluster.secrets[secret["secretName"]]
+                files = {it["path"]: files[it["key"]] for it in secret.get("items", [])} or files
+                write_files(folder, files, secret["defaultMode"], group)
             elif "projected" in volume:
                 files = {"token": ACCOUNT_TOKEN, "ca.crt": self.cluster.authority.certificate.read_text()}
                 write_files(folder, files, 0o640, group)

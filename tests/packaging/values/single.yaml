@@ -35,3 +35,14 @@ config:
   remote.log.storage.url: file:///var/lib/millstream
   remote.log.manager.task.interval.ms: 200
   ssl.principal.mapping.rules: RULE:^CN=([\w-]+)$/$1/
+bench:
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms: [{matchExpressions: [{key: disk, operator: DoesNotExist}]}]
+  nodeSelector: {pool: clients}
+  tolerations: [{key: clients, operator: Exists}]
+  podAnnotations: {team: data}
+  podLabels: {team: data}
+  extraVolumes: [{name: payloads, emptyDir: {}}]
+  extraVolumeMounts: [{name: payloads, mountPath: /var/payloads}]
