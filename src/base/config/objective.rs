@@ -12,6 +12,7 @@ pub const OBJECTIVES: &str = "latency.objectives";
 /// Limit on the objectives of one topic or broker. Each one is checked for every request.
 const OBJECTIVES_MAX: usize = 4;
 const TEXT_BYTES_MAX: usize = 40;
+const DELIVERY: &str = "delivery.";
 
 /// An upper limit on a latency quantile.
 #[derive(Clone, PartialEq, Debug)]
@@ -25,10 +26,18 @@ pub struct LatencyObjective {
     pub text: Arc<str>,
 }
 
-impl FromStr for LatencyObjective {
-    type Err = String;
+impl LatencyObjective {
+    /// Whether the latency lasts from a record's append to the response that delivers it.
+    pub fn is_delivery(&self) -> bool {
+        self.text.starts_with(DELIVERY)
+    }
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    /// Whether a value of `latency.objectives` has an objective for deliveries.
+    pub fn lists_delivery(value: &str) -> bool {
+        value.split(',').any(|item| Self::parse(item).is_ok_and(|it| it.is_delivery()))
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
         const HELP: &str = "write ack.p99<5ms, e2e.p99.9<20ms or e2e.max<1s";
         let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
         let parts = compact.split_once('<').and_then(|(what, limit)| {
@@ -37,7 +46,7 @@ impl FromStr for LatencyObjective {
         });
         let (measure, quantile, limit) = parts.ok_or(HELP)?;
         let is_end_to_end = match measure {
-            "ack" => false,
+            "ack" | "delivery" => false,
             "e2e" => true,
             _ => return Err(HELP.to_owned()),
         };
@@ -55,14 +64,25 @@ impl FromStr for LatencyObjective {
     }
 }
 
+/// Parses an objective that a client can measure.
+impl FromStr for LatencyObjective {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Some(Self::parse(text)?).filter(|it| !it.is_delivery()).ok_or_else(|| {
+            format!("only brokers measure delivery: set it in {OBJECTIVES}, or write e2e here")
+        })
+    }
+}
+
 pub(super) fn read(reader: &Reader<'_>) -> Result<Arc<[LatencyObjective]>, SettingError> {
     let refuse = |problem: &str| Err(reader.refuse(OBJECTIVES, problem.to_owned()));
     let mut all: Vec<LatencyObjective> = Vec::new();
     for item in reader.list(OBJECTIVES)? {
-        match item.parse::<LatencyObjective>() {
+        match LatencyObjective::parse(item.as_ref()) {
             Ok(it) if it.is_end_to_end => {
                 return refuse(
-                    "a broker measures only acknowledgements; `millstream bench --slo` measures e2e",
+                    "a broker measures only ack and delivery; `millstream bench --slo` measures e2e",
                 );
             }
             Ok(it) if all.contains(&it) => {}
@@ -70,7 +90,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<Arc<[LatencyObjective]>, Setti
                 return refuse(&format!("expected at most {OBJECTIVES_MAX} objectives"));
             }
             Ok(it) if it.text.len() <= TEXT_BYTES_MAX => all.push(it),
-            _ => return refuse("expected objectives such as ack.p99<5ms or ack.max<1s"),
+            _ => return refuse("expected objectives such as ack.p99<5ms or delivery.max<1s"),
         }
     }
     Ok(all.into())

@@ -2,10 +2,10 @@
 //! release. Such a node would drop them, or refuse later changes of the same topic.
 
 use super::Policy;
-use crate::config::{BALANCING, MAINTENANCE, OBJECTIVES, TIERED_TOPIC};
+use crate::config::{BALANCING, LatencyObjective, MAINTENANCE, OBJECTIVES, TIERED_TOPIC};
 use crate::metadata::{
-    FeatureRanges, Image, METADATA_VERSION, MILLSTREAM_REPLICATION, TIERING_LEVEL, UPKEEP_LEVEL,
-    metadata_level,
+    DELIVERY_LEVEL, FeatureRanges, Image, METADATA_VERSION, MILLSTREAM_REPLICATION, TIERING_LEVEL,
+    UPKEEP_LEVEL, metadata_level,
 };
 
 /// Settings that a node has if it supports the `metadata.version` of Kafka 4.4.
@@ -38,6 +38,9 @@ fn needed_level(name: &str, value: &str) -> Option<(&'static str, i16)> {
             .trim()
             .eq_ignore_ascii_case("true")
             .then_some((MILLSTREAM_REPLICATION, TIERING_LEVEL)),
+        OBJECTIVES if LatencyObjective::lists_delivery(value) => {
+            Some((MILLSTREAM_REPLICATION, DELIVERY_LEVEL))
+        }
         OBJECTIVES | MAINTENANCE => Some(upkeep),
         _ if name.starts_with(BALANCING) => Some(upkeep),
         _ => OF_KAFKA_4_4.contains(&name).then_some((METADATA_VERSION, metadata_level::KAFKA_4_4)),
@@ -55,13 +58,15 @@ fn check_nodes(
         Some(_) => Some(("an earlier release", "upgrade")),
         None => (!features.is_empty()).then_some(("Apache Kafka", "migration")),
     };
+    let is_delivery = (feature, level) == (MILLSTREAM_REPLICATION, DELIVERY_LEVEL);
+    let lack = if is_delivery { "delivery objectives" } else { "this setting" };
     // A controller's registration outlasts the node, so only voters count.
     let voters = image.controllers.values().filter(|it| policy.voters.contains(&it.id));
     let voters = voters.map(|it| (it.id, &it.features));
     let mut nodes = image.brokers.values().map(|it| (it.id, &it.features)).chain(voters);
     match nodes.find_map(|(id, features)| Some((id, obstacle(features)?))) {
         Some((id, (program, change))) => Err(format!(
-            "{name} cannot be set while node {id} runs {program}, which does not have this setting: \
+            "{name} cannot be set while node {id} runs {program}, which does not have {lack}: \
              finish the {change} first"
         )),
         None => Ok(()),

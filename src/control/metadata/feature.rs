@@ -56,7 +56,7 @@ pub const FEATURES: [Feature; 5] = [
 const CLUSTER_FEATURES: [Feature; 3] = [
     Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: FORMAT_11_LEVEL },
+    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: DELIVERY_LEVEL },
 ];
 
 /// The features with which a node of a cluster registers.
@@ -101,6 +101,8 @@ pub const TIERING_LEVEL: i16 = 3;
 /// A node that supports this level of [`MILLSTREAM_REPLICATION`] reads the objects and metadata of
 /// format 11.
 pub const FORMAT_11_LEVEL: i16 = 4;
+/// A node that supports this level of [`MILLSTREAM_REPLICATION`] knows objectives for deliveries.
+pub const DELIVERY_LEVEL: i16 = 5;
 /// A pseudo-feature that is never enabled. A broker lists it in its registration if it has tiered
 /// storage.
 pub const MILLSTREAM_TIERING: &str = "millstream.tiering";

@@ -39,8 +39,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "Whether viewers of the console may create topics, change settings, produce, reset offsets \
          and move partitions."),
     row("latency.objectives", List, Some(""), ItemsOrNone, ClusterWide, Effective,
-        "Up to four limits on the time until a produce request is acknowledged, such as \
-         ack.p99<5ms, for all topics that have none of their own."),
+        "Up to four limits on the time until an acknowledgement or a delivery, such as \
+         ack.p99<5ms or delivery.p99<20ms, for all topics that have none of their own."),
     row("remote.log.storage.url", Text, None, Any, ReadOnly, Effective,
         "The place of tiered storage, as s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
          az://CONTAINER/PREFIX or file:///DIRECTORY."),
@@ -192,6 +192,6 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
          in memory."),
     inheriting("latency.objectives", List, Some(""), ItemsOrNone, &[same("latency.objectives")],
         Effective,
-        "Up to four limits on the time until a produce request is acknowledged, such as \
-         ack.p99<5ms."),
+        "Up to four limits on the time until an acknowledgement or a delivery, such as \
+         ack.p99<5ms or delivery.p99<20ms."),
 ];

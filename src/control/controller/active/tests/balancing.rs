@@ -225,6 +225,17 @@ fn a_new_controller_goes_on_balancing() {
 }
 
 #[test]
+fn delivery_objectives_are_refused_while_a_broker_knows_only_acknowledgements() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    bench.create("t", 1, 1).unwrap();
+    bench.start_as(2, |it| _ = it.features.insert(MILLSTREAM_REPLICATION.into(), (0, 4)));
+    let mut set = |value| bench.set(resource_type::TOPIC, "t", "latency.objectives", value);
+    set("ack.p99<5ms").unwrap();
+    let refusal = set("ack.p99<5ms, delivery.p99<9ms").unwrap_err();
+    assert!(refusal.contains("does not have delivery objectives"), "{refusal}");
+}
+
+#[test]
 fn own_settings_are_refused_while_a_broker_does_not_know_them() {
     let mut bench = ControlBench::with_brokers(1, &[]);
     bench.create("t", 1, 1).unwrap();
