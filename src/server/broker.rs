@@ -16,6 +16,7 @@ use super::claim::Claim;
 use super::client_metrics::ClientMetrics;
 use super::devices::DevicePaths;
 use super::driver::{DriverChoice, Drivers};
+use super::figures::{BrokerPulse, CountsFile};
 use super::file::{Closer, RuntimeFile};
 use super::gauges::DiskGauges;
 use super::idle_memory::release_free_memory;
@@ -30,7 +31,7 @@ use super::security::Security;
 use super::slots::Slots;
 use super::wake::Waker;
 use super::workers::Workers;
-use crate::shard::{Exit, Shard, ShardConfig};
+use crate::shard::{Exit, Pulse, Shard, ShardConfig};
 
 /// An error that prevents startup or ends the broker.
 #[derive(Debug)]
@@ -91,7 +92,10 @@ impl std::error::Error for StartError {}
 
 /// A running broker.
 pub struct Broker {
-    cores: Vec<JoinHandle<io::Result<Exit>>>,
+    cores: Vec<JoinHandle<io::Result<(Exit, Pulse)>>>,
+    /// The final counts of the cores that have stopped.
+    stopped: Vec<(Pulse, u64)>,
+    counts: CountsFile,
     stop: Arc<AtomicBool>,
     wakers: Vec<Waker>,
     observer: Observer,
@@ -117,9 +121,7 @@ impl Broker {
     ) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
-        let root = Some(configs[0].root.to_string().into());
-        let security = Security::start_in(&configs[0].settings, root)
-            .map_err(|it| StartError::Security(it.0))?;
+        let security = start_security(&configs[0])?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
         let (paths, setting) = (DevicePaths::of(&configs[0]), configs[0].settings.threads.driver);
@@ -137,6 +139,8 @@ impl Broker {
         let (meshes, totals) = (Mesh::new(&wakers), LimitTotals::default());
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
+        let counts = CountsFile::new(&configs[0].root);
+        observer.history().carried = counts.load().map_err(StartError::Data)?;
         let figures = crate::figures::start(observer.clone()).map_err(StartError::Core)?;
         for (index, (((config, mesh), listeners), questions)) in
             configs.into_iter().zip(meshes).zip(sockets).zip(questions).enumerate()
@@ -179,7 +183,7 @@ impl Broker {
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;
             cores.push(core);
         }
-        Ok(Self { cores, stop, wakers, observer, serving, lock })
+        Ok(Self { cores, stopped: Vec::new(), counts, stop, wakers, observer, serving, lock })
     }
 
     /// Waits until every shard accepts connections. Returns the slowest of their drivers, which
@@ -193,6 +197,7 @@ impl Broker {
         for _ in 1..self.cores.len() {
             slowest = std::cmp::max_by_key(slowest, self.next_serving()?, |it| it.kind);
         }
+        self.counts.remove();
         Ok(slowest)
     }
 
@@ -209,8 +214,11 @@ impl Broker {
 
     fn why_ended(&mut self, core: usize) -> StartError {
         match self.cores.swap_remove(core).join() {
-            Ok(Ok(Exit::Failed(reason))) => StartError::Data(reason),
-            Ok(Ok(Exit::Stopped)) => StartError::Stopped,
+            Ok(Ok((Exit::Failed(reason), _))) => StartError::Data(reason),
+            Ok(Ok((Exit::Stopped, pulse))) => {
+                self.stopped.push((pulse, 0));
+                StartError::Stopped
+            }
             Ok(Err(error)) => StartError::Core(error),
             Err(_) => StartError::Data("a core panicked".to_owned()),
         }
@@ -244,6 +252,9 @@ impl Broker {
                 error => return Err(error),
             }
         }
+        let last = BrokerPulse::of(crate::clock::now(), self.stopped);
+        let carried = self.observer.history().to_carry(&last);
+        self.counts.save(&carried);
         self.observer.security.finish();
         drop(self.lock);
         Ok(())
@@ -263,6 +274,11 @@ impl Stopper {
         self.stop.store(true, Ordering::SeqCst);
         self.wakers.iter().for_each(Waker::wake);
     }
+}
+
+fn start_security(config: &ShardConfig) -> Result<Arc<Security>, StartError> {
+    let root = Some(config.root.to_string().into());
+    Security::start_in(&config.settings, root).map_err(|it| StartError::Security(it.0))
 }
 
 /// Starts the threads of tiered storage, if it is on.

@@ -28,6 +28,11 @@ pub(super) fn instant() -> Instant {
     Instant::new(read(ClockId::Monotonic))
 }
 
+/// Nanoseconds since the Unix epoch.
+pub(super) fn wall_nanos() -> u64 {
+    read(ClockId::Realtime)
+}
+
 /// CPU times of the calling thread. `runnable_nanos` is 0 if the kernel keeps no scheduler
 /// statistics.
 pub(super) fn thread_times() -> ThreadTimes {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod allocator;
+mod arrival;
 mod blocking;
 mod broker;
 mod cached_pages;
@@ -53,9 +54,9 @@ pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};
 pub use driver::{Driver, DriverChoice, DriverKind, Drivers};
 pub use figures::{
-    ConnectedClient, FigureQuery, GroupFigures, GroupLag, HistoryPoint, NodeHistory,
-    ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
-    TopicFigures, TopicLoad,
+    ConnectedClient, Culprit, CulpritCount, DirectoryPath, FigureQuery, GroupFigures, GroupLag,
+    HistoryPoint, NodeHistory, ObjectiveFigures, ObjectiveStanding, ObjectiveWindow,
+    PartitionExtent, RebalanceCause, TopicFigures, TopicLoad,
 };
 pub use file::{Closer, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
@@ -66,7 +67,7 @@ pub use refusal::Refusal;
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;
 pub use status::{
-    ApiStatus, CertificateStatus, CoreStatus, Durations, FailingRequests, MemberStatus,
-    SharePartitionStatus, SlowStatus, Status, TieringStatus,
+    ApiStatus, CertificateStatus, CoreStatus, DelayedRequests, Durations, FailingRequests,
+    MemberStatus, SharePartitionStatus, SlowStatus, Status, TieringStatus,
 };
 pub use zero_copy::SendOutcome;

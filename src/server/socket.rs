@@ -10,6 +10,7 @@ use rustix::io::{Errno, pread};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg, sockopt};
 use smallvec::SmallVec;
 
+use super::arrival::ReadClock;
 use super::cached_pages::PIECE_BYTES;
 use super::file::RuntimeFile;
 use super::pump::Handshake;
@@ -68,6 +69,7 @@ pub(super) enum Transport {
 pub(super) struct Socket {
     descriptor: Arc<OwnedFd>,
     pub(super) transport: Transport,
+    pub(super) clock: ReadClock,
     /// The state of a SASL mechanism between two tokens.
     pub(super) exchange: Option<Box<dyn ServerExchange>>,
     /// Set if a listener that is kept for nodes has accepted the socket.
@@ -117,6 +119,7 @@ impl Socket {
         let has_slot = outgoing.is_none();
         Self {
             descriptor: Arc::new(descriptor),
+            clock: ReadClock::default(),
             ready: false,
             ended: false,
             gone: false,
@@ -156,17 +159,22 @@ impl Socket {
     #[inline]
     pub(super) fn receive(&mut self, space: &mut [u8], scratch: &mut TlsScratch) -> (Moved, bool) {
         if let Transport::Tls(stream) = &mut self.transport {
-            return match stream.receive(self.descriptor.as_fd(), space, scratch.buffer()) {
+            return match stream.receive(
+                self.descriptor.as_fd(),
+                space,
+                scratch.buffer(),
+                &mut self.clock,
+            ) {
                 Some(Decrypted { bytes: 0, has_more }) => (Moved::Blocked, has_more),
                 Some(Decrypted { bytes, has_more }) => (Moved::Bytes(bytes), has_more),
                 None => (Moved::Gone, false),
             };
         }
         let wanted = space.len();
-        match recv(self.descriptor.as_fd(), space, RecvFlags::DONTWAIT) {
-            Ok((0, _)) => (Moved::Gone, false),
-            Ok((bytes, _)) => (Moved::Bytes(bytes), bytes == wanted),
-            Err(error) => (moved_by(error.into()), false),
+        match self.clock.receive(self.descriptor.as_fd(), space) {
+            Ok(0) => (Moved::Gone, false),
+            Ok(bytes) => (Moved::Bytes(bytes), bytes == wanted),
+            Err(error) => (moved_by(error), false),
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::clock;
+use super::figures::{Culprit, DirectoryPath};
 use super::observer::CoreReport;
 use crate::metrics::{self, Histogram, Metrics, SlowRequest, Times};
 use crate::protocol::ApiKey;
@@ -43,6 +44,40 @@ pub struct Status {
     /// The paths of the log directories whose disks are slow or hung.
     #[serde(default)]
     pub slow_directories: BTreeSet<String>,
+    #[serde(default)]
+    pub log_directories: Vec<DirectoryPath>,
+    #[serde(default)]
+    pub delayed: Vec<DelayedRequests>,
+}
+
+/// The produce requests that took 10 ms or more because of one culprit.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DelayedRequests {
+    pub culprit: Culprit,
+    pub requests: u64,
+    /// The time of those requests. It wraps around.
+    pub sum_nanos: u64,
+}
+
+impl DelayedRequests {
+    fn all(reports: &[Arc<CoreReport>], directories: &[DirectoryPath]) -> Vec<Self> {
+        let mut sums = BTreeMap::<_, (u64, u64)>::new();
+        for (blame, (requests, nanos)) in reports.iter().flat_map(|it| &it.shard.delayed) {
+            let sum = sums.entry(Culprit::new(*blame, directories)).or_default();
+            *sum = (sum.0 + requests, sum.1.wrapping_add(*nanos));
+        }
+        sums.into_iter()
+            .map(|(culprit, (requests, sum_nanos))| Self { culprit, requests, sum_nanos })
+            .collect()
+    }
+}
+
+fn log_directories(CoreReport { shard, .. }: &CoreReport) -> Vec<DirectoryPath> {
+    shard
+        .devices
+        .iter()
+        .map(|it| DirectoryPath::new(shard.node, it.directory_id, &it.log_directory))
+        .collect()
 }
 
 fn slow_directories(reports: &[Arc<CoreReport>]) -> BTreeSet<String> {
@@ -197,7 +232,7 @@ pub struct CoreStatus {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ApiStatus {
     pub api: String,
-    /// Time from a request's last byte until its response was ready.
+    /// Time from a request's arrival until its response was ready.
     pub total: Durations,
 }
 
@@ -213,8 +248,15 @@ pub struct SlowStatus {
     pub bytes: usize,
     /// Number of partitions in the request, or 0 if its API does not count them.
     pub partitions: usize,
-    /// Nanoseconds spent in each of [`Times::STAGES`].
-    pub stage_nanos: [u64; Times::STAGES.len()],
+    /// Nanoseconds spent in each of [`Times::STAGES`] after `socket`. Earlier releases need this length.
+    pub stage_nanos: [u64; 6],
+    #[serde(default)]
+    pub socket_nanos: u64,
+    /// Set if the stage `answer` was a wait for followers.
+    #[serde(default)]
+    pub awaits_followers: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub culprit: Option<Culprit>,
     /// Set if the request mostly waited for a store that was running a checkpoint.
     #[serde(default)]
     pub during_checkpoint: bool,
@@ -228,7 +270,13 @@ impl SlowStatus {
     /// The nanoseconds of each stage but the one in which the broker waits at the client's request, as
     /// in a fetch that waits for new data.
     pub fn own_stages(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-        Times::STAGES.into_iter().zip(self.stage_nanos).filter(|(stage, _)| *stage != "wait")
+        let nanos = [self.socket_nanos].into_iter().chain(self.stage_nanos);
+        Times::STAGES.into_iter().zip(nanos).filter(|(stage, _)| *stage != "wait")
+    }
+
+    /// The name under which a stage is shown.
+    pub fn stage_label<'a>(&self, stage: &'a str) -> &'a str {
+        if stage == "answer" && self.awaits_followers { "replication" } else { stage }
     }
 
     /// The request's duration without the time that the client asked to wait.
@@ -274,6 +322,7 @@ impl Status {
         for request in reports.iter().flat_map(|report| &report.shard.slow) {
             metrics::add_by_stall(slow.entry(request.api).or_default(), request.clone());
         }
+        let log_directories = reports.first().map(|it| log_directories(it)).unwrap_or_default();
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: MemberStatus::of(reports),
@@ -305,11 +354,26 @@ impl Status {
                     address: slow.address.to_string(),
                     bytes: slow.bytes,
                     partitions: slow.partitions,
-                    stage_nanos: slow.times.stages(),
+                    stage_nanos: core::array::from_fn(|at| slow.times.stages()[at + 1]),
+                    socket_nanos: slow.times.socket,
+                    awaits_followers: slow.awaits_followers,
+                    culprit: slow.blame.map(|it| Culprit::new(it, &log_directories)),
                     during_checkpoint: slow.during_checkpoint,
                     requests: slow.requests,
                 })
                 .collect(),
+            delayed: DelayedRequests::all(reports, &log_directories),
+            log_directories,
+        }
+    }
+
+    /// Gives the culprits of each status the paths that the other nodes have reported.
+    pub fn locate_culprits<'a>(nodes: impl IntoIterator<Item = &'a mut Self>) {
+        let nodes = Vec::from_iter(nodes);
+        let known = Vec::from_iter(nodes.iter().flat_map(|it| it.log_directories.clone()));
+        for status in nodes {
+            status.slow.iter_mut().flat_map(|it| &mut it.culprit).for_each(|it| it.locate(&known));
+            status.delayed.iter_mut().for_each(|it| it.culprit.locate(&known));
         }
     }
 

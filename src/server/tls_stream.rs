@@ -6,6 +6,8 @@ use std::os::fd::BorrowedFd;
 use millstream_security::rustls::{self, Connection};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg};
 
+use crate::arrival::ReadClock;
+
 /// The most plain bytes in one TLS record.
 pub(super) const RECORD_BYTES: usize = 16 << 10;
 /// The content type with which every TLS handshake begins.
@@ -146,20 +148,21 @@ impl TlsStream {
         socket: BorrowedFd<'_>,
         space: &mut [u8],
         scratch: &mut [u8],
+        clock: &mut ReadClock,
     ) -> Option<Decrypted> {
         let unread = std::mem::take(&mut self.unread);
         let (mut filled, mut has_more) = (self.decrypt(&unread, space)?, true);
         if filled < space.len() {
             // Read no more than fits, so that at most about one record is left over.
             let wanted = (space.len() - filled).max(RECORD_BYTES).min(scratch.len());
-            match recv(socket, &mut scratch[..wanted], RecvFlags::DONTWAIT) {
-                Ok((0, _)) if filled == 0 => return None,
-                Ok((0, _)) => {}
-                Ok((bytes, _)) => {
+            match clock.receive(socket, &mut scratch[..wanted]) {
+                Ok(0) if filled == 0 => return None,
+                Ok(0) => {}
+                Ok(bytes) => {
                     filled += self.decrypt(&scratch[..bytes], &mut space[filled..])?;
                     has_more = bytes == wanted || filled == space.len();
                 }
-                Err(error) if would_block(&error.into()) => has_more = false,
+                Err(error) if would_block(&error) => has_more = false,
                 Err(_) if filled == 0 => return None,
                 Err(_) => {}
             }

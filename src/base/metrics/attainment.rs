@@ -1,27 +1,32 @@
 //! Counts the requests that miss a latency objective, and finds where they spent their time.
 
+use std::collections::BTreeMap;
+
 use super::Times;
+use crate::types::{NodeId, Uuid};
 
 /// What delayed a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DelayCause {
     Disk,
     Checkpoint,
     Replication,
     Quota,
-    /// A core was busy with other work.
+    /// A core was busy with other work, or did not run.
     Core,
     /// Batches were decompressed, or their transaction was verified.
     Validation,
     /// The broker could not take the request, which misses every objective.
     Refusal,
+    /// The consumer had not asked for the records, or had asked to wait.
+    Consumer,
 }
 
 /// A number for each [`DelayCause`].
 pub type ByCause = [u64; DelayCause::ALL.len()];
 
 impl DelayCause {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Disk,
         Self::Checkpoint,
         Self::Replication,
@@ -29,7 +34,12 @@ impl DelayCause {
         Self::Core,
         Self::Validation,
         Self::Refusal,
+        Self::Consumer,
     ];
+
+    pub fn greatest(nanos: &ByCause) -> Self {
+        Self::ALL.into_iter().max_by_key(|cause| nanos[*cause as usize]).unwrap_or(Self::Core)
+    }
 
     /// The name in metrics and in JSON.
     pub fn name(self) -> &'static str {
@@ -41,7 +51,50 @@ impl DelayCause {
             Self::Core => "core",
             Self::Validation => "validation",
             Self::Refusal => "refusal",
+            Self::Consumer => "consumer",
         }
+    }
+}
+
+/// The main cause of a delay, with its node and log directory.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Blame {
+    pub cause: DelayCause,
+    /// `None` if the client caused the delay, or the node is unknown.
+    pub node: Option<NodeId>,
+    /// Zero if the cause involves no log directory, or that directory is unknown.
+    pub directory: Uuid,
+}
+
+impl From<DelayCause> for Blame {
+    fn from(cause: DelayCause) -> Self {
+        Self { cause, node: None, directory: Uuid::ZERO }
+    }
+}
+
+/// The replicas for which a request has waited.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Suspects {
+    pub leader: NodeId,
+    /// The leader's log directory that committed last.
+    pub directory: Uuid,
+    pub awaits_followers: bool,
+    /// The follower that confirmed last, with its log directory.
+    pub follower: Option<(NodeId, Uuid)>,
+}
+
+impl Suspects {
+    pub fn blame(&self, cause: DelayCause) -> Blame {
+        use DelayCause::{
+            Checkpoint, Consumer, Core, Disk, Quota, Refusal, Replication, Validation,
+        };
+        let place = match cause {
+            Disk | Checkpoint | Refusal => Some((self.leader, self.directory)),
+            Core | Validation => Some((self.leader, Uuid::ZERO)),
+            Replication => self.follower,
+            Quota | Consumer => None,
+        };
+        Blame { cause, node: place.map(|it| it.0), directory: place.map_or(Uuid::ZERO, |it| it.1) }
     }
 }
 
@@ -67,7 +120,7 @@ impl Circumstances {
         let late_answer = (self.busy_nanos - late_commit).min(times.answer);
         let (stored, answer) =
             (times.room + times.commit - late_commit, times.answer - late_answer);
-        add(DelayCause::Core, late_commit + late_answer);
+        add(DelayCause::Core, times.socket + late_commit + late_answer);
         match self.usual_commit_nanos {
             Some(usual) => {
                 add(DelayCause::Disk, stored.min(usual));
@@ -86,25 +139,25 @@ impl Circumstances {
 }
 
 /// The cumulative counts of one objective.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Attainment {
     pub requests: u64,
     /// The requests that missed the objective, each under the cause of most of its time.
     pub missed: ByCause,
     /// The time of those requests.
     pub missed_nanos: ByCause,
+    /// The missed requests by culprit.
+    pub blamed: BTreeMap<Blame, u64>,
 }
 
 impl Attainment {
-    /// Notes that a request, which is counted already, has missed. Returns its main cause.
-    pub fn miss(&mut self, nanos: &ByCause, is_refused: bool) -> DelayCause {
-        let longest = DelayCause::ALL.into_iter().max_by_key(|cause| nanos[*cause as usize]);
-        let cause = longest.filter(|_| !is_refused).unwrap_or(DelayCause::Refusal);
-        self.missed[cause as usize] += 1;
+    /// Notes that `count` requests, which are counted already, have missed. Each took `nanos`.
+    pub fn miss(&mut self, nanos: &ByCause, blame: Blame, count: u64) {
+        self.missed[blame.cause as usize] += count;
+        *self.blamed.entry(blame).or_default() += count;
         for (sum, more) in self.missed_nanos.iter_mut().zip(nanos) {
-            *sum = sum.saturating_add(*more);
+            *sum = sum.saturating_add(more.saturating_mul(count));
         }
-        cause
     }
 
     pub fn add(&mut self, other: &Self) {
@@ -115,7 +168,7 @@ impl Attainment {
     #[must_use]
     pub fn since(&self, before: &Self) -> Self {
         if before.requests > self.requests {
-            *self
+            self.clone()
         } else {
             self.combined(before, u64::saturating_sub)
         }
@@ -124,7 +177,14 @@ impl Attainment {
     fn combined(&self, other: &Self, combine: fn(u64, u64) -> u64) -> Self {
         let each =
             |one: &ByCause, other: &ByCause| core::array::from_fn(|at| combine(one[at], other[at]));
+        let mut blamed = self.blamed.clone();
+        for (blame, count) in &other.blamed {
+            let own = blamed.entry(*blame).or_default();
+            *own = combine(*own, *count);
+        }
+        blamed.retain(|_, count| *count > 0);
         Self {
+            blamed,
             requests: combine(self.requests, other.requests),
             missed: each(&self.missed, &other.missed),
             missed_nanos: each(&self.missed_nanos, &other.missed_nanos),
@@ -154,6 +214,7 @@ mod tests {
             (Circumstances { usual_commit_nanos: Some(45), ..plain }, commit, DelayCause::Disk),
             (replicated, answer, DelayCause::Replication),
             (plain, answer, DelayCause::Core),
+            (replicated, Times { socket: 90, ..answer }, DelayCause::Core),
             (plain, Times { append: 90, ..commit }, DelayCause::Core),
             (Circumstances { busy_nanos: 40, ..plain }, commit, DelayCause::Core),
             (Circumstances { busy_nanos: 45, ..replicated }, answer, DelayCause::Core),
@@ -162,7 +223,7 @@ mod tests {
             (plain, Times { prepare: 90, ..commit }, DelayCause::Validation),
         ] {
             let nanos = circumstances.explain(&times);
-            assert_eq!(Attainment::default().miss(&nanos, false), expected, "{circumstances:?}");
+            assert_eq!(DelayCause::greatest(&nanos), expected, "{circumstances:?}");
             assert_eq!(nanos.iter().sum::<u64>(), times.total() + circumstances.quota_nanos);
         }
     }

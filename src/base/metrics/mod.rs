@@ -8,7 +8,7 @@ mod times;
 
 use std::collections::BTreeMap;
 
-pub use self::attainment::{Attainment, ByCause, Circumstances, DelayCause};
+pub use self::attainment::{Attainment, Blame, ByCause, Circumstances, DelayCause, Suspects};
 pub use self::histogram::Histogram;
 pub use self::slow::{SlowRequest, SlowRequests, add_by_stall};
 pub use self::times::{Stall, Stamps, Times};
@@ -20,7 +20,7 @@ use crate::types::{ClientFault, Instant};
 pub struct ApiMetrics {
     /// Completed requests, including those that need no response.
     pub requests: u64,
-    /// Time from the request's last byte until the response is ready.
+    /// Time from the request's arrival until the response is ready.
     pub total: Histogram,
     /// Time per stage, indexed like [`Times::STAGES`]. Counts only requests that spent time in the
     /// stage.
@@ -225,7 +225,7 @@ mod tests {
         let requests: Vec<_> = sum.apis().map(|(key, api)| (key, api.requests)).collect();
         assert_eq!(requests, [(0, 1), (18, 2)]);
         let (_, api) = sum.apis().nth(1).unwrap();
-        assert_eq!(api.stages.each_ref().map(Histogram::count), [0, 0, 0, 2, 0, 0]);
+        assert_eq!(api.stages.each_ref().map(Histogram::count), [0, 0, 0, 0, 2, 0, 0]);
         assert_eq!(sum.errors().collect::<Vec<_>>(), [(3, 4), (6, 2)]);
     }
 }

@@ -6,7 +6,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::{Stall, Times};
+use super::{Blame, Stall, Times};
 use crate::protocol::ApiKey;
 use crate::types::{Instant, Timestamp};
 
@@ -32,6 +32,10 @@ pub struct SlowRequest {
     pub times: Times,
     /// See [`Stamps::waited_for_checkpoint`](super::Stamps::waited_for_checkpoint).
     pub during_checkpoint: bool,
+    /// Set if the stage `answer` was a wait for followers.
+    pub awaits_followers: bool,
+    /// `None` if the stages do not show the cause.
+    pub blame: Option<Blame>,
     /// The number of slow requests merged into this entry because the same stall delayed them. The
     /// other fields describe the slowest of these requests.
     pub requests: u64,
@@ -129,6 +133,8 @@ mod tests {
             partitions: 1,
             times: Times { answer, wait: 1_000_000, ..Times::default() },
             during_checkpoint: false,
+            awaits_followers: false,
+            blame: None,
             requests: 1,
         }
     }

@@ -6,6 +6,8 @@ use crate::types::{Instant, Timestamp};
 /// the response was ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Times {
+    /// Waiting in the socket, or behind earlier requests of the connection.
+    pub socket: u64,
     /// Waiting until the storage layer has capacity for the request (back-pressure).
     pub room: u64,
     /// Validating and compressing batches on a worker thread.
@@ -23,11 +25,12 @@ pub struct Times {
 
 impl Times {
     /// The names of the stages, in order.
-    pub const STAGES: [&str; 6] = ["room", "prepare", "append", "commit", "wait", "answer"];
+    pub const STAGES: [&str; 7] =
+        ["socket", "room", "prepare", "append", "commit", "wait", "answer"];
 
     /// The stages, in the order of [`Times::STAGES`].
-    pub fn stages(&self) -> [u64; 6] {
-        [self.room, self.prepare, self.append, self.commit, self.wait, self.answer]
+    pub fn stages(&self) -> [u64; 7] {
+        [self.socket, self.room, self.prepare, self.append, self.commit, self.wait, self.answer]
     }
 
     pub fn total(&self) -> u64 {
@@ -77,7 +80,9 @@ impl Stall {
 /// counts as zero time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stamps {
-    /// The request's last byte arrived.
+    /// The time between the request's arrival and `received`.
+    pub socket_nanos: u64,
+    /// The shard first tried to handle the request.
     pub received: Instant,
     /// Back-pressure from the storage layer ended, and processing started.
     pub begun: Instant,
@@ -93,6 +98,10 @@ pub struct Stamps {
 }
 
 impl Stamps {
+    pub fn arrived(&self) -> Instant {
+        Instant::new(self.received.get().saturating_sub(self.socket_nanos))
+    }
+
     /// Whether a checkpoint probably delayed the request: one was running after the request
     /// arrived, and the storage stages took more than half of the request's time (excluding
     /// `wait`).
@@ -113,7 +122,15 @@ impl Stamps {
         let (room, prepare) = (until(self.begun), until(self.prepared));
         let (append, commit, rest) = (until(self.appended), until(self.durable), until(now));
         let wait = wait.min(rest);
-        Times { room, prepare, append, commit, wait, answer: rest - wait }
+        Times {
+            socket: self.socket_nanos,
+            room,
+            prepare,
+            append,
+            commit,
+            wait,
+            answer: rest - wait,
+        }
     }
 }
 
@@ -165,10 +182,10 @@ mod tests {
         let stamps = Stamps { received: at(100), begun: at(110), ..Stamps::default() };
         let appended = Stamps { appended: at(150), durable: at(400), ..stamps };
         let times = appended.times(at(407), 0);
-        assert_eq!(times.stages(), [10, 0, 40, 250, 0, 7]);
+        assert_eq!(times.stages(), [0, 10, 0, 40, 250, 0, 7]);
         assert_eq!(times.total(), 307);
         let waited = stamps.times(at(1000), 800);
-        assert_eq!((waited.stages(), waited.own()), ([10, 0, 0, 0, 800, 90], 100));
+        assert_eq!((waited.stages(), waited.own()), ([0, 10, 0, 0, 0, 800, 90], 100));
         // The clocks of two cores may differ slightly.
         assert_eq!(appended.times(at(390), 0).total(), 300);
     }

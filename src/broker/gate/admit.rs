@@ -9,8 +9,10 @@ use super::table::{self, ListenerKind, Route};
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::{is_from_broker, refuses_brokers};
 use crate::config::BrokerSettings;
+use crate::connection::Arrivals;
 use crate::handlers::delegation_tokens::is_refused_by_broker;
 use crate::metadata::Image;
+use crate::metrics::Blame;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
 use crate::request::UsedTopics;
@@ -80,6 +82,9 @@ pub struct Session {
     /// The client's software, once reported.
     pub software: Option<Box<Software>>,
     pub topics: UsedTopics,
+    pub arrivals: Arrivals,
+    /// The end and the cause of the last back-pressure on the connection.
+    pub pressure: Option<(Instant, Blame)>,
     /// Set after a producer or consumer request. Tracked only in a cluster.
     pub has_carried_data: bool,
     /// Set after the first Fetch, which shows whether the peer is a follower.
@@ -100,6 +105,8 @@ impl Session {
             topics: UsedTopics::default(),
             has_carried_data: false,
             has_fetched: false,
+            arrivals: Arrivals::default(),
+            pressure: None,
         }
     }
 

@@ -16,7 +16,8 @@ use smallvec::SmallVec;
 
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::transaction::TransactionProtocol;
-use crate::metadata::Topic;
+use crate::metadata::{PartitionState, Topic};
+use crate::metrics::{Blame, DelayCause, Suspects};
 use crate::partitions::{
     Answer, Ask, Job, LentBuffers, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite,
     VerificationRequest, may_need_verification, recompressed,
@@ -27,7 +28,7 @@ use crate::protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode, Records};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
 use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{
@@ -35,9 +36,9 @@ use crate::request::error::{
 };
 use crate::request::leader_hints::LeaderHints;
 use crate::request::{AcknowledgedTopic, TopicUse};
-use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
+use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply, Store};
 use crate::types::{
-    ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
+    ClientFault, ConnectionId, Instant, NodeId, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
 
 /// The first version whose requests and responses name topics by id.
@@ -63,6 +64,8 @@ pub struct Produce {
     items: SmallVec<[ProduceItem; 2]>,
     /// Number of partitions that have no result yet.
     waiting: u32,
+    /// The index of the item that got its result last.
+    last: u32,
     in_cluster: Option<Box<ClusterProduce>>,
 }
 
@@ -154,6 +157,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         topics: SmallVec::new(),
         items: SmallVec::new(),
         waiting: 0,
+        last: 0,
         in_cluster,
     };
     let transaction = request.transactional_id.map(|id| TransactionalWrite {
@@ -191,6 +195,26 @@ fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
         bytes += records.map(|records| records.len()).sum::<usize>();
     }
     (parts, bytes)
+}
+
+/// The greatest record timestamp that the batch headers of a request claim.
+pub(crate) fn newest_timestamp(body: &[u8], version: i16) -> Option<Timestamp> {
+    let request = ProduceRequest::decode(body, version).ok()?;
+    let batches = request.topic_data.iter().flat_map(|it| it.partition_data).take(PARTITIONS_MAX);
+    batches
+        .filter_map(|it| Some(BatchHeader::decode(it.records?.bytes()).ok()?.max_timestamp))
+        .max()
+}
+
+/// The replica because of which a partition has refused a batch with `code`.
+fn blame_refusal(code: ErrorCode, leader: NodeId, state: &PartitionState) -> Blame {
+    let missing = state.replicas.iter().find(|it| !state.in_sync_replicas.contains(it));
+    let (node, directory) = match missing {
+        _ if code == ErrorCode::KafkaStorageError => (leader, state.log_directory),
+        Some(node) => (*node, state.directory_of(*node)),
+        None => (leader, Uuid::ZERO),
+    };
+    Blame { cause: DelayCause::Refusal, node: Some(node), directory }
 }
 
 fn is_transactional(data: &PartitionProduceData<'_>) -> bool {
@@ -470,6 +494,7 @@ impl Produce {
     }
 
     fn decide(&mut self, item: u32, outcome: Result<Appended, Box<Refusal>>) -> bool {
+        self.last = item;
         let item = &mut self.items[item as usize];
         assert!(item.outcome.is_none(), "each item is answered once");
         item.outcome = Some(outcome);
@@ -492,6 +517,7 @@ impl Produce {
     /// removed from the log.
     pub(crate) fn time_out(&mut self) {
         let why = "not all in-sync replicas have the batch yet";
+        self.last = self.items.iter().position(|it| it.outcome.is_none()).unwrap_or(0) as u32;
         for item in &mut self.items {
             item.outcome.get_or_insert_with(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)));
         }
@@ -536,6 +562,42 @@ impl Produce {
         hints.into_nodes(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
     }
 
+    fn partition_of(&self, item: usize) -> Option<(TopicPartition, &PartitionState)> {
+        let target =
+            self.topics[..self.topics.partition_point(|it| it.items_start <= item)].last()?;
+        let (TopicRef::Known(topic), index) = (&target.topic, self.items.get(item)?.partition)
+        else {
+            return None;
+        };
+        let id = TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
+        Some((id, topic.partitions.get(usize::try_from(index).ok()?)?))
+    }
+
+    /// The replicas for which the request has waited longest. Call once all items have a result.
+    pub(crate) fn suspects(&self, leader: NodeId, store: &Store) -> Suspects {
+        let durable_at = |at: &usize| Some(self.items[*at].outcome.as_ref()?.as_ref().ok()?.at.1);
+        let slowest =
+            (0..self.items.len()).max_by_key(durable_at).and_then(|at| self.partition_of(at));
+        let directory = slowest.map_or(Uuid::ZERO, |it| it.1.log_directory);
+        let alone = Suspects { leader, directory, ..Suspects::default() };
+        let Some((id, state)) = self.partition_of(self.last as usize) else { return alone };
+        let follower = match &self.items[self.last as usize].outcome {
+            Some(Ok(Appended { follower: Some(node), .. })) => Some(*node),
+            // Only the partition's own shard knows its followers' positions.
+            Some(Err(it)) if it.code == ErrorCode::RequestTimedOut => {
+                match (&state.in_sync_replicas[..], store.slot(id)) {
+                    ([] | [_], _) => return alone,
+                    (_, Some(slot)) => store.partition(slot).replica.slowest_follower,
+                    (both @ [_, _], None) => both.iter().copied().find(|it| *it != leader),
+                    _ => None,
+                }
+            }
+            _ => return alone,
+        };
+        let follower = follower.map(|node| (node, state.directory_of(node)));
+        Suspects { awaits_followers: true, follower, ..alone }
+    }
+
     /// Lists the topics whose latency objectives this request counts towards. A batch that was
     /// invalid or sent to the wrong broker does not count.
     #[inline(never)]
@@ -544,25 +606,29 @@ impl Produce {
             KafkaStorageError, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut,
         };
         ctx.state.watch.acknowledged.clear();
+        let leader = ctx.view.identity.node;
+        ctx.state.watch.suspects = self.suspects(leader, ctx.service.store());
         for (at, target) in self.topics.iter().enumerate() {
             let TopicRef::Known(topic) = &target.topic else { continue };
             let end = self.topics.get(at + 1).map_or(self.items.len(), |next| next.items_start);
-            let (mut counts, mut is_refused, mut awaits_followers) = (false, false, false);
-            for item in &self.items[target.items_start..end] {
-                match item.outcome.as_ref().and_then(|it| Some(it.as_ref().err()?.code)) {
+            let (mut counts, mut refusal) = (false, None);
+            for item in target.items_start..end {
+                match self.items[item].outcome.as_ref().and_then(|it| Some(it.as_ref().err()?.code))
+                {
                     None | Some(RequestTimedOut) => {}
-                    Some(NotEnoughReplicas | NotEnoughReplicasAfterAppend | KafkaStorageError) => {
-                        is_refused = true
+                    Some(
+                        code @ (NotEnoughReplicas
+                        | NotEnoughReplicasAfterAppend
+                        | KafkaStorageError),
+                    ) => {
+                        refusal =
+                            self.partition_of(item).map(|it| blame_refusal(code, leader, it.1));
                     }
                     Some(_) => continue,
                 }
-                let state =
-                    usize::try_from(item.partition).ok().and_then(|it| topic.partitions.get(it));
-                awaits_followers |=
-                    self.acks == -1 && state.is_some_and(|it| it.in_sync_replicas.len() > 1);
                 counts = true;
             }
-            let acknowledged = AcknowledgedTopic { id: topic.id, is_refused, awaits_followers };
+            let acknowledged = AcknowledgedTopic { id: topic.id, refusal };
             ctx.state.watch.acknowledged.extend(counts.then_some(acknowledged));
         }
     }

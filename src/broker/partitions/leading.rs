@@ -190,6 +190,10 @@ impl Partitions<'_> {
         };
         let result = input(leadership, &facts);
         self.store.lead(slot, leadership.terms(), leadership.replicated(&facts));
+        // The records that this input has released were waiting for the previous slowest follower.
+        let partition = self.store.partition_mut(slot);
+        partition.time_progress(facts.now);
+        partition.replica.slowest_follower = leadership.slowest_follower(&facts);
         if let Some(pending) = deletions.get_mut(&id) {
             let done = pending.extract_if(.., |it| leadership.have_deleted(facts.image, it.offset));
             answers.extend(done.map(|it| (it.reply, Answer::Deleted(Ok(it.offset)))));

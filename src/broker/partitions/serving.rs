@@ -8,7 +8,7 @@ use super::questions::{
 };
 use super::tiered::TierAsk;
 use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch, TimestampTarget};
-use crate::partition::{Partition, ReplicaRole, Waiter};
+use crate::partition::{Partition, ReplicaRole, Timeline, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
     AppendError, DeleteError, Deletion, Outcome, ReadAnswer, ReadDone, ReadFailure, ReadOutcome,
@@ -183,6 +183,9 @@ impl Partitions<'_> {
         (current, last_fetched): (Option<LeaderEpoch>, LeaderEpoch),
         reply: Reply,
     ) -> Option<Answer> {
+        if self.view.topics.has_objectives() {
+            self.begin_timeline(slot);
+        }
         let partition = self.store.partition(slot);
         let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
         // This leader has lost contact with the cluster, so new records may be going to another
@@ -217,6 +220,17 @@ impl Partitions<'_> {
         match outcome {
             ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
             ReadOutcome::Pending => None,
+        }
+    }
+
+    #[inline(never)]
+    fn begin_timeline(&mut self, slot: u32) {
+        let partition = self.store.partition_mut(slot);
+        if partition.timeline.is_none()
+            && partition.is_leader()
+            && self.view.topics.times_deliveries(partition.id.topic)
+        {
+            partition.timeline = Some(Box::new(Timeline::new(partition.end())));
         }
     }
 

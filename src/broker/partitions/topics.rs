@@ -148,6 +148,7 @@ pub struct Topics {
     /// The topics that have latency objectives of their own.
     with_objectives: BTreeSet<Uuid>,
     has_objectives: bool,
+    tightest_limit: Option<Duration>,
 }
 
 impl Topics {
@@ -155,6 +156,16 @@ impl Topics {
     #[inline]
     pub fn has_objectives(&self) -> bool {
         self.has_objectives
+    }
+
+    /// The lowest limit of all latency objectives.
+    pub fn tightest_limit(&self) -> Option<Duration> {
+        self.tightest_limit
+    }
+
+    /// Whether an objective for deliveries applies to a topic.
+    pub fn times_deliveries(&self, id: Uuid) -> bool {
+        self.by_id(id).is_some_and(|it| it.settings.objectives.iter().any(|it| it.is_delivery()))
     }
 
     pub fn with_objectives(&self) -> impl Iterator<Item = &TopicEntry> {
@@ -200,6 +211,9 @@ impl Topics {
         }
         self.has_objectives =
             !self.with_objectives.is_empty() || !broker.topic_defaults.objectives.is_empty();
+        let own = self.with_objectives().flat_map(|it| it.settings.objectives.iter());
+        let limits = own.chain(broker.topic_defaults.objectives.iter()).map(|it| it.limit_ms);
+        self.tightest_limit = limits.map(|it| Duration::from_micros((it * 1e3) as u64)).min();
     }
 }
 

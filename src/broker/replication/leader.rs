@@ -302,6 +302,12 @@ impl Leadership {
         awaited.map(|it| it.log_end.unwrap_or_default()).min().unwrap_or(NO_LIMIT)
     }
 
+    /// The follower that limits [`Self::replicated`].
+    pub fn slowest_follower(&self, facts: &LeaderFacts<'_>) -> Option<NodeId> {
+        let awaited = self.followers.iter().filter(|it| self.waits_for(facts, it));
+        awaited.min_by_key(|it| it.log_end).map(|it| it.id.node)
+    }
+
     /// Records a follower's fetch. The position must lie within the leader's log.
     pub fn fetched(&mut self, facts: &LeaderFacts<'_>, id: FollowerId, position: &FetchPosition) {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id.node == id.node) else {

@@ -2,9 +2,11 @@
 //! count towards latency objectives, and queries for the broker's figures.
 
 use super::context::{Context, Frame};
+use crate::metrics::{Blame, Suspects};
+use crate::partition::DeliveredRange;
 use crate::protocol::FigureQuery;
 use crate::store::Reply;
-use crate::types::Uuid;
+use crate::types::{TopicPartition, Uuid};
 
 /// Limit on the topics that are remembered for one connection.
 const USED_TOPICS_MAX: usize = 256;
@@ -38,8 +40,7 @@ impl UsedTopics {
 pub struct AcknowledgedTopic {
     pub id: Uuid,
     /// Set if the broker could not take a batch, through no fault of the client.
-    pub is_refused: bool,
-    pub awaits_followers: bool,
+    pub refusal: Option<Blame>,
 }
 
 /// A query for the broker's figures, which the driver answers off the core.
@@ -63,6 +64,12 @@ pub struct RequestWatch {
     pub new_topics: Vec<(Uuid, TopicUse)>,
     /// Filled only while a topic or the broker has a latency objective.
     pub acknowledged: Vec<AcknowledgedTopic>,
+    /// The replicas for which the request of `acknowledged` has waited.
+    pub suspects: Suspects,
+    /// The records of a fetch response that count towards an objective.
+    pub delivered: Vec<(TopicPartition, DeliveredRange)>,
+    /// The time for which that fetch chose to wait although records may have been visible.
+    pub lingered_nanos: u64,
     pub figure_orders: Vec<FigureOrder>,
 }
 

@@ -3,6 +3,7 @@
 use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
+use super::objectives::ObjectiveHost;
 use super::replica_host::PROBE_DISK;
 use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves};
@@ -401,6 +402,11 @@ impl Shard {
             }
             Message::Disks(news) => self.disk_host().take_news(now, *news),
             Message::DirectoryFull { id, is_full } => self.disk_host().count_full(id, is_full),
+            Message::Delivered(note) => {
+                let Self { objectives, view, service, effects, timing, .. } = self;
+                let (now, delays) = (now.instant, &timing.delays);
+                ObjectiveHost { now, objectives, delays, view, service, effects }.noted(&note);
+            }
             Message::Yield(until) => self.service.store_mut().yield_until(until),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),

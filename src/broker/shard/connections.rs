@@ -9,11 +9,13 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use super::SHARED_BUFFER_BYTES;
+use super::objectives::Acknowledgement;
 use super::trials::TrialState;
 use super::unsent::Unsent;
 use crate::balance::Affinity;
 use crate::connection::{Inbox, LENGTH_BYTES, Outbox, Permits, Pipeline};
 use crate::gate::{self, Party, Session};
+use crate::metrics::{DelayCause, Stamps};
 use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::planted::{Bug, planted};
@@ -87,6 +89,9 @@ pub(super) struct Connection {
     pub(super) trial: TrialState,
     /// When the next request first found no room in the store.
     pub(super) without_room_since: Option<Instant>,
+    /// When the next request arrived, if the driver times its reads.
+    pub(super) arrived: Option<Instant>,
+    pub(super) unjudged: Vec<Acknowledgement>,
     /// The driver has stopped reading and needs an `Effect::Resume`.
     pub(super) asleep: bool,
     /// Close once all responses are sent, and ignore further requests.
@@ -120,6 +125,25 @@ impl Connection {
             && self.unsent_bytes() <= self.unsent_bytes_max
     }
 
+    /// Whether the next request is held back until pending ones have completed.
+    pub(super) fn awaits_earlier_requests(&self) -> bool {
+        self.pipeline.len() >= PIPELINE_MAX
+            || self.waiting_bytes > WAITING_BYTES_MAX
+            || self.paused.order
+            || self.paused.transfer
+    }
+
+    /// The stamps of the request that has just been handled.
+    #[inline]
+    pub(super) fn begin_request(&mut self, now: Instant) -> Stamps {
+        let mut received = now;
+        if let Some(since) = self.without_room_since.take() {
+            (received, self.session.pressure) = (since, Some((now, DelayCause::Disk.into())));
+        }
+        let socket_nanos = self.arrived.map_or(0, |it| received.get().saturating_sub(it.get()));
+        Stamps { socket_nanos, received, begun: now, ..Stamps::default() }
+    }
+
     #[inline]
     pub(super) fn unsent_bytes(&self) -> u64 {
         self.pipeline.bytes() + self.outbox.bytes()
@@ -140,6 +164,7 @@ impl Connection {
     #[inline]
     pub(super) fn sent(&mut self, bytes: u64, now: Instant) {
         self.outbox.sent(bytes);
+        self.session.arrivals.has_responded = true;
         (self.last_active, self.unsent_bytes_max) = (now, OUTBOX_BYTES_MAX);
     }
 
@@ -244,6 +269,8 @@ impl Connections {
             paused: Paused::default(),
             trial: TrialState::Untried,
             without_room_since: None,
+            arrived: None,
+            unjudged: Vec::new(),
             asleep: false,
             closing: false,
             ended: false,

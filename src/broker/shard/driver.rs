@@ -1,9 +1,11 @@
 //! The methods that a driver calls between inputs: it takes the shard's outputs, reports how long
 //! the shard's work took, and reads the shard's state.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use super::borrowing::BorrowingHost;
+use super::objectives::ObjectiveHost;
 use super::report::Reporter;
 use super::{
     Effect, LENT_SHARE, LimitUse, Pool, PoolLedger, Pulse, Report, ReportScope, Shard, Stage,
@@ -11,7 +13,7 @@ use super::{
 };
 use crate::balance::Placement;
 use crate::config::BrokerSettings;
-use crate::connection::Outbox;
+use crate::connection::{Outbox, ReadTiming};
 use crate::consensus::Quorum;
 use crate::coordinator::group::{Groups, Rebalance};
 use crate::gate::Party;
@@ -179,7 +181,36 @@ impl Shard {
     /// Charges the duration of an event loop iteration to the clients whose requests it handled.
     pub fn turn_took(&mut self, now: Now, nanos: u64) {
         self.throttle.turn_took(now, nanos);
-        self.objectives.turn_took(now.instant, nanos);
+        self.timing.delays.was_busy(now.instant, nanos);
+    }
+
+    /// Reports that the core should have run during the last `nanos`, and did not.
+    pub fn overslept(&mut self, now: Instant, nanos: u64) {
+        self.timing.delays.was_busy(now, nanos);
+    }
+
+    /// Reports when the bytes of the next [`Input::Received`](super::Input::Received) arrived.
+    /// Without this call, the clock of a request starts when it is handled.
+    pub fn time_read(&mut self, connection: ConnectionId, timing: ReadTiming) {
+        if let Some(open) = self.connections.get_mut(connection) {
+            open.session.arrivals.note(timing, open.inbox.held_bytes());
+        }
+    }
+
+    /// A driver that times its reads calls this before it flushes a connection. `clock` is read only
+    /// if an objective needs it.
+    #[inline]
+    pub fn time_flush(&mut self, connection: ConnectionId, clock: impl FnOnce() -> Instant) {
+        let Self { connections, objectives, view, service, effects, timing, .. } = self;
+        if let Some(open) = connections.get_mut(connection).filter(|it| !it.unjudged.is_empty()) {
+            let (now, delays) = (clock(), &timing.delays);
+            ObjectiveHost { now, objectives, delays, view, service, effects }.sending(open);
+        }
+    }
+
+    /// The lowest limit of the latency objectives, if the shard has connections.
+    pub fn tightest_limit(&self) -> Option<Duration> {
+        self.view.topics.tightest_limit().filter(|_| self.connections.len() > 0)
     }
 
     pub fn store_figures(&self) -> &StoreFigures {
@@ -266,6 +297,12 @@ impl Shard {
                 .cast_signed(),
             disks: store.directories().filter_map(|it| it.space).collect(),
             objectives: self.objectives.tallies(&self.view),
+            directories: store
+                .directories()
+                .map(|it| (it.directory.id, it.directory.path.clone()))
+                .collect(),
+            node: self.view.identity.node,
+            has_started: self.view.serving,
             is_yielding: store.is_yielding(now.instant),
         }
     }

@@ -204,7 +204,9 @@ impl Shard {
             match self.service.store().slot(id) {
                 Some(slot) => {
                     self.service.store_mut().set_leader_epoch(slot, state.leader_epoch);
-                    self.service.partition_mut(slot).configure(settings);
+                    let partition = self.service.partition_mut(slot);
+                    partition.configure(settings);
+                    partition.timeline.take_if(|_| !self.view.topics.times_deliveries(id.topic));
                 }
                 None if generation > 0 && self.service.store().is_removing() => {
                     self.images.deferred_topics.insert(topic.id);

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::balancing::BalanceMessage;
+use super::objectives::DeliveryNote;
 use super::replica_host::DiskNews;
 use crate::controller;
 use crate::io::DiskError;
@@ -104,6 +105,8 @@ pub enum Message {
         id: Uuid,
         is_full: bool,
     },
+    /// The sender has delivered records of the receiver's partitions.
+    Delivered(Box<DeliveryNote>),
     /// A latency objective burns on the sender: background work yields until this instant.
     Yield(Instant),
     /// Shut down. A cluster node has already left its cluster by now.

@@ -22,6 +22,7 @@ mod borrowing;
 mod cluster;
 mod connections;
 mod coordinators;
+mod delays;
 mod delivery;
 mod directories;
 mod driver;
@@ -223,6 +224,7 @@ impl Shard {
         if shards > settings.replication.connections {
             peers.delegate_among(shards);
         }
+        let timing = Timing::new(identity.node);
         let lent_bytes_max = config.request_memory_bytes / LENT_SHARE;
         Self {
             view: ShardView {
@@ -262,7 +264,7 @@ impl Shard {
             following: Following::default(),
             health: ShardHealth::default(),
             metrics: Metrics::default(),
-            timing: Timing::default(),
+            timing,
             objectives: Objectives::default(),
             lookups: Lookups::default(),
             history: ReportHistory::default(),

@@ -1,21 +1,23 @@
-//! Holds every acknowledged produce request against the latency objectives of its topics, and makes
-//! background work yield while an objective burns. Performs no I/O.
+//! Holds acknowledged produce requests and delivered records against the latency objectives of their
+//! topics, and makes background work yield while an objective burns. Performs no I/O.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::connections::Connection;
+use super::delays::{AnsweredFetch, AnsweredRequest, Delays, nanos_between};
+use super::{Effects, Message};
 use crate::config::LatencyObjective;
-use crate::metrics::{Attainment, Circumstances, DelayCause, Stamps};
-use crate::partitions::{ShardView, TopicEntry};
+use crate::gate::Session;
+use crate::metrics::{Attainment, Blame, ByCause, DelayCause, Stamps, Suspects};
+use crate::partition::DeliveredRange;
+use crate::partitions::{PartitionService, ShardView, TopicEntry};
 use crate::request::{AcknowledgedTopic, RequestWatch};
-use crate::types::{Instant, Uuid};
+use crate::types::{Instant, TopicPartition, Uuid};
 
 /// The key of the broker's objectives, which cover all topics without their own.
 const BROKER: Uuid = Uuid::ZERO;
-/// A turn of the event loop that takes this long counts as a busy core.
-const LONG_TURN_NANOS: u64 = 1_000_000;
-const LONG_TURNS_KEPT: usize = 64;
 /// An objective burns if it is missed too often within one to two of these periods.
 const PERIOD: Duration = Duration::from_secs(5);
 /// Fewer misses in that time never count as burning, however few requests there are.
@@ -23,11 +25,9 @@ const MISSES_MIN: u64 = 3;
 /// Background work yields for this long after the last sign of burning.
 const YIELD_FOR: Duration = Duration::from_secs(10);
 /// A shard does not tell all others again while this much is left, since another has just done so.
-pub(super) const YIELD_RENEWED_BELOW: Duration = Duration::from_millis(9500);
+const YIELD_RENEWED_BELOW: Duration = Duration::from_millis(9500);
 /// Other shards hear of continued burning at this interval.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
-/// A new sample makes up 1/8 of the usual commit time.
-const COMMIT_SMOOTHING: u64 = 8;
 
 /// The counts of one objective on one shard.
 #[derive(Clone, Debug)]
@@ -52,10 +52,6 @@ struct Ledger {
 pub(super) struct Objectives {
     /// By topic id, or under [`BROKER`].
     ledgers: BTreeMap<Uuid, Vec<Ledger>>,
-    /// The start and end of the last long turns.
-    long_turns: VecDeque<(u64, u64)>,
-    /// The smoothed commit time of requests that met no checkpoint.
-    usual_commit_nanos: u64,
     announced_at: Option<Instant>,
 }
 
@@ -65,19 +61,27 @@ impl Ledger {
         Self { objective, attainment, recent: [(0, 0); 2], period_end: Instant::new(0) }
     }
 
-    fn count(&mut self, now: Instant) {
+    fn count(&mut self, now: Instant, count: u64) {
         if now >= self.period_end {
             let previous =
                 if now < self.period_end.after(PERIOD) { self.recent[1] } else { (0, 0) };
             (self.recent, self.period_end) = ([previous, (0, 0)], now.after(PERIOD));
         }
-        self.attainment.requests += 1;
-        self.recent[1].0 += 1;
+        self.attainment.requests += count;
+        self.recent[1].0 += count;
     }
 
-    /// Notes a miss that background work may have caused. Returns true if the objective burns.
-    fn burns_after_miss(&mut self) -> bool {
-        self.recent[1].1 += 1;
+    fn is_missed_by(&self, nanos: u64) -> bool {
+        nanos as f64 / 1e6 >= self.objective.limit_ms
+    }
+
+    /// Notes misses. Returns true if the objective burns, and background work may be the cause.
+    fn miss(&mut self, nanos: &ByCause, blame: Blame, count: u64) -> bool {
+        self.attainment.miss(nanos, blame, count);
+        if matches!(blame.cause, DelayCause::Quota | DelayCause::Refusal | DelayCause::Consumer) {
+            return false;
+        }
+        self.recent[1].1 += count;
         let [(requests, missed), (more_requests, more_missed)] = self.recent;
         let (requests, missed) = (requests + more_requests, missed + more_missed);
         missed >= MISSES_MIN && missed as f64 > (1.0 - self.objective.share) * requests as f64
@@ -99,49 +103,46 @@ fn align(ledgers: &mut Vec<Ledger>, objectives: &[LatencyObjective]) {
     }
 }
 
-impl Objectives {
-    #[inline]
-    pub(super) fn turn_took(&mut self, end: Instant, nanos: u64) {
-        if nanos >= LONG_TURN_NANOS {
-            self.long_turns.truncate(LONG_TURNS_KEPT - 1);
-            self.long_turns.push_front((end.get().saturating_sub(nanos), end.get()));
-        }
-    }
+/// Tells a shard which of its records a fetch has delivered. Only that shard knows their times.
+#[derive(Debug)]
+pub struct DeliveryNote {
+    fetch: AnsweredFetch,
+    ranges: Vec<(TopicPartition, DeliveredRange)>,
+}
 
-    /// The time since `received` that this core spent in its two longest turns. A request needs the
-    /// core about twice, so further long turns have only overlapped with its other waits.
-    fn busy_nanos(&self, received: Instant) -> u64 {
-        let overlaps = self
-            .long_turns
-            .iter()
-            .map(|(start, end)| end.saturating_sub(received.get().max(*start)));
-        let longest =
-            overlaps.fold([0, 0], |[first, second], it| [first.max(it), second.max(first.min(it))]);
-        longest.iter().sum()
-    }
+/// A response that is judged when it goes to the socket. The shard's clock stands still during a
+/// part of a turn, so it would miss a stall in that part.
+#[derive(Debug)]
+pub(super) struct Acknowledgement {
+    request: AnsweredRequest,
+    topic: AcknowledgedTopic,
+    ready: Instant,
+}
 
-    /// Judges the produce request whose topics are in `watch`, and which is answered now. Returns
-    /// an instant if the background work of all shards must yield until then.
+pub(super) struct ObjectiveHost<'a> {
+    pub(super) now: Instant,
+    pub(super) objectives: &'a mut Objectives,
+    pub(super) delays: &'a Delays,
+    pub(super) view: &'a ShardView,
+    pub(super) service: &'a mut PartitionService,
+    pub(super) effects: &'a mut Effects,
+}
+
+impl ObjectiveHost<'_> {
+    /// Keeps the produce request whose topics are in `watch` for [`Self::sending`].
     #[inline(never)]
-    pub(super) fn judge(
+    pub(super) fn acknowledged(
         &mut self,
-        now: Instant,
-        stamps: &Stamps,
+        stamps: Stamps,
         quota_wait: Duration,
-        view: &ShardView,
+        open: &mut Connection,
         watch: &mut RequestWatch,
-    ) -> Option<Instant> {
-        let (times, quota_nanos) = (stamps.times(now, 0), quota_wait.as_nanos() as u64);
-        let met_checkpoint = stamps.checkpoint_until > stamps.received;
-        if !met_checkpoint && times.commit > 0 {
-            let rest = self.usual_commit_nanos * (COMMIT_SMOOTHING - 1);
-            self.usual_commit_nanos = (rest + times.commit) / COMMIT_SMOOTHING;
-        }
-        let (millis, mut burns) = ((times.total() + quota_nanos) as f64 / 1e6, false);
-        let (topics, acknowledged) = (&view.topics, &mut watch.acknowledged);
-        while let Some(AcknowledgedTopic { id, mut is_refused, mut awaits_followers }) =
-            acknowledged.pop()
-        {
+    ) {
+        let (times, quota_nanos) = (stamps.times(self.now, 0), quota_wait.as_nanos() as u64);
+        let (suspects, pressure) = (watch.suspects, open.session.pressure);
+        let request = AnsweredRequest { stamps, times, suspects, pressure, quota_nanos };
+        let (topics, acknowledged) = (&self.view.topics, &mut watch.acknowledged);
+        while let Some(AcknowledgedTopic { id, mut refusal }) = acknowledged.pop() {
             let Some(entry) = topics.by_id(id).filter(|it| !it.settings.objectives.is_empty())
             else {
                 continue;
@@ -151,31 +152,112 @@ impl Objectives {
             let shares =
                 |it: &mut AcknowledgedTopic| topics.by_id(it.id).map(key_of) == Some(BROKER);
             for other in acknowledged.extract_if(..among, shares) {
-                (is_refused, awaits_followers) =
-                    (is_refused | other.is_refused, awaits_followers | other.awaits_followers);
+                refusal = refusal.or(other.refusal);
             }
-            let is_miss = |it: &LatencyObjective| is_refused || millis >= it.limit_ms;
-            let explained = entry.settings.objectives.iter().any(is_miss).then(|| {
-                let usual_commit_nanos = met_checkpoint.then_some(self.usual_commit_nanos);
-                let busy_nanos = self.busy_nanos(stamps.received);
-                Circumstances { usual_commit_nanos, awaits_followers, quota_nanos, busy_nanos }
-                    .explain(&times)
-            });
-            let ledgers = self.ledgers.entry(key_of(entry)).or_default();
-            align(ledgers, &entry.settings.objectives);
-            for ledger in ledgers {
-                ledger.count(now);
-                if let Some(nanos) = explained.as_ref().filter(|_| is_miss(&ledger.objective)) {
-                    let cause = ledger.attainment.miss(nanos, is_refused);
-                    burns |= !matches!(cause, DelayCause::Quota | DelayCause::Refusal)
-                        && ledger.burns_after_miss();
+            let topic = AcknowledgedTopic { id, refusal };
+            open.unjudged.push(Acknowledgement { request, topic, ready: self.now });
+        }
+    }
+
+    /// Judges the acknowledgements that a connection sends now.
+    #[inline(never)]
+    pub(super) fn sending(&mut self, open: &mut Connection) {
+        let mut burns = false;
+        for Acknowledgement { request, topic, ready } in core::mem::take(&mut open.unjudged) {
+            let Some(entry) = self.view.topics.by_id(topic.id) else { continue };
+            let (taken, unsent) =
+                (request.times.total() + request.quota_nanos, nanos_between(ready, self.now));
+            let ledgers = self.objectives.ledgers_of(entry);
+            for ledger in ledgers.iter_mut().filter(|it| !it.objective.is_delivery()) {
+                ledger.count(self.now, 1);
+                if topic.refusal.is_some() || ledger.is_missed_by(taken + unsent) {
+                    let (mut nanos, mut blame) = self.delays.explain(&request);
+                    nanos[DelayCause::Core as usize] += unsent;
+                    if DelayCause::greatest(&nanos) == DelayCause::Core {
+                        blame = request.suspects.blame(DelayCause::Core);
+                    }
+                    burns |= ledger.miss(&nanos, topic.refusal.unwrap_or(blame), 1);
                 }
             }
         }
-        (burns && self.announced_at.is_none_or(|at| now.since(at) >= ANNOUNCE_EVERY)).then(|| {
-            self.announced_at = Some(now);
-            now.after(YIELD_FOR)
-        })
+        if burns {
+            self.make_background_yield();
+        }
+    }
+
+    /// Has the records in `watch`, which are delivered now, judged by the shards that own them.
+    #[inline(never)]
+    pub(super) fn fetched(&mut self, stamps: &Stamps, session: &Session, watch: &mut RequestWatch) {
+        let throttle = session.pressure.filter(|it| it.1.cause == DelayCause::Quota);
+        let fetch = AnsweredFetch {
+            consumer: session.peer,
+            arrived: stamps.arrived(),
+            answered: self.now,
+            lingered_nanos: watch.lingered_nanos,
+            throttled_until: throttle.map(|it| it.0),
+        };
+        let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
+        for (id, range) in watch.delivered.drain(..) {
+            match self.view.placement.owner(id) {
+                owner if owner == self.view.shard => self.delivered(&fetch, id, range),
+                owner => elsewhere.entry(owner).or_default().push((id, range)),
+            }
+        }
+        for (owner, ranges) in elsewhere {
+            self.effects.send(owner, Message::Delivered(Box::new(DeliveryNote { fetch, ranges })));
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn noted(&mut self, note: &DeliveryNote) {
+        note.ranges.iter().for_each(|(id, range)| self.delivered(&note.fetch, *id, *range));
+    }
+
+    fn delivered(&mut self, fetch: &AnsweredFetch, id: TopicPartition, range: DeliveredRange) {
+        let (view, store) = (self.view, self.service.store_mut());
+        let (Some(entry), Some(slot)) = (view.topics.by_id(id.topic), store.slot(id)) else {
+            return;
+        };
+        let partition = store.partition_mut(slot);
+        let Some(timeline) = &mut partition.timeline else { return };
+        let (leader, directory) = (view.identity.node, partition.log.log_directory().id);
+        let (ledgers, mut burns) = (self.objectives.ledgers_of(entry), false);
+        timeline.delivered(fetch.consumer, fetch.arrived, range, |run, records| {
+            for ledger in ledgers.iter_mut().filter(|it| it.objective.is_delivery()) {
+                ledger.count(self.now, records);
+                if ledger.is_missed_by(nanos_between(run.appended(), fetch.answered)) {
+                    let nanos = self.delays.explain_delivery(run, fetch);
+                    let follower = run.follower.zip(view.image.partition(id));
+                    let follower = follower.map(|(node, state)| (node, state.directory_of(node)));
+                    let suspects = Suspects { leader, directory, awaits_followers: true, follower };
+                    burns |=
+                        ledger.miss(&nanos, suspects.blame(DelayCause::greatest(&nanos)), records);
+                }
+            }
+        });
+        if burns {
+            self.make_background_yield();
+        }
+    }
+
+    fn make_background_yield(&mut self) {
+        let (now, until) = (self.now, self.now.after(YIELD_FOR));
+        if self.objectives.announced_at.is_some_and(|at| now.since(at) < ANNOUNCE_EVERY) {
+            return;
+        }
+        self.objectives.announced_at = Some(now);
+        if !self.service.store().is_yielding(now.after(YIELD_RENEWED_BELOW)) {
+            self.service.store_mut().yield_until(until);
+            self.effects.send_to_others(self.view.shard, || Message::Yield(until));
+        }
+    }
+}
+
+impl Objectives {
+    fn ledgers_of(&mut self, entry: &TopicEntry) -> &mut [Ledger] {
+        let ledgers = self.ledgers.entry(key_of(entry)).or_default();
+        align(ledgers, &entry.settings.objectives);
+        ledgers
     }
 
     /// The counts of all objectives that are set now. Drops the counts of the others.
@@ -193,7 +275,7 @@ impl Objectives {
             tallies.extend(ledgers.iter().map(|it| ObjectiveTally {
                 topic: topic.cloned(),
                 objective: it.objective.clone(),
-                attainment: it.attainment,
+                attainment: it.attainment.clone(),
             }));
             self.ledgers.insert(key, ledgers);
         }

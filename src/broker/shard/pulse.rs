@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::{Connections, ObjectiveTally};
 use crate::gate::Party;
-use crate::io::FreeSpace;
+use crate::io::{FileName, FreeSpace};
 use crate::metrics::Histogram;
 use crate::request::{Software, TopicUse};
-use crate::types::{Principal, Uuid};
+use crate::types::{NodeId, Principal, Uuid};
 
 /// A shard's cumulative traffic and latency.
 #[derive(Clone, Debug)]
@@ -24,6 +24,11 @@ pub struct Pulse {
     pub sent_bytes: i64,
     pub disks: Vec<FreeSpace>,
     pub objectives: Vec<ObjectiveTally>,
+    /// The ids and paths of the log directories.
+    pub directories: Vec<(Uuid, FileName)>,
+    pub node: NodeId,
+    /// Until this is set, `objectives` may be incomplete.
+    pub has_started: bool,
     /// Set while background work yields to an objective.
     pub is_yielding: bool,
 }

@@ -14,14 +14,14 @@ use crate::gate::Operations;
 use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::{Image, Topic};
-use crate::metrics::{Histogram, Metrics, SlowRequest};
+use crate::metrics::{Blame, Histogram, Metrics, SlowRequest};
 use crate::node::ClusterNode;
 use crate::partition::{Partition, TierExtent};
 use crate::partitions::{PartitionService, ShardView};
 use crate::replication::ReplicationFigures;
 use crate::store::{DiskPace, Skip};
 use crate::types::{
-    Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
+    Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition, Uuid,
 };
 use crate::wal::Wal;
 
@@ -59,6 +59,8 @@ pub struct Report {
     pub metrics: Metrics,
     /// The slowest requests of the last minutes.
     pub slow: Vec<SlowRequest>,
+    /// The number and the nanoseconds of the produce requests that took 10 ms or more.
+    pub delayed: Vec<(Blame, (u64, u64))>,
     /// Open connections.
     pub connections: usize,
     /// Connections that await admission under a connection limit.
@@ -199,6 +201,7 @@ pub struct CleanupReport {
 /// The device of a log directory, as a shard sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeviceReport {
+    pub directory_id: Uuid,
     /// The path of the log directory.
     pub log_directory: FileName,
     /// Free space on the device, if measured.
@@ -322,6 +325,7 @@ impl Reporter<'_> {
             shard: self.view.shard,
             metrics: self.metrics.clone(),
             slow: self.timing.slow.all(),
+            delayed: self.timing.delayed.clone().into_iter().collect(),
             connections: self.connections.len(),
             unadmitted: self.connections.unadmitted,
             waiting_requests: self.operations.len(),
@@ -377,6 +381,7 @@ impl Reporter<'_> {
     fn device_reports(&self) -> Vec<DeviceReport> {
         let conditions = &self.service.leading().disks.conditions;
         let devices = self.service.store().directories().map(|it| DeviceReport {
+            directory_id: it.directory.id,
             log_directory: it.directory.path.clone(),
             free_bytes: it.space.map(|space| space.free_bytes),
             is_full: it.is_full,
@@ -387,6 +392,7 @@ impl Reporter<'_> {
         let brokers = self.view.image.brokers.values();
         let known = brokers.flat_map(|broker| &broker.log_directories);
         let offline = known.filter(|it| !it.is_online).map(|it| DeviceReport {
+            directory_id: it.id,
             log_directory: FileName::new(&it.path),
             free_bytes: None,
             is_full: false,

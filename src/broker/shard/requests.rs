@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::backlog::Work;
 use super::logins::LoginHost;
-use super::objectives::YIELD_RENEWED_BELOW;
+use super::objectives::ObjectiveHost;
 use super::refusals::Disconnect;
+use super::timing::newest_record;
 use super::trials::{self, TrialHost, TrialStep};
 use super::{Effect, Message, Shard};
 use crate::balance::Affinity;
@@ -157,8 +158,9 @@ impl Shard {
     fn requests(&mut self, now: Now, connection: ConnectionId, bytes: &[u8]) -> usize {
         let bytes_max = self.view.settings.network.request_bytes_max;
         let mut handled = 0;
-        while let Some(open) = self.connections.get(connection).filter(|open| open.is_open()) {
+        while let Some(open) = self.connections.get_mut(connection).filter(|open| open.is_open()) {
             if open.session.is_stranger() {
+                open.arrived = None;
                 match self.frame_of_stranger(now, connection, &bytes[handled..]) {
                     Some(consumed) => handled += consumed,
                     None => break,
@@ -176,7 +178,9 @@ impl Shard {
                 }
             };
             let end = handled + frame.end;
-            match self.request(now, connection, &bytes[handled..][frame]) {
+            let (frame, rest) = (&bytes[handled..][frame], bytes.len() - end);
+            open.arrived = open.session.arrivals.date(end - handled, rest, || newest_record(frame));
+            match self.request(now, connection, frame) {
                 Flow::Next => handled = end,
                 Flow::Again | Flow::Gone => break,
             }
@@ -479,8 +483,7 @@ impl Shard {
     ) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         let turn = open.pipeline.begin();
-        let received = open.without_room_since.take().unwrap_or(now.instant);
-        let stamps = Stamps { received, begun: now.instant, ..Stamps::default() };
+        let stamps = open.begin_request(now.instant);
         let memory_bytes = kind.memory_bytes().unwrap_or(COMMAND_TIMES * bytes);
         let deadline = kind.deadline();
         let Asked { api, version, correlation_id, .. } = *asked;
@@ -513,15 +516,23 @@ impl Shard {
         let Self { connections, view, request_state: state, metrics, .. } = self;
         let quota_wait =
             self.throttle.throttle_answer(now, (connection, api), connections, state, metrics);
-        if !state.watch.acknowledged.is_empty() && api == ApiKey::Produce {
+        if view.topics.has_objectives()
+            && let Some(open) = connections.get_mut(connection)
+        {
             let stamps = stamps.copied().unwrap_or_else(|| self.timing.stamps_of_last(now));
-            let watch = &mut state.watch;
-            if let Some(until) =
-                self.objectives.judge(now.instant, &stamps, quota_wait, view, watch)
-                && !self.service.store().is_yielding(now.instant.after(YIELD_RENEWED_BELOW))
-            {
-                self.service.store_mut().yield_until(until);
-                self.effects.send_to_others(view.shard, || Message::Yield(until));
+            let Self { objectives, service, effects, timing, .. } = self;
+            let (now, delays) = (now.instant, &timing.delays);
+            let mut host = ObjectiveHost { now, objectives, delays, view, service, effects };
+            match api {
+                ApiKey::Produce => {
+                    host.acknowledged(stamps, quota_wait, open, &mut state.watch);
+                    // The driver does not announce the sending of these.
+                    if open.arrived.is_none() || !open.pipeline.is_next(turn) {
+                        host.sending(open);
+                    }
+                }
+                ApiKey::Fetch => host.fetched(&stamps, &open.session, &mut state.watch),
+                _ => {}
             }
         }
         if self.request_state.responder.bytes().len() > LARGE_RESPONSE_BYTES
@@ -566,7 +577,13 @@ impl Shard {
             return;
         }
         let operation = self.operations.remove(id).expect("it has just been settled");
-        self.timing.answered(now, &operation, &self.connections, &mut self.metrics);
+        self.timing.answered(
+            now,
+            &operation,
+            &mut self.connections,
+            self.service.store(),
+            &mut self.metrics,
+        );
         let Operation { connection, turn, memory_bytes, api, version, .. } = operation;
         let Some(open) = self.connections.get_mut(connection) else {
             // The next client must not be charged for this request.

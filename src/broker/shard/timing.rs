@@ -1,10 +1,27 @@
 //! Request latency metrics and the list of the slowest requests.
 
+use std::collections::BTreeMap;
+
 use super::connections::{Connection, Connections};
-use crate::gate::Operation;
-use crate::metrics::{Metrics, SlowRequest, SlowRequests, Stamps, Times};
+use super::delays::{AnsweredRequest, Delays};
+use crate::gate::{Asked, Kind, Operation};
+use crate::handlers::produce;
+use crate::metrics::{Blame, Metrics, SlowRequest, SlowRequests, Stamps, Suspects, Times};
 use crate::protocol::ApiKey;
-use crate::types::{ConnectionId, Instant, Now};
+use crate::store::Store;
+use crate::types::{ConnectionId, Instant, NodeId, Now, Timestamp};
+
+/// A produce request that takes this long counts against its culprit, even without an objective.
+const DELAYED_NANOS: u64 = 10_000_000;
+/// A request that is answered at once gets stages only if it has waited this long in the socket.
+const STAGED_NANOS: u64 = 1_000_000;
+
+/// The timestamp of the newest record, if `frame` is a produce request.
+#[cold]
+pub(super) fn newest_record(frame: &[u8]) -> Option<Timestamp> {
+    let (asked, body) = Asked::split(frame).ok().filter(|it| it.0.api == ApiKey::Produce)?;
+    produce::newest_timestamp(body, asked.version)
+}
 
 /// A request that was completed immediately, during the input that delivered it.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +31,15 @@ struct AtOnce {
     bytes: usize,
     /// Nanoseconds spent waiting for room in the store.
     room: u64,
+    /// Nanoseconds between the arrival and that wait.
+    socket: u64,
+}
+
+impl AtOnce {
+    fn stamps(&self, begun: Instant) -> Stamps {
+        let received = Instant::new(begun.get().saturating_sub(self.room));
+        Stamps { socket_nanos: self.socket, received, begun, ..Stamps::default() }
+    }
 }
 
 /// Request timing state of a shard.
@@ -22,9 +48,17 @@ pub(super) struct Timing {
     /// Requests completed by the last input, whose duration is not known yet.
     at_once: Vec<AtOnce>,
     pub(super) slow: SlowRequests,
+    pub(super) delays: Delays,
+    /// The number of delayed produce requests, and their nanoseconds.
+    pub(super) delayed: BTreeMap<Blame, (u64, u64)>,
+    node: NodeId,
 }
 
 impl Timing {
+    pub(super) fn new(node: NodeId) -> Self {
+        Self { node, ..Self::default() }
+    }
+
     #[inline]
     pub(super) fn has_untimed(&self) -> bool {
         !self.at_once.is_empty()
@@ -41,14 +75,18 @@ impl Timing {
         metrics: &mut Metrics,
     ) {
         for at in 0..self.at_once.len() {
-            let AtOnce { api, connection, bytes, room } = self.at_once[at];
-            let times = Times { room, answer: nanos, ..Times::default() };
-            match room {
-                0 => metrics.answered_at_once(api, nanos),
+            let AtOnce { api, connection, bytes, room, socket } = self.at_once[at];
+            let times = Times { socket, room, answer: nanos, ..Times::default() };
+            match (room, socket) {
+                (0, ..STAGED_NANOS) => metrics.answered_at_once(api, socket + nanos),
                 _ => metrics.answered(api, &times),
             }
-            if self.slow.is_slow(api, times.own(), now.instant) {
-                self.add_slow(now, api, connections.get(connection), (bytes, 0), times, None);
+            if self.is_notable(now, api, &times)
+                && let Some(open) = connections.get(connection)
+            {
+                let stamps =
+                    self.at_once[at].stamps(Instant::new(now.instant.get().saturating_sub(nanos)));
+                self.note(now, api, open, (bytes, 0), (stamps, times), None);
             }
         }
         self.at_once.clear();
@@ -63,16 +101,15 @@ impl Timing {
         open: Option<&mut Connection>,
         bytes: usize,
     ) {
-        let since = open.and_then(|open| open.without_room_since.take());
-        let room = since.map_or(0, |since| now.instant.since(since).as_nanos() as u64);
-        self.at_once.push(AtOnce { api, connection, bytes, room });
+        let stamps = open.map(|open| open.begin_request(now.instant)).unwrap_or_default();
+        let room = stamps.begun.get().saturating_sub(stamps.received.get());
+        self.at_once.push(AtOnce { api, connection, bytes, room, socket: stamps.socket_nanos });
     }
 
     /// The stages of the request that [`Timing::answered_at_once`] has recorded last.
     pub(super) fn stamps_of_last(&self, now: Now) -> Stamps {
-        let room = self.at_once.last().map_or(0, |it| it.room);
-        let received = Instant::new(now.instant.get().saturating_sub(room));
-        Stamps { received, begun: now.instant, ..Stamps::default() }
+        let unrecorded = Stamps { received: now.instant, ..Stamps::default() };
+        self.at_once.last().map_or(unrecorded, |it| it.stamps(now.instant))
     }
 
     /// Records the latency of a request that had to wait.
@@ -81,40 +118,72 @@ impl Timing {
         &mut self,
         now: Now,
         operation: &Operation,
-        connections: &Connections,
+        connections: &mut Connections,
+        store: &Store,
         metrics: &mut Metrics,
     ) {
         let (api, times) = (operation.api, operation.times(now.instant));
         metrics.answered(api, &times);
-        if self.slow.is_slow(api, times.own(), now.instant) {
+        self.delays.note_commit(&operation.stamps, &times);
+        if self.is_notable(now, api, &times)
+            && let Some(open) = connections.get_mut(operation.connection)
+        {
             let size = (operation.bytes, operation.kind.partitions());
-            let open = connections.get(operation.connection);
-            self.add_slow(now, api, open, size, times, Some(&operation.stamps));
+            let suspects = match &operation.kind {
+                Kind::Produce(produce) => Some(produce.suspects(self.node, store)),
+                _ => None,
+            };
+            let blame = self.note(now, api, open, size, (operation.stamps, times), suspects);
+            if let Some(blame) = blame.filter(|_| open.awaits_earlier_requests()) {
+                open.session.pressure = Some((now.instant, blame));
+            }
         }
     }
 
-    /// Adds a request to the slowest requests, unless its connection has closed.
-    fn add_slow(
+    #[inline]
+    fn is_notable(&self, now: Now, api: ApiKey, times: &Times) -> bool {
+        let nanos = times.own();
+        (nanos >= DELAYED_NANOS && api == ApiKey::Produce)
+            || self.slow.is_slow(api, nanos, now.instant)
+    }
+
+    /// Counts a slow request against its culprit, and keeps it if it is among the slowest.
+    #[inline(never)]
+    fn note(
         &mut self,
         now: Now,
         api: ApiKey,
-        open: Option<&Connection>,
+        open: &Connection,
         (bytes, partitions): (usize, usize),
-        times: Times,
-        stamps: Option<&Stamps>,
-    ) {
-        let Some(open) = open else { return };
-        let slow = SlowRequest {
-            api: api.key(),
-            at: now.timestamp,
-            client: open.session.client.clone(),
-            address: open.session.peer.ip(),
-            bytes,
-            partitions,
-            times,
-            during_checkpoint: stamps.is_some_and(|it| it.waited_for_checkpoint(&times)),
-            requests: 1,
-        };
-        self.slow.add(slow, now.instant);
+        (stamps, times): (Stamps, Times),
+        suspects: Option<Suspects>,
+    ) -> Option<Blame> {
+        let suspects = suspects.unwrap_or(Suspects { leader: self.node, ..Suspects::default() });
+        let (pressure, nanos) = (open.session.pressure, times.own());
+        let request = AnsweredRequest { stamps, times, suspects, pressure, quota_nanos: 0 };
+        // The stage `answer` of other APIs hides waits for disks and for other nodes.
+        let blame = (api == ApiKey::Produce || times.socket > nanos / 2)
+            .then(|| self.delays.explain(&request).1);
+        if let (Some(blame), ApiKey::Produce, DELAYED_NANOS..) = (blame, api, nanos) {
+            let sum = self.delayed.entry(blame).or_default();
+            *sum = (sum.0 + 1, sum.1.wrapping_add(nanos));
+        }
+        if self.slow.is_slow(api, nanos, now.instant) {
+            let slow = SlowRequest {
+                api: api.key(),
+                at: now.timestamp,
+                client: open.session.client.clone(),
+                address: open.session.peer.ip(),
+                bytes,
+                partitions,
+                times,
+                during_checkpoint: stamps.waited_for_checkpoint(&times),
+                awaits_followers: suspects.awaits_followers,
+                blame,
+                requests: 1,
+            };
+            self.slow.add(slow, now.instant);
+        }
+        blame
     }
 }

@@ -6,6 +6,7 @@ use super::Shard;
 use super::backlog::Work;
 use super::refusals::Disconnect;
 use crate::gate::{self, Asked, Party, Settled};
+use crate::metrics::DelayCause;
 use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::request::LARGE_RESPONSE_BYTES;
@@ -221,6 +222,7 @@ impl Shard {
             let Some(open) = self.connections.get_mut(connection) else { continue };
             open.muted_until = None;
             open.paused.quota = false;
+            open.session.pressure = Some((now.instant, DelayCause::Quota.into()));
             if open.refused {
                 self.close(now, connection);
             } else {

@@ -1,5 +1,6 @@
 //! `millstream top`.
 
+mod culprits;
 mod nodes;
 
 use std::time::Duration;
@@ -8,7 +9,7 @@ use clap::Args;
 
 use super::admin_port::AdminPortOptions;
 use super::refresh::Refresher;
-use super::slowlog::places;
+use super::slowlog::{culprit, places};
 use super::table::Table;
 use super::{CliError, timestamp, units};
 use crate::metrics::Histogram;
@@ -98,10 +99,19 @@ fn view(before: &Status, now: &Status, admin: &str) -> String {
     view += &cores(&before.cores, &now.cores, seconds);
     view += "\n";
     view += &apis(before, now, seconds);
+    view += &culprits::table([(before, now)]);
     let mut slow: Vec<_> = now.slow.iter().collect();
     slow.sort_by_key(|slow| core::cmp::Reverse(slow.own_nanos()));
-    let mut table =
-        Table::new(&["SLOWEST LATELY", "TOOK", "WHERE", "REQUESTS", "CLIENT", "SIZE", "AT"]);
+    let mut table = Table::new(&[
+        "SLOWEST LATELY",
+        "TOOK",
+        "WHERE",
+        "REQUESTS",
+        "CLIENT",
+        "SIZE",
+        "AT",
+        "CULPRIT",
+    ]);
     for slow in slow.into_iter().take(SLOW) {
         table.row(vec![
             slow.api.clone(),
@@ -111,6 +121,7 @@ fn view(before: &Status, now: &Status, admin: &str) -> String {
             slow.client.escape_debug().to_string(),
             units::bytes(slow.bytes as u64),
             timestamp::format(Timestamp::new(slow.at_millis)),
+            culprit(slow),
         ]);
     }
     if !table.is_empty() {

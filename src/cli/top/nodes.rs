@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::thread;
 
-use super::{is_later, time};
+use super::{culprits, is_later, time};
 use crate::cli::admin_port::AdminPort;
 use crate::cli::refresh::Refresher;
 use crate::cli::table::Table;
@@ -46,17 +46,22 @@ pub(super) fn run(
             row.resize(COLUMNS.len(), "-".to_owned());
             table.row(row);
         }
-        refresher.show(&(table.render(0) + &errors))?;
+        let looks =
+            before.iter().zip(&now).filter_map(|it| it.0.as_ref().ok().zip(it.1.as_ref().ok()));
+        let culprits = culprits::table(looks.filter(|(before, now)| is_later(before, now)));
+        refresher.show(&(table.render(0) + &culprits + &errors))?;
         before = now;
     }
     Ok(())
 }
 
 fn ask_all(ports: &[AdminPort]) -> Vec<Result<Status, CliError>> {
-    thread::scope(|scope| {
+    let mut all: Vec<Result<Status, CliError>> = thread::scope(|scope| {
         let asked: Vec<_> = ports.iter().map(|port| scope.spawn(|| port.status())).collect();
         asked.into_iter().map(|it| it.join().expect("a request does not panic")).collect()
-    })
+    });
+    Status::locate_culprits(all.iter_mut().flatten());
+    all
 }
 
 fn cells(before: &Status, now: &Status) -> Vec<String> {

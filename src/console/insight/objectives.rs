@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::figures;
-use crate::client::{ClientError, Cluster};
+use super::{figures, units};
+use crate::client::{ClientError, Cluster, nodes};
 use crate::metrics::DelayCause;
-use crate::runtime::{FigureQuery, ObjectiveFigures, ObjectiveStanding, ObjectiveWindow};
+use crate::runtime::{
+    DirectoryPath, FigureQuery, ObjectiveFigures, ObjectiveStanding, ObjectiveWindow,
+};
 
 /// Fewer misses in a minute are no trend, however few requests there were.
 const BURNING_MISSES_MIN: u64 = 3;
@@ -15,8 +17,13 @@ pub struct ClusterObjectives {
     standings: BTreeMap<(Option<String>, String), ObjectiveStanding>,
     /// The nodes whose background work yields.
     pub yielding: Vec<i32>,
-    /// A sentence for each broker that has not answered.
+    /// A sentence for each broker that has not answered, or only in part.
     pub gaps: Vec<String>,
+    /// The brokers that have not answered.
+    pub left_out: Vec<i32>,
+    /// The brokers of earlier releases, whose clocks start only when they read a request.
+    pub outdated: Vec<i32>,
+    directories: Vec<DirectoryPath>,
 }
 
 impl ClusterObjectives {
@@ -24,24 +31,59 @@ impl ClusterObjectives {
     ///
     /// Fails if no broker has figures, or the client may not describe the cluster.
     pub fn gather(cluster: &mut Cluster) -> Result<Self, ClientError> {
-        let nodes = figures::ask_all(cluster, &FigureQuery::Objectives)?;
-        if nodes.answers.is_empty() {
-            return Err(ClientError::Invalid(nodes.gaps.join("; ")));
+        let all = Self::gather_available(cluster)?;
+        if all.directories.is_empty() && all.outdated.is_empty() {
+            return Err(ClientError::Invalid(all.gaps.join("; ")));
         }
+        Ok(all)
+    }
+
+    /// Like [`Self::gather`], but succeeds even if all brokers are left out.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no broker responds, or the client may not describe the cluster.
+    pub fn gather_available(cluster: &mut Cluster) -> Result<Self, ClientError> {
+        let mut silent = nodes::registered(cluster)?;
+        let nodes = figures::ask_all(cluster, &FigureQuery::Objectives)?;
         let mut all = Self { gaps: nodes.gaps, ..Self::default() };
-        nodes.answers.into_iter().for_each(|(node, figures)| all.add(node, figures));
+        for (node, figures) in nodes.answers {
+            silent.remove(&node);
+            all.add(node, figures);
+        }
+        // A broker that stands still is soon fenced, and takes its misses with it.
+        for node in silent.keys() {
+            let name = format!("node {node} ");
+            if !all.gaps.iter().any(|gap| gap.starts_with(&name)) {
+                all.gaps.push(name + "is left out: it is fenced");
+            }
+        }
+        all.left_out = silent.into_keys().collect();
         Ok(all)
     }
 
     pub fn add(&mut self, node: i32, figures: ObjectiveFigures) {
         self.yielding.extend(figures.is_yielding.then_some(node));
-        for ObjectiveStanding { topic, objective, share, hour, minute } in figures.objectives {
+        self.outdated.extend(figures.log_directories.is_empty().then_some(node));
+        if figures.omitted > 0 {
+            let omitted = units::count(figures.omitted as u64, "objective");
+            self.gaps.push(format!("node {node} has {omitted} more than it can report"));
+        }
+        for ObjectiveStanding { topic, objective, share, hour, minute, total } in figures.objectives
+        {
             let sum = self.standings.entry((topic.clone(), objective.clone()));
             let sum =
                 sum.or_insert(ObjectiveStanding { topic, objective, share, ..Default::default() });
             sum.hour.add(&hour);
             sum.minute.add(&minute);
+            sum.total.add(&total);
         }
+        self.directories.extend(figures.log_directories);
+        let windows = self
+            .standings
+            .values_mut()
+            .flat_map(|it| [&mut it.hour, &mut it.minute, &mut it.total]);
+        windows.flat_map(|it| &mut it.culprits).for_each(|it| it.culprit.locate(&self.directories));
     }
 
     /// The brokers' objectives first, then those of topics by name.
@@ -53,6 +95,23 @@ impl ClusterObjectives {
 /// Whether the last minute had more misses than the objective allows.
 pub fn is_burning(standing: &ObjectiveStanding) -> bool {
     standing.burn_rate() > 1.0 && standing.minute.misses() >= BURNING_MISSES_MIN
+}
+
+/// The noun for the things that an objective counts.
+pub fn unit(standing: &ObjectiveStanding) -> &'static str {
+    if standing.objective.starts_with("delivery.") { "record" } else { "request" }
+}
+
+/// The reason why an objective that has not failed cannot pass either.
+pub fn doubt(standing: &ObjectiveStanding) -> Option<String> {
+    let (count, needed) = (standing.hour.requests, standing.requests_needed());
+    (count < needed && standing.budget_left() >= 0.0).then(|| {
+        let (objective, count) = (&standing.objective, units::count(count, unit(standing)));
+        format!(
+            "{objective} of {} has {count} in the last hour, and needs {needed}",
+            subject(standing)
+        )
+    })
 }
 
 pub fn subject(standing: &ObjectiveStanding) -> String {
@@ -102,15 +161,15 @@ impl DelayShare {
             ),
             Some(DelayCause::Replication) => (
                 "while they waited for followers",
-                "find the slow follower with `millstream top`, and check its disk and its network",
+                "check the slow follower's disk, its load and its network",
             ),
             Some(DelayCause::Quota) => (
                 "because a quota throttled their client",
                 "raise the limit with `millstream quotas`, or let the client send less",
             ),
             Some(DelayCause::Core) => (
-                "while their core was busy",
-                "let producers send larger batches, spread the busiest topic over more partitions, or add cores",
+                "while their core was busy or stood still",
+                "look for pauses and CPU limits of the process; under load, use larger batches, more partitions or more cores",
             ),
             Some(DelayCause::Validation) => (
                 "while their batches were decompressed or their transaction was verified",
@@ -119,6 +178,10 @@ impl DelayShare {
             Some(DelayCause::Refusal) => (
                 "because the broker could not take them",
                 "look for full disks and missing replicas with `millstream cluster doctor`",
+            ),
+            Some(DelayCause::Consumer) => (
+                "because their consumer had not asked for them, or had asked to wait",
+                "find lagging consumers with `millstream groups list`; check fetch.min.bytes and long transactions",
             ),
             None => {
                 ("for a cause that this release does not know", "ask with the brokers' release")

@@ -125,7 +125,7 @@ fn metrics(
     let mut text = exposition::text(&reports, &lags, &timestamps, clock::now().timestamp);
     let pulse = observer.pulse(PATIENCE)?;
     let figures = observer.history().objectives(&pulse);
-    text += &exposition::objectives(&pulse, &figures);
+    text += &exposition::objectives(&figures);
     if has_kafka_names {
         text += &exposition::kafka_names(&reports, &lags);
     }

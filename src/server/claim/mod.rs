@@ -245,6 +245,7 @@ fn listen(
         if let Some(bytes) = network.receive_buffer_bytes.filter(is_chosen) {
             socket.set_recv_buffer_size(bytes as usize)?;
         }
+        crate::arrival::enable_timestamps(std::os::fd::AsFd::as_fd(&socket));
         sockets.push(socket);
     }
     for socket in &sockets {

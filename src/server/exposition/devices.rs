@@ -59,6 +59,7 @@ mod tests {
     #[test]
     fn a_device_has_the_worst_values_of_its_cores_and_no_pace_without_a_gauge() {
         let report = |path, is_slow, pace: Option<(DiskShortage, u64)>| DeviceReport {
+            directory_id: crate::types::Uuid::ZERO,
             log_directory: FileName::new(path),
             free_bytes: None,
             is_full: false,

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use self::page::Page;
 use super::client_metrics::{Families, Family};
-use super::figures::{BrokerPulse, ObjectiveFigures};
+use super::figures::ObjectiveFigures;
 use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
 use crate::metrics::{Histogram, Metrics, Times};
@@ -73,9 +73,9 @@ pub(super) fn kafka_names(reports: &[Arc<CoreReport>], lags: &[Lag<'_>]) -> Stri
     page.into_text()
 }
 
-pub(super) fn objectives(pulse: &BrokerPulse, figures: &ObjectiveFigures) -> String {
+pub(super) fn objectives(figures: &ObjectiveFigures) -> String {
     let mut page = Page::default();
-    objectives::write(&mut page, pulse, figures);
+    objectives::write(&mut page, figures);
     page.into_text()
 }
 

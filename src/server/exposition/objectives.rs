@@ -1,8 +1,8 @@
 //! Metrics of latency objectives.
 
 use super::{NANOS_PER_SECOND, Page};
-use crate::figures::{BrokerPulse, ObjectiveFigures, ObjectiveStanding};
-use crate::metrics::{Attainment, DelayCause};
+use crate::figures::{ObjectiveFigures, ObjectiveStanding, ObjectiveWindow};
+use crate::metrics::DelayCause;
 
 /// The labels of an objective, without braces. Neither value can contain a character that needs an
 /// escape.
@@ -10,23 +10,28 @@ fn labels(topic: Option<&str>, objective: &str) -> String {
     format!("topic=\"{}\",objective=\"{objective}\"", topic.unwrap_or_default())
 }
 
-pub(super) fn write(page: &mut Page, pulse: &BrokerPulse, figures: &ObjectiveFigures) {
+pub(super) fn write(page: &mut Page, figures: &ObjectiveFigures) {
     let all = || {
-        pulse.objectives.iter().map(|((topic, text), (_, it))| (labels(topic.as_deref(), text), it))
+        figures.objectives.iter().map(|it| (labels(it.topic.as_deref(), &it.objective), &it.total))
     };
     let name = "millstream_objective_requests_total";
-    page.head(name, "counter", "Produce requests that were held against a latency objective.");
+    page.head(name, "counter", "Produce requests or delivered records held against an objective.");
     all().for_each(|(labels, it)| page.sample(name, &format!("{{{labels}}}"), it.requests));
-    let by_cause = |value: fn(&Attainment, usize) -> f64| {
+    let by_cause = |value: fn(&ObjectiveWindow, &str) -> Option<f64>| {
         all().flat_map(move |(labels, it)| {
             let labels = |cause: DelayCause| format!("{{{labels},cause=\"{}\"}}", cause.name());
-            DelayCause::ALL.map(|cause| (labels(cause), value(it, cause as usize)))
+            DelayCause::ALL.map(|cause| (labels(cause), value(it, cause.name()).unwrap_or(0.0)))
         })
     };
     let help = "Requests that missed it, by their main cause.";
-    page.family("millstream_objective_missed_total", help, by_cause(|it, at| it.missed[at] as f64));
+    page.family(
+        "millstream_objective_missed_total",
+        help,
+        by_cause(|it, cause| Some(*it.missed.get(cause)? as f64)),
+    );
     let help = "The time of those requests, by cause.";
-    let seconds = by_cause(|it, at| it.missed_nanos[at] as f64 / NANOS_PER_SECOND);
+    let seconds =
+        by_cause(|it, cause| Some(*it.missed_nanos.get(cause)? as f64 / NANOS_PER_SECOND));
     page.family("millstream_objective_missed_seconds_total", help, seconds);
     let mut gauge = |name, help, value: fn(&ObjectiveStanding) -> f64| {
         let samples = figures

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Culprit, CulpritCount, DirectoryPath};
 use crate::metrics::{Attainment, DelayCause, Histogram};
 
-/// The part of the requests that may miss an objective such as `ack.max<1s`. Without any allowance,
-/// there would be no burn rate.
+/// An objective such as `ack.max<1s` allows no miss. Its burn rate refers to this part instead.
 const ALLOWANCE_MIN: f64 = 1e-6;
 
 /// The buckets of a [`Histogram`] that are not empty, each with its index.
@@ -66,6 +66,10 @@ pub struct ObjectiveFigures {
     pub objectives: Vec<ObjectiveStanding>,
     /// Set while background work yields to an objective.
     pub is_yielding: bool,
+    /// The node's own log directories. Empty from a release that names no culprits.
+    pub log_directories: Vec<DirectoryPath>,
+    /// The number of objectives beyond the limit on `objectives`.
+    pub omitted: usize,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -78,38 +82,79 @@ pub struct ObjectiveStanding {
     pub share: f64,
     pub hour: ObjectiveWindow,
     pub minute: ObjectiveWindow,
+    /// Cumulative since the objective was set, or since the last crash. Empty from earlier releases.
+    pub total: ObjectiveWindow,
 }
 
-/// The requests of some time. The maps are by the names of causes.
+/// The requests of some time, or its delivered records. The maps are by the names of causes.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ObjectiveWindow {
     pub requests: u64,
     pub missed: BTreeMap<String, u64>,
     pub missed_nanos: BTreeMap<String, u64>,
+    /// The missed requests by culprit, the most frequent first.
+    pub culprits: Vec<CulpritCount>,
 }
 
-impl From<&Attainment> for ObjectiveWindow {
-    fn from(attainment: &Attainment) -> Self {
+impl ObjectiveWindow {
+    pub(super) fn of(attainment: &Attainment, directories: &[DirectoryPath]) -> Self {
         let named = |counts: &[u64]| {
             let all = DelayCause::ALL.iter().zip(counts).filter(|(_, count)| **count > 0);
             all.map(|(cause, count)| (cause.name().to_owned(), *count)).collect()
         };
         let (missed, missed_nanos) = (named(&attainment.missed), named(&attainment.missed_nanos));
-        Self { requests: attainment.requests, missed, missed_nanos }
+        let mut window =
+            Self { requests: attainment.requests, missed, missed_nanos, culprits: Vec::new() };
+        let blamed = attainment
+            .blamed
+            .iter()
+            .map(|(blame, count)| (Culprit::new(*blame, directories), *count));
+        window.combine_culprits(blamed, u64::saturating_add);
+        window
     }
-}
 
-impl ObjectiveWindow {
     pub fn add(&mut self, other: &Self) {
-        self.requests = self.requests.saturating_add(other.requests);
+        self.combine(other, u64::saturating_add);
+    }
+
+    /// The difference between two readings of [`ObjectiveStanding::total`].
+    #[must_use]
+    pub fn since(&self, before: &Self) -> Self {
+        let mut difference = self.clone();
+        difference.combine(before, u64::saturating_sub);
+        difference
+    }
+
+    fn combine_culprits(
+        &mut self,
+        more: impl Iterator<Item = (Culprit, u64)>,
+        combine: fn(u64, u64) -> u64,
+    ) {
+        for (culprit, count) in more {
+            match self.culprits.iter_mut().find(|it| it.culprit.is_same(&culprit)) {
+                Some(known) => known.requests = combine(known.requests, count),
+                None => self.culprits.push(CulpritCount { culprit, requests: combine(0, count) }),
+            }
+        }
+        self.culprits.retain(|it| it.requests > 0);
+        self.culprits.sort_by_key(|it| core::cmp::Reverse(it.requests));
+    }
+
+    fn combine(&mut self, other: &Self, combine: fn(u64, u64) -> u64) {
+        self.requests = combine(self.requests, other.requests);
+        self.combine_culprits(
+            other.culprits.iter().map(|it| (it.culprit.clone(), it.requests)),
+            combine,
+        );
         for (sums, more) in
             [(&mut self.missed, &other.missed), (&mut self.missed_nanos, &other.missed_nanos)]
         {
             for (cause, count) in more {
                 let sum = sums.entry(cause.clone()).or_default();
-                *sum = sum.saturating_add(*count);
+                *sum = combine(*sum, *count);
             }
+            sums.retain(|_, sum| *sum > 0);
         }
     }
 
@@ -134,9 +179,26 @@ impl ObjectiveStanding {
     }
 
     /// The unused part of the misses that the objective allows in the last hour. It is negative if
-    /// there were more.
+    /// there were more, and -1 after any miss of an objective that allows none.
     pub fn budget_left(&self) -> f64 {
-        1.0 - self.hour.burn_rate(self.share)
+        match self.hour.misses() {
+            0 => 1.0,
+            _ if self.share >= 1.0 => -1.0,
+            misses => {
+                1.0 - misses as f64 * self.requests_per_miss() / self.hour.requests.max(1) as f64
+            }
+        }
+    }
+
+    /// Rounded, because 99.9 % is inexact in binary, and must allow one miss in exactly 1,000.
+    fn requests_per_miss(&self) -> f64 {
+        let exact = 1.0 / (1.0 - self.share);
+        if (exact.round() / exact - 1.0).abs() < 1e-7 { exact.round() } else { exact }
+    }
+
+    /// The fewest requests that have the objective's percentile.
+    pub fn requests_needed(&self) -> u64 {
+        if self.share >= 1.0 { 1 } else { self.requests_per_miss().ceil() as u64 }
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::documents::{GroupLag, HistoryPoint, NodeHistory, ObjectiveFigures, ObjectiveStanding};
+use super::{DirectoryPath, ObjectiveWindow};
 use crate::metrics::{Attainment, Histogram};
 use crate::shard::Pulse;
 use crate::types::Now;
@@ -21,11 +22,24 @@ const OBJECTIVES_MAX: usize = 1000;
 /// Limit on the groups of one sample of the lag history. Those with the greatest lag are kept.
 const GROUPS_KEPT: usize = 200;
 
-/// The share and the counts of each objective, by topic and text.
-pub(crate) type ObjectiveCounts = BTreeMap<(Option<Arc<str>>, Arc<str>), (f64, Attainment)>;
+/// The topic and the text of an objective.
+type ObjectiveKey = (Option<Arc<str>>, Arc<str>);
+/// The share and the counts of each objective.
+pub(crate) type ObjectiveCounts = BTreeMap<ObjectiveKey, (f64, Attainment)>;
+/// The counts at some Unix milliseconds.
+type CountRing = VecDeque<(i64, Arc<ObjectiveCounts>)>;
+pub(crate) type Carried = BTreeMap<ObjectiveKey, CarriedCounts>;
 pub(super) type GroupLags = BTreeMap<Arc<str>, GroupLag>;
 /// A time, and the groups with the greatest lag at that time.
 type LagSample = (i64, Vec<(Arc<str>, GroupLag)>);
+
+/// An objective's counts from earlier runs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CarriedCounts {
+    pub(super) total: ObjectiveWindow,
+    /// The counts of consecutive intervals, each with its end in Unix milliseconds.
+    pub(super) slices: Vec<(i64, ObjectiveWindow)>,
+}
 
 /// The pulses of all cores, added up.
 #[derive(Debug, Default)]
@@ -33,6 +47,9 @@ pub(crate) struct BrokerPulse {
     sample: Sample,
     pub(crate) objectives: ObjectiveCounts,
     pub(crate) is_yielding: bool,
+    is_starting: bool,
+    omitted: usize,
+    directories: Vec<DirectoryPath>,
 }
 
 /// Cumulative counts.
@@ -53,8 +70,9 @@ struct Sample {
 pub(crate) struct History {
     samples: VecDeque<Sample>,
     /// The objectives at each tick of the last minute, and at each minute of the last hour.
-    recent: VecDeque<Arc<ObjectiveCounts>>,
-    minutes: VecDeque<Arc<ObjectiveCounts>>,
+    recent: CountRing,
+    minutes: CountRing,
+    pub(crate) carried: Carried,
     ticks: usize,
     lags: VecDeque<LagSample>,
     /// The last lag of every group.
@@ -80,11 +98,21 @@ impl BrokerPulse {
                 .map(|it| 1.0 - it.free_bytes as f64 / it.total_bytes.max(1) as f64);
             sum.disk_used = used.chain(sum.disk_used).reduce(f64::max);
             all.is_yielding |= pulse.is_yielding;
+            all.is_starting |= !pulse.has_started;
+            if all.directories.is_empty() {
+                all.directories.extend(
+                    pulse
+                        .directories
+                        .iter()
+                        .map(|(id, path)| DirectoryPath::new(pulse.node, *id, path)),
+                );
+            }
             for it in pulse.objectives {
                 let entry = all.objectives.entry((it.topic, it.objective.text));
                 entry.or_insert((it.objective.share, Attainment::default())).1.add(&it.attainment);
             }
         }
+        all.omitted = all.objectives.len().saturating_sub(OBJECTIVES_MAX);
         all.objectives =
             core::mem::take(&mut all.objectives).into_iter().take(OBJECTIVES_MAX).collect();
         all
@@ -99,7 +127,17 @@ fn push_bounded<T>(ring: &mut VecDeque<T>, item: T, length_max: usize) {
 }
 
 impl History {
-    pub(super) fn add(&mut self, BrokerPulse { mut sample, objectives, .. }: BrokerPulse) {
+    pub(super) fn add(
+        &mut self,
+        BrokerPulse { mut sample, objectives, is_starting, .. }: BrokerPulse,
+    ) {
+        let at_millis = sample.at_millis;
+        self.carried.retain(|key, counts| {
+            // A slice must not stay for longer if the clock was set back.
+            counts.slices.iter_mut().for_each(|(end, _)| *end = at_millis.min(*end));
+            counts.slices.retain(|(end, _)| *end > at_millis - HOUR_MILLIS);
+            is_starting || objectives.contains_key(key)
+        });
         let lags = || self.groups.values();
         sample.lag = (
             lags().filter_map(|it| it.records).fold(0, i64::saturating_add),
@@ -110,9 +148,9 @@ impl History {
         push_bounded(&mut self.samples, sample, SAMPLES_MAX);
         let objectives = Arc::new(objectives);
         if self.ticks.is_multiple_of(TICKS_PER_MINUTE) {
-            push_bounded(&mut self.minutes, Arc::clone(&objectives), 60);
+            push_bounded(&mut self.minutes, (at_millis, Arc::clone(&objectives)), 60);
         }
-        push_bounded(&mut self.recent, objectives, TICKS_PER_MINUTE);
+        push_bounded(&mut self.recent, (at_millis, objectives), TICKS_PER_MINUTE);
         self.ticks += 1;
     }
 
@@ -165,22 +203,69 @@ impl History {
     /// The objectives of `now`, with their requests of the last hour and of the last minute.
     pub(crate) fn objectives(&self, now: &BrokerPulse) -> ObjectiveFigures {
         let standings = now.objectives.iter().map(|(key, (share, attainment))| {
+            let carried = self.carried.get(key);
             // A ring that is not full reaches back to the start, when all counts were zero.
-            let window = |ring: &VecDeque<Arc<ObjectiveCounts>>, length_max: usize| {
+            let window = |ring: &CountRing, length_max: usize, millis: i64| {
                 let oldest = ring.front().filter(|_| ring.len() == length_max);
-                let is_unbroken = ring.iter().all(|it| it.contains_key(key));
-                let before = oldest.filter(|_| is_unbroken).and_then(|it| it.get(key));
-                (&before.map_or(*attainment, |(_, before)| attainment.since(before))).into()
+                let is_unbroken = ring.iter().all(|it| it.1.contains_key(key));
+                let before = oldest.filter(|_| is_unbroken).and_then(|it| it.1.get(key));
+                let own = before.map(|(_, before)| attainment.since(before));
+                let mut sum =
+                    ObjectiveWindow::of(own.as_ref().unwrap_or(attainment), &now.directories);
+                let slices = carried.into_iter().flat_map(|it| &it.slices);
+                slices
+                    .filter(|it| it.0 > now.sample.at_millis - millis)
+                    .for_each(|it| sum.add(&it.1));
+                sum
             };
+            let mut total = ObjectiveWindow::of(attainment, &now.directories);
+            if let Some(carried) = carried {
+                total.add(&carried.total);
+            }
             ObjectiveStanding {
                 topic: key.0.as_deref().map(str::to_owned),
                 objective: key.1.to_string(),
                 share: *share,
-                hour: window(&self.minutes, 60),
-                minute: window(&self.recent, TICKS_PER_MINUTE),
+                hour: window(&self.minutes, 60, HOUR_MILLIS),
+                minute: window(&self.recent, TICKS_PER_MINUTE, MINUTE_MILLIS),
+                total,
             }
         });
-        ObjectiveFigures { objectives: standings.collect(), is_yielding: now.is_yielding }
+        ObjectiveFigures {
+            objectives: standings.collect(),
+            is_yielding: now.is_yielding,
+            log_directories: now.directories.clone(),
+            omitted: now.omitted,
+        }
+    }
+
+    /// The counts for the next run. `last` is the pulse of the stopped cores.
+    pub(crate) fn to_carry(&self, last: &BrokerPulse) -> Carried {
+        let recent_from = self.recent.front().map_or(i64::MAX, |it| it.0);
+        let marks = self.minutes.iter().filter(|it| it.0 < recent_from).chain(&self.recent);
+        let marks =
+            marks.map(|(at, it)| (*at, &**it)).chain([(last.sample.at_millis, &last.objectives)]);
+        let all = last.objectives.iter().map(|(key, (_, attainment))| {
+            let mut counts = self.carried.get(key).cloned().unwrap_or_default();
+            counts.total.add(&ObjectiveWindow::of(attainment, &last.directories));
+            let (mut before, mut slices) = (&Attainment::default(), Vec::new());
+            let none = before;
+            for (index, (at, objectives)) in marks.clone().enumerate() {
+                let after = objectives.get(key).map_or(none, |it| &it.1);
+                if after.requests < before.requests {
+                    // The objective was removed and set again.
+                    slices.clear();
+                }
+                let new = after.since(core::mem::replace(&mut before, after));
+                // The first mark of a full ring has the counts from before the hour.
+                if new.requests > 0 && (index > 0 || self.minutes.len() < 60) {
+                    slices.push((at, ObjectiveWindow::of(&new, &last.directories)));
+                }
+            }
+            counts.slices.extend(slices);
+            (key.clone(), counts)
+        });
+        all.filter(|(_, counts)| counts.total.requests > 0).collect()
     }
 }
 
@@ -214,7 +299,7 @@ mod tests {
         let mut attainment = Attainment { requests: 100 * seconds, ..Attainment::default() };
         attainment.missed[0] = 10 * seconds.min(600);
         let objectives = [((None, "ack.p99<5ms".into()), (0.99, attainment))].into();
-        BrokerPulse { sample, objectives, is_yielding: false }
+        BrokerPulse { sample, objectives, ..BrokerPulse::default() }
     }
 
     fn after(ticks: u64) -> History {
@@ -231,6 +316,23 @@ mod tests {
             assert_eq!(points.len(), count, "{ticks}, {minutes}");
             assert!(points.iter().all(|it| it.written_bytes_per_second == 1000), "{points:?}");
             assert!(history.samples.len() <= SAMPLES_MAX);
+        }
+    }
+
+    #[test]
+    fn carried_counts_keep_their_age() {
+        for ticks in [3, 240, 1000] {
+            let (history, last) = (after(ticks), pulse(ticks));
+            let next = History { carried: history.to_carry(&last), ..History::default() };
+            let standing = |downtime| {
+                let idle =
+                    BrokerPulse { objectives: pulse(0).objectives, ..pulse(ticks + downtime) };
+                next.objectives(&idle).objectives.remove(0)
+            };
+            let before = history.objectives(&last).objectives.remove(0);
+            assert_eq!(standing(0).hour, before.hour);
+            assert_eq!((standing(12).minute.requests, standing(720).hour.requests), (0, 0));
+            assert_eq!(standing(720).total, before.total);
         }
     }
 

@@ -1,6 +1,8 @@
 //! The thread that keeps a broker's history and answers queries for its figures, which arrive as
 //! DescribeNode requests. Answers are reused for a while, so viewers share their cost.
 
+mod carried;
+mod culprits;
 mod documents;
 mod groups;
 mod history;
@@ -15,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+pub(crate) use self::carried::CountsFile;
+pub use self::culprits::{Culprit, CulpritCount, DirectoryPath};
 pub use self::documents::{
     ConnectedClient, GroupFigures, GroupLag, HistoryPoint, NodeHistory, ObjectiveFigures,
     ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause, TopicFigures, TopicLoad,

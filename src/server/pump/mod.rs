@@ -23,6 +23,7 @@ use self::securing::Published;
 pub(super) use self::securing::{Handshake, LoginDone, LoginPool, LoginWork};
 pub(super) use self::sending::SendLimits;
 use self::sending::Sending;
+use super::arrival::PollWatch;
 use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
@@ -46,7 +47,7 @@ use super::workers::{Done, Door, Work};
 use crate::io::{DiskOp, DiskRequest, FileHandle};
 use crate::metrics::Histogram;
 use crate::request::PushedMetrics;
-use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
+use crate::shard::{Effect, Exit, Input, Pulse, Shard, TransferredConnection};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Map, Now, ShardId, Timestamp};
 
@@ -141,6 +142,7 @@ struct Pump {
     turns: Histogram,
     /// Set if the last event loop turn took longer than [`PHASE_MAX`].
     was_long: bool,
+    polls: PollWatch,
     idle_memory: IdleMemory,
     log: Log,
     published: Published,
@@ -148,12 +150,12 @@ struct Pump {
     lookups: VecDeque<Sender<(ShardId, Vec<Option<Timestamp>>)>>,
 }
 
-/// Runs a core until its shard exits.
+/// Runs a core until its shard exits. Also returns the shard's final counts.
 ///
 /// # Errors
 ///
 /// Fails if the driver cannot be created or stops working.
-pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
+pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<(Exit, Pulse)> {
     let log = Log::new(core.shard.id());
     let (driver, choice) = core.drivers.open()?;
     let limits = if choice.kind == DriverKind::FullRing { limits } else { limits.copying() };
@@ -184,6 +186,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
         read_failures: 0,
         turns: Histogram::default(),
         was_long: false,
+        polls: PollWatch::new(clock::instant()),
         idle_memory: IdleMemory::default(),
         log,
         published: Published::default(),
@@ -195,7 +198,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
     loop {
         pump.turn()?;
         if let Some(exit) = pump.exit {
-            return Ok(exit);
+            return Ok((exit, pump.core.shard.pulse(clock::now())));
         }
     }
 }
@@ -212,12 +215,8 @@ impl Pump {
             }
         }
         let mut completions = std::mem::take(&mut self.completions);
-        self.driver.turn(timeout, &mut completions)?;
-        if self.was_long {
-            self.collect_all(&mut completions)?;
-        }
+        let begun = self.poll(timeout, &mut completions)?;
         self.core.waker.is_awake();
-        let begun = clock::now();
         self.look_for_suspension(begun);
         let mut now = begun;
         for completion in completions.drain(..) {
@@ -259,7 +258,9 @@ impl Pump {
         self.core.mesh.flush();
         self.answer_questions(now);
         self.publish_security();
-        let nanos = clock::instant().since(begun.instant).as_nanos() as u64;
+        now.instant = clock::instant();
+        self.polls.entered = now.instant;
+        let nanos = now.instant.since(begun.instant).as_nanos() as u64;
         self.turns.record(nanos);
         self.was_long = Duration::from_nanos(nanos) > PHASE_MAX;
         self.core.shard.turn_took(now, nanos);
@@ -269,6 +270,34 @@ impl Pump {
             release_free_memory();
         }
         Ok(())
+    }
+
+    /// Waits for completions, in naps that reveal a stall. Returns the last clock reading.
+    fn poll(
+        &mut self,
+        mut timeout: Option<Duration>,
+        completions: &mut Vec<Completion<Name>>,
+    ) -> io::Result<Now> {
+        loop {
+            let nap = self.polls.nap(self.core.shard.tightest_limit());
+            let nap = nap.filter(|nap| timeout.is_none_or(|it| *nap < it));
+            self.driver.turn(nap.or(timeout), completions)?;
+            let now = clock::now();
+            let took = now.instant.since(self.polls.entered);
+            if let Some(stall) = self.polls.polled(nap.or(timeout), now.instant) {
+                self.core.shard.overslept(now.instant, stall.as_nanos() as u64);
+            }
+            if self.polls.is_behind {
+                // An interrupted poll reports nothing, and the next turn would date its events late.
+                self.driver.turn(Some(Duration::ZERO), completions)?;
+                self.collect_all(completions)?;
+                return Ok(clock::now());
+            }
+            if !completions.is_empty() || nap.is_none_or(|it| took < it) {
+                return Ok(now);
+            }
+            timeout = timeout.map(|it| it.saturating_sub(took));
+        }
     }
 
     /// Drains all pending io_uring completions. Newer kernels return only about 20 per call, oldest
@@ -506,6 +535,7 @@ impl Pump {
             && !socket.ready
         {
             socket.ready = true;
+            socket.clock.had_event(self.polls.quiet_until);
             self.ready.push_back(connection);
         }
     }
@@ -569,6 +599,10 @@ impl Pump {
             let mut socket = Socket::accepted(descriptor, self.transport_of(&listener));
             socket.is_for_nodes = is_for_nodes;
             self.watch(token, socket);
+            if self.polls.is_behind {
+                // The client may have sent requests while it waited to be accepted.
+                self.make_ready(token);
+            }
             self.core.shard.handle(now, Input::Opened { connection, peer, listener });
         }
         // `ACCEPTS_MAX` was reached, so continue in the next turn. The poll would not fire again
@@ -601,13 +635,16 @@ impl Pump {
             return now;
         };
         if socket.is_handshaking() {
+            socket.clock.drained();
             self.continue_handshake(token);
             return now;
         }
         let (moved, has_more) = socket.receive(space, &mut self.sending.tls);
         match moved {
             Moved::Bytes(bytes) => {
-                now.instant = clock::instant();
+                let timing = socket.clock.time(bytes, has_more);
+                (now.instant, self.polls.last_read) = (timing.read_at, timing.read_at);
+                self.core.shard.time_read(connection, timing);
                 self.core.shard.handle(now, Input::Received { connection, bytes });
                 if self.core.shard.has_answered_at_once() {
                     let begun = std::mem::replace(&mut now.instant, clock::instant());
@@ -627,10 +664,8 @@ impl Pump {
             }
             // A part of a TLS record has arrived, and more bytes or the end of the stream follow.
             Moved::Blocked if has_more || socket.is_ending_in_tls() => self.make_ready(token),
-            Moved::Blocked
-            | Moved::FileBytes(_)
-            | Moved::Unreadable { .. }
-            | Moved::Cold { .. } => {}
+            Moved::Blocked => socket.clock.drained(),
+            Moved::FileBytes(_) | Moved::Unreadable { .. } | Moved::Cold { .. } => {}
         }
         now
     }

@@ -204,6 +204,7 @@ impl Pump {
         let mut flushes = std::mem::take(&mut self.flushes);
         self.core.shard.take_flushes(&mut flushes);
         for connection in flushes.drain(..) {
+            self.core.shard.time_flush(connection, crate::clock::instant);
             self.flush(now, connection.get(), true);
         }
         self.flushes = flushes;

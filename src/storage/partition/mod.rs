@@ -5,13 +5,16 @@ mod cut;
 mod producers;
 mod replica;
 mod tier;
+mod timeline;
 mod waiting;
 
 use crate::config::{CleanupSettings, CopyLag, TierMode};
 use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Stamp};
-use crate::types::{LeaderEpoch, Now, Offset, PartitionSequence, Timestamp, TopicPartition};
+use crate::types::{
+    Instant, LeaderEpoch, Now, Offset, PartitionSequence, Timestamp, TopicPartition,
+};
 
 pub use self::cut::{CutSearch, CutShortcut};
 pub use self::producers::{
@@ -20,6 +23,7 @@ pub use self::producers::{
 };
 pub use self::replica::{HandoverBar, LeaderTerms, Replica, ReplicaRole};
 pub use self::tier::{ReplicaTier, TierExtent};
+pub use self::timeline::{AppendRun, DeliveredRange, Timeline};
 pub use self::waiting::{Waiter, Waiting};
 
 /// Number of low bits of a partition sequence number that count changes; the high bits hold the
@@ -93,6 +97,8 @@ pub struct Partition {
     pub first_dirty_offset: Offset,
     pub replica: Replica,
     pub tier: ReplicaTier,
+    /// Kept while consumers read from this leader under an objective for deliveries.
+    pub timeline: Option<Box<Timeline>>,
     /// In-memory producer snapshots that speed up truncation. There are at most two, and the older
     /// of two is not above the high watermark.
     bookmarks: Vec<cut::Bookmark>,
@@ -129,6 +135,7 @@ impl Partition {
             truncation_sequence: PartitionSequence::new(0),
             replica: Replica::new(start),
             tier: ReplicaTier::default(),
+            timeline: None,
             bookmarks: Vec::new(),
             end,
             durable_end: end,
@@ -220,6 +227,31 @@ impl Partition {
             self.replica.advance(self.end);
         } else if self.settings.durability == Durability::Memory {
             self.replica.advance(self.local_end());
+        }
+        if self.timeline.is_some() {
+            self.time_append(header.base_offset, now.instant);
+        }
+    }
+
+    #[inline(never)]
+    fn time_append(&mut self, base_offset: Offset, now: Instant) {
+        let is_leader = self.is_leader();
+        self.timeline.take_if(|it| !is_leader || it.end_offset() != base_offset);
+        if let Some(timeline) = &mut self.timeline {
+            timeline.appended(self.end, now);
+        }
+        self.time_progress(now);
+    }
+
+    /// Call after the durable end or the high watermark may have risen.
+    #[inline]
+    pub fn time_progress(&mut self, now: Instant) {
+        if self.timeline.is_none() {
+            return;
+        }
+        let (stored, visible) = (self.local_end().offset, self.high_watermark().offset);
+        if let Some(timeline) = &mut self.timeline {
+            timeline.progressed(stored, visible, self.replica.slowest_follower, now);
         }
     }
 

@@ -4,7 +4,7 @@
 
 use super::{LogEnd, Waiter, Waiting};
 use crate::log::ReadEnd;
-use crate::types::{Instant, Offset, ShardId};
+use crate::types::{Instant, NodeId, Offset, ShardId};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReplicaRole {
@@ -60,6 +60,8 @@ pub struct Replica {
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.
     pub followed_high_watermark: Option<Offset>,
+    /// On a leader: the follower that the high watermark waits for.
+    pub slowest_follower: Option<NodeId>,
     high_watermark: ReadEnd,
     /// The bytes below the high watermark, counted as in [`LogEnd`].
     visible_bytes: u64,

@@ -3,7 +3,7 @@
 use super::Reply;
 use crate::partition::{Marker, MarkerFenced, Partition, ProducerBatch, SequenceCheck};
 use crate::record::BatchHeader;
-use crate::types::{Instant, Offset, ProducerEpoch, Timestamp};
+use crate::types::{Instant, NodeId, Offset, ProducerEpoch, Timestamp};
 
 /// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -18,6 +18,8 @@ pub struct Appended {
     /// The last instant, up to the batch's acknowledgement, at which the shard was running a
     /// checkpoint.
     pub checkpoint_until: Instant,
+    /// The follower that confirmed the batch last, if the acknowledgement waited for one.
+    pub follower: Option<NodeId>,
 }
 
 /// Why a batch was not appended.

@@ -286,6 +286,7 @@ impl Store {
             log_start_offset: partition.log_start(),
             at: (now.instant, now.instant),
             checkpoint_until,
+            follower: None,
         };
         let early = partition.acknowledges_from_memory(batch.header)
             || planted(Bug::AcknowledgeBeforeCommit);
@@ -396,6 +397,7 @@ impl Store {
                 partition.log.release(&mut self.out.queue(Owner::Log(slot)));
             }
             partition.set_durable_end(end);
+            partition.time_progress(now.instant);
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             if let Some((reply, mut appended)) = answer {
                 appended.at.1 = now.instant;

@@ -102,8 +102,10 @@ impl Watermarks {
         if !self.answers.is_empty() {
             let below = (slot, Offset::ZERO, 0)..(slot, partition.high_watermark().offset, 0);
             let answers = self.answers.extract_if(below, |_, _| true);
-            out.events()
-                .extend(answers.map(|(_, (reply, it))| StoreEvent::Appended(reply, Ok(it))));
+            let follower = partition.replica.slowest_follower;
+            out.events().extend(answers.map(|(_, (reply, it))| {
+                StoreEvent::Appended(reply, Ok(Appended { follower, ..it }))
+            }));
         }
         if partition.replica.is_watched() {
             let last_stable = partition.last_stable().offset;

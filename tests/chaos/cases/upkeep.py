@@ -55,6 +55,7 @@ def check_admin_port(node):
     sample = f'missed_total{{topic="replication",objective="ack.p99<{LIMIT_SECONDS}s",cause="replication"}} '
     expect("the misses in /metrics", int(re.search(rf"{re.escape(sample)}(\d+)", call("/metrics")[1])[1]) > 0, True)
     expect("the objectives in the console", '"topic":"quota"' in call("/api/latency")[1], True)
+    expect("the culprit in the console", "node 2, log directory /" in call("/api/latency")[1], True)
     expect("a search for records", call("/api/records", '{"topic": "met"}')[0], 403)
 
 
@@ -70,7 +71,7 @@ def objectives(cluster):
     for topic, replicas in (("disk", [2]), ("replication", [1, 2]), ("quota", [1])):
         admin.create(cluster, topic, [replicas], objective)
         admin.write(cluster, topic, "in time")
-    admin.create(cluster, "met", [[1]], {"latency.objectives": "ack.p99<60s"})
+    admin.create(cluster, "met", [[1]], {"latency.objectives": "ack.max<60s"})
     admin.write(cluster, "met", "in time")
 
     stall = disk.stalled()
@@ -84,16 +85,18 @@ def objectives(cluster):
         cluster.wait(f"misses of {topic}", lambda it=topic: standing(cluster, it)["hour"]["missed"])
         found = standing(cluster, topic)
         expect(f"the cause in {found}", found["hour"]["causes"][0]["cause"], topic)
+        culprit = found["hour"]["culprits"][0]
+        expected = (None, False) if topic == "quota" else (2, True)
+        expect(f"the culprit in {found}", (culprit["node"], bool(culprit["log_directory"])), expected)
         expect("the budget is used up", found["budget_left"] < 0, True)
     expect("the exit code", cluster.refusal("slo", "--check")[:2], "3:")
     met = json.loads(cluster.run("slo", "--topic", "met", "--check", "--json"))["objectives"][0]
     expect("a met objective", (met["hour"]["requests"], met["hour"]["missed"], met["budget_left"]), (1, 0, 1))
     check_admin_port(first)
-    # A killed broker would be fenced at once, and no longer be asked.
     second.freeze()
     refusal = cluster.refusal("slo", "--topic", "met", "--check")
     second.thaw()
-    expect("a verdict without a broker", "cannot be judged" in refusal, True)
+    expect("a verdict without a broker", "could not be judged" in refusal, True)
     return "three causes named"
 
 

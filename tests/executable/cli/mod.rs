@@ -8,6 +8,7 @@ mod compaction;
 mod costs;
 mod groups;
 mod inspect;
+mod objectives;
 mod records;
 mod self_test;
 mod sending;

@@ -26,7 +26,7 @@ fn the_slowest_requests_say_what_they_waited_for() {
     assert_eq!((&produce["api"], &produce["client"]), (&"Produce".into(), &"millstream".into()));
     assert_eq!((&produce["partitions"], &produce["address"]), (&1.into(), &"127.0.0.1".into()));
     let seconds = |name: &str| produce[format!("{name}_seconds")].as_f64().unwrap();
-    let stages = ["room", "prepare", "append", "commit", "answer"].map(seconds);
+    let stages = ["socket", "room", "prepare", "append", "commit", "answer"].map(seconds);
     assert!(seconds("commit") > 0.0, "{produce}");
     assert!((stages.iter().sum::<f64>() - seconds("total")).abs() < 1e-9, "{produce}");
     let table = broker.watch(&["slowlog", "--max", "3"]);

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream::types::Uuid;
 use millstream_testing::admin::{get, page, samples};
 use millstream_testing::broker::Broker;
+use millstream_testing::client::Client;
+use millstream_testing::command::while_frozen;
 use millstream_testing::folder::Folder;
-use millstream_testing::requests::create_topic;
+use millstream_testing::requests::{create_topic, with_produce};
 use serde_json::Value;
 
 use super::administration::produce;
@@ -196,6 +198,13 @@ fn routes_and_fields_of_the_admin_port_stay() {
         assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
         assert!(answer.contains(&format!("content-type: {media_type}\r\n")), "{path}: {answer}");
     }
+    // Only a slow produce request fills the list `delayed`.
+    let mut client = Client::connect(broker.address);
+    while_frozen(broker.pid(), || {
+        with_produce("t", None, |it| client.submit(9, it)).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    });
+    client.frame();
     let mut found = BTreeSet::new();
     fields("", &serde_json::from_str(&page(admin, "/status").1).unwrap(), &mut found);
     let promised: BTreeSet<String> = STATUS.lines().map(str::to_owned).collect();

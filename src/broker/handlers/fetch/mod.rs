@@ -21,6 +21,7 @@ use smallvec::SmallVec;
 
 use self::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::log::Part;
+use crate::partition::DeliveredRange;
 use crate::partitions::fetch_session::{Mode, SessionRequest, TopicKey, Wanted};
 use crate::partitions::{Answer, Ask, AskError, ReadResult, Topics};
 use crate::protocol::messages::fetch::{
@@ -398,6 +399,9 @@ impl Fetch {
             self.authorize_again(ctx);
         }
         self.trim();
+        if ctx.view.topics.has_objectives() {
+            self.note_delivered(ctx);
+        }
         let (Mode::Full(session_id) | Mode::Incremental(session_id)) = self.mode;
         if let Some(session) = ctx.state.sessions.get_mut(session_id) {
             let incremental = matches!(self.mode, Mode::Incremental(_));
@@ -419,6 +423,26 @@ impl Fetch {
             }
         }
         self.write(ctx, session_id);
+    }
+
+    #[inline(never)]
+    fn note_delivered(&self, ctx: &mut Context<'_>) {
+        let watch = &mut ctx.state.watch;
+        watch.delivered.clear();
+        watch.lingered_nanos =
+            if self.bytes_min > 1 || self.read_committed { self.waited_nanos } else { 0 };
+        for item in &self.items {
+            if let (Some(id), Some(Ok(ReadResult { bounds, .. })), bytes @ 1..) =
+                (item.id, &item.result, item.bytes())
+                && ctx.view.topics.times_deliveries(id.topic)
+            {
+                let readable_end =
+                    if self.read_committed { bounds.last_stable } else { bounds.high_watermark };
+                watch
+                    .delivered
+                    .push((id, DeliveredRange { offset: item.wanted.offset, bytes, readable_end }));
+            }
+        }
     }
 
     /// Drops reads until the response fits in `bytes_max`. Other shards read independently of each

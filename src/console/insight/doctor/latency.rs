@@ -2,7 +2,7 @@
 
 use super::Severity::{Problem, Warning};
 use super::{Diagnosis, Evidence};
-use crate::insight::objectives::{DelayShare, is_burning, subject};
+use crate::insight::objectives::{DelayShare, is_burning, subject, unit};
 use crate::runtime::ObjectiveStanding;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
@@ -23,8 +23,11 @@ fn objective(standing: &ObjectiveStanding) -> Option<Diagnosis> {
     let causes = DelayShare::all(&standing.minute);
     let main = causes.first().filter(|_| is_burning(standing))?;
     let (missed, requests) = (standing.minute.misses(), standing.minute.requests);
+    let culprit = standing.minute.culprits.iter().find(|it| it.culprit.cause == main.cause);
+    let culprit = culprit.map_or(String::new(), |it| format!(" ({})", it.culprit));
+    let unit = unit(standing);
     let finding = format!(
-        "objective {} of {} is missed by {missed} of the last minute's {requests} requests, mostly {}",
+        "objective {} of {} is missed by {missed} of the last minute's {requests} {unit}s, mostly {}{culprit}",
         standing.objective,
         subject(standing),
         main.explanation()

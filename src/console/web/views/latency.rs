@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::client::Cluster;
-use crate::insight::objectives::{ClusterObjectives, DelayShare, is_burning};
+use crate::insight::objectives::{ClusterObjectives, DelayShare, doubt, is_burning};
 use crate::insight::{figures, timestamp};
 use crate::metrics::Histogram;
 use crate::runtime::{FigureQuery, HistoryPoint, NodeHistory, Status};
@@ -95,10 +95,12 @@ pub(super) fn history(
 pub(super) fn objectives(cluster: &mut Cluster) -> Result<Document, ApiError> {
     let all = ClusterObjectives::gather(cluster)?;
     let rows = all.standings().map(|it| {
-        let causes = DelayShare::all(if is_burning(it) { &it.minute } else { &it.hour });
+        let window = if is_burning(it) { &it.minute } else { &it.hour };
+        let causes = DelayShare::all(window);
         let state = match it {
             _ if is_burning(it) => "burning",
             _ if it.budget_left() < 0.0 => "missed",
+            _ if doubt(it).is_some() || !all.gaps.is_empty() => "not judged",
             _ => "met",
         };
         [
@@ -110,6 +112,7 @@ pub(super) fn objectives(cluster: &mut Cluster) -> Result<Document, ApiError> {
             it.budget_left().into(),
             it.burn_rate().into(),
             causes.iter().map(|it| json!([it.cause, it.time])).collect(),
+            window.culprits.first().map(|it| it.culprit.to_string()).into(),
         ]
     });
     let facts = json!({ "notes": all.gaps, "yielding": all.yielding, "checked_at": timestamp::now().get() });
@@ -122,12 +125,14 @@ pub(super) fn objectives(cluster: &mut Cluster) -> Result<Document, ApiError> {
         "budget_left",
         "burn_rate",
         "causes",
+        "culprit",
     ];
     Ok(Document::new(facts).with("objectives", columns, rows))
 }
 
 pub(super) fn slow_requests(cluster: &mut Cluster) -> Result<Document, ApiError> {
-    let nodes = figures::ask_all::<Status>(cluster, &FigureQuery::Status)?;
+    let mut nodes = figures::ask_all::<Status>(cluster, &FigureQuery::Status)?;
+    Status::locate_culprits(nodes.answers.iter_mut().map(|it| &mut it.1));
     let mut slow: Vec<_> = nodes
         .answers
         .iter()
@@ -135,8 +140,13 @@ pub(super) fn slow_requests(cluster: &mut Cluster) -> Result<Document, ApiError>
         .collect();
     slow.sort_by_key(|(_, it)| core::cmp::Reverse(it.own_nanos()));
     let rows = slow.into_iter().map(|(node, it)| {
-        let name =
-            |stage| if stage == "commit" && it.during_checkpoint { "checkpoint" } else { stage };
+        let name = |stage| {
+            if stage == "commit" && it.during_checkpoint {
+                "checkpoint"
+            } else {
+                it.stage_label(stage)
+            }
+        };
         let stages = it.own_stages().map(|(stage, nanos)| {
             json!([name(stage), nanos as f64 / it.own_nanos().max(1) as f64])
         });
@@ -148,11 +158,12 @@ pub(super) fn slow_requests(cluster: &mut Cluster) -> Result<Document, ApiError>
             stages.collect(),
             json!(it.client),
             it.bytes.into(),
+            it.culprit.as_ref().map(ToString::to_string).into(),
         ]
     });
     Ok(Document::default().with(
         "slow",
-        &["at", "node", "api", "total_seconds", "stages", "client", "size_bytes"],
+        &["at", "node", "api", "total_seconds", "stages", "client", "size_bytes", "culprit"],
         rows,
     ))
 }

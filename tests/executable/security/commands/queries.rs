@@ -33,6 +33,8 @@ fn by_names(client: &mut Client, resource_name: &str, names: &[&str]) -> (i16, S
 fn both_spellings_of_a_query_have_the_same_answers_and_permissions() {
     let broker = SecuredBroker::start("node.id=1");
     broker.admin("millstream topics create hidden");
+    let check = format!("millstream slo --check --bootstrap {}", broker.addresses[0].1);
+    broker.fails(&check, "could not be judged: could not read the figures of node 1");
     let client = &mut Client::open(broker.addresses[0].1.parse().unwrap()).unwrap();
     for (client_software_name, is_listed) in [("millstream", true), ("other", false)] {
         let request = ApiVersionsRequest {

@@ -11,7 +11,7 @@ use millstream::security::rustls::{ClientConnection, StreamOwned};
 use millstream::security::tls::TlsClient;
 use millstream::security::tls::authority::{Authority, Validity};
 use millstream_testing::client::{Client, Heard, frame};
-use millstream_testing::command::{finish, millstream};
+use millstream_testing::command::{finish, millstream, while_frozen};
 
 use super::Secured;
 
@@ -41,6 +41,21 @@ fn read_frame(stream: &mut Stream) -> std::io::Result<Vec<u8>> {
 fn ask_versions(stream: &mut Stream) -> std::io::Result<Vec<u8>> {
     stream.write_all(&frame(0, &ApiVersionsRequest::default()))?;
     read_frame(stream)
+}
+
+#[test]
+fn the_wait_in_the_socket_counts_through_tls() {
+    let secured = Secured::start("1", &[]);
+    let mut stream = connect(&secured, &client_of(&secured, &secured.authority, "TLSv1.3"));
+    ask_versions(&mut stream).unwrap();
+    let stall = Duration::from_millis(300);
+    while_frozen(secured.broker.pid(), || {
+        stream.write_all(&frame(0, &ApiVersionsRequest::default())).unwrap();
+        std::thread::sleep(stall);
+    });
+    read_frame(&mut stream).unwrap();
+    let name = "millstream_request_stage_seconds_sum{api=\"ApiVersions\",stage=\"socket\"}";
+    assert!(secured.metric(name) > 0.5 * stall.as_secs_f64());
 }
 
 #[test]
