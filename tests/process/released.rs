@@ -245,6 +245,12 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
                 broker.wait_until_serving()?;
                 found(&folder, &broker)
                     .map_err(|why| format!("format {version}, {state}: {why}"))?;
+                if version >= 13
+                    && state == "clean"
+                    && broker.metric_sum("millstream_objective_requests_total")? == 0.0
+                {
+                    return Err(format!("format {version}: the counts of the objective are lost"));
+                }
                 broker.stop()?;
                 starts += 1;
             }
