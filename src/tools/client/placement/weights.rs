@@ -28,23 +28,39 @@ impl PartitionWeights {
         if self.weighs_leaders {
             self.even_out(goal, Duty::Leadership, moves);
         } else {
-            while goal.shift_leaders(moves) {}
+            loop {
+                for topic in moves.chunk_by_mut(is_same_topic) {
+                    while goal.shift_leaders(topic) {}
+                }
+                if !goal.shift_leaders(moves) {
+                    break;
+                }
+            }
         }
     }
 
     fn even_out(&self, goal: &PlacementGoal, duty: Duty, moves: &mut [ReplicaMove]) {
         let fixed = |node: &i32| self.fixed.get(node).filter(|_| duty == Duty::Replica);
         let fixed = goal.targets.iter().map(|it| (*it, fixed(it).copied().unwrap_or(0))).collect();
-        let weighed = |it: &ReplicaMove| WeighedReplicas {
-            weight: self.of(&it.partition),
-            nodes: it.to.clone(),
-        };
-        let mut partitions: Vec<_> = moves.iter().map(weighed).collect();
+        let mut partitions = Vec::new();
+        for (topic, moves) in moves.chunk_by(is_same_topic).enumerate() {
+            partitions.extend(moves.iter().map(|it| WeighedReplicas {
+                topic,
+                weight: self.of(&it.partition),
+                nodes: it.to.clone(),
+                ..WeighedReplicas::default()
+            }));
+        }
+        let (racks, room_bytes) = (&goal.racks, &BTreeMap::new());
         let terms =
-            SpreadTerms { duty, racks: &goal.racks, is_sample: false, steps_max: usize::MAX };
+            SpreadTerms { duty, racks, room_bytes, is_sample: false, steps_max: usize::MAX };
         terms.even_out(fixed, &mut partitions);
         moves.iter_mut().zip(partitions).for_each(|(it, planned)| it.to = planned.nodes);
     }
+}
+
+fn is_same_topic(one: &ReplicaMove, other: &ReplicaMove) -> bool {
+    one.partition.0 == other.partition.0
 }
 
 #[cfg(test)]
@@ -91,17 +107,17 @@ mod tests {
         assert_eq!(totals(&goal, &uneven, 1), [100, 100]);
         let goal = weighed(&[1, 2], &[100, 101, 100], false);
         assert_eq!(goal.plan(&[topic("t", &[&[1], &[1], &[2]])]).unwrap(), []);
-        let goal = weighed(&[1, 2], &[10_000_000, 10], false);
-        assert_eq!(goal.plan(&[topic("t", &[&[1], &[1]])]).unwrap(), []);
+        let goal = weighed(&[1, 2], &[10_000_000, 10, 10], false);
+        assert_eq!(goal.plan(&[topic("t", &[&[1], &[1], &[2]])]).unwrap(), []);
     }
 
     #[test]
     fn replicas_outside_the_plan_count() {
-        let mut goal = weighed(&[1, 2], &[10, 10], false);
+        let mut goal = weighed(&[1, 2], &[10, 10, 10], false);
         goal.weights.as_mut().unwrap().fixed.insert(1, 20);
-        let mut topic = topic("t", &[&[1], &[2]]);
+        let mut topic = topic("t", &[&[1], &[1], &[2]]);
         apply(&goal, &mut topic);
-        assert_eq!(totals(&goal, &topic, 1), [0, 20]);
+        assert_eq!(totals(&goal, &topic, 1), [10, 20]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod usage;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use self::survey::{PlannedMove, Survey, is_whole};
+use self::survey::{PlannedMove, Survey, TopicCounts, is_whole};
 use self::usage::Usage;
 pub use self::usage::{PartitionUsage, UsageReport};
 use super::ActiveController;
@@ -160,6 +160,7 @@ impl Planning {
         let (mut totals, mut is_waiting) = (survey.totals(Duty::Replica), false);
         // Replacements have a capacity of their own, so that no other move can hold them up.
         let mut pending = survey.replacements(dead);
+        let mut counts = TopicCounts::new();
         for (id, state) in affected {
             if !state.is_reassigning() && !has_capacity(survey, pending) {
                 is_waiting = true;
@@ -168,7 +169,7 @@ impl Planning {
             let adding = &state.adding_replicas;
             let is_futile = adding.iter().any(|it| dead.contains(it))
                 && adding.iter().all(|it| !state.in_sync_replicas.contains(it));
-            if let Some(target) = survey.substitute((id, state), dead, &mut totals) {
+            if let Some(target) = survey.substitute((id, state), dead, &mut totals, &mut counts) {
                 survey.count_move(id, &without(&target, &state.replicas));
                 pending = (pending.0 + 1, pending.1.saturating_add(survey.usage.size_bytes(id)));
                 self.decided.push((id, Some(target)));

@@ -11,7 +11,7 @@ use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::spread::{Duty, SpreadTerms, WeighedReplicas, is_within, rack_mates};
-use crate::types::{CollectTree as _, NodeId, TopicPartition};
+use crate::types::{CollectTree as _, NodeId, TopicPartition, Uuid};
 
 /// Limits on one plan, which is made on a core that also serves clients. A large cluster needs
 /// several plans.
@@ -19,6 +19,9 @@ const PLANNED_PARTITIONS_MAX: usize = 1000;
 const STEPS_MAX: usize = 64;
 /// A plan waits while more than 1/20 of the partitions are not measured.
 const UNMEASURED_DIVISOR: usize = 20;
+
+/// The number of replicas by topic and broker.
+pub(super) type TopicCounts = BTreeMap<Uuid, BTreeMap<NodeId, usize>>;
 
 #[derive(Clone, Debug)]
 pub(super) struct PlannedMove {
@@ -50,6 +53,12 @@ pub(super) fn is_whole(state: &PartitionState) -> bool {
     !state.is_reassigning()
         && state.leader != NO_LEADER
         && state.in_sync_replicas.len() == state.replicas.len()
+}
+
+/// A partition with fewer replicas than `min.insync.replicas` stays: a move raises its effective
+/// minimum, so it would refuse `acks=all` until the copy has ended.
+fn may_move(state: &PartitionState, in_sync_min: usize) -> bool {
+    is_whole(state) && state.replicas.len() >= in_sync_min
 }
 
 impl<'a> Survey<'a> {
@@ -126,13 +135,20 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns a partition's replicas with open brokers in the places of `dead` ones, or `None` if
-    /// there is no such broker. Adds the new replicas to `totals`.
+    /// there is no such broker. Adds the new replicas to `totals` and `counts`.
     pub(super) fn substitute(
         &self,
         (id, state): (TopicPartition, &PartitionState),
         dead: &BTreeSet<NodeId>,
         totals: &mut BTreeMap<i32, u64>,
+        counts: &mut TopicCounts,
     ) -> Option<Vec<NodeId>> {
+        let counts = counts.entry(id.topic).or_default();
+        if counts.is_empty() {
+            for node in self.image.topic(id.topic)?.states().flat_map(|(_, it)| target_of(it)) {
+                *counts.entry(node).or_default() += 1;
+            }
+        }
         let mut target = target_of(state);
         for at in 0..target.len() {
             if !dead.contains(&target[at]) {
@@ -142,10 +158,15 @@ impl<'a> Survey<'a> {
                 target.iter().filter(|it| !dead.contains(it)).map(|it| it.get()).collect();
             let free = self.open.iter().filter(|it| !target.contains(it) && self.takes(**it, id));
             let cost = |node: &&NodeId| {
-                (rack_mates(&self.racks, node.get(), &living), totals[&node.get()])
+                (
+                    rack_mates(&self.racks, node.get(), &living),
+                    counts.get(*node).copied(),
+                    totals[&node.get()],
+                )
             };
             let Some(&best) = free.min_by_key(cost) else { break };
             totals.entry(best.get()).and_modify(|it| *it += self.weight(id, Duty::Replica).max(1));
+            *counts.entry(best).or_default() += 1;
             target[at] = best;
         }
         (target != target_of(state)).then_some(target)
@@ -179,8 +200,8 @@ impl<'a> Survey<'a> {
         moves.take(PLANNED_PARTITIONS_MAX).collect()
     }
 
-    /// Plans the moves that spread replicas over racks, or else even out the replicas, or else the
-    /// leaderships. `divisor` is the tolerance below which nothing is evened out.
+    /// Plans the moves that spread replicas over racks, or else balance the replicas, or else the
+    /// leaderships. `divisor` is the tolerance below which only topics are spread.
     pub(super) fn plan(
         &self,
         defaults: ElectionSettings,
@@ -202,10 +223,9 @@ impl<'a> Survey<'a> {
                     || *total > mean
                     || self.usage.has_room(NodeId::new(*node), 0)
             });
-            if is_within(&totals, divisor) {
-                continue;
-            }
-            let moves = self.even_out(duty, totals, self.movable(defaults), prng);
+            let mut planned = self.weighed(duty, defaults);
+            self.balance(duty, (&totals, divisor), &mut planned, prng);
+            let moves = self.moves_to(planned);
             if !moves.is_empty() {
                 return moves;
             }
@@ -213,52 +233,69 @@ impl<'a> Survey<'a> {
         Vec::new()
     }
 
-    /// A partition with fewer replicas than `min.insync.replicas` stays: a move raises its effective
-    /// minimum, so it would refuse `acks=all` until the copy has ended.
     fn movable(&self, defaults: ElectionSettings) -> Vec<(TopicPartition, &'a PartitionState)> {
         let of_topics = self.image.topics().flat_map(|topic| {
             let in_sync_min = PartitionRules::new(self.image, topic, defaults).settings.in_sync_min;
-            topic
-                .states()
-                .filter(move |(_, state)| is_whole(state) && state.replicas.len() >= in_sync_min)
+            topic.states().filter(move |(_, state)| may_move(state, in_sync_min))
         });
         of_topics.filter(|(id, _)| self.usage.weight(*id, self.settings).is_some()).collect()
     }
 
-    fn even_out(
+    /// All partitions, in the order of [`Self::partitions`].
+    fn weighed(&self, duty: Duty, defaults: ElectionSettings) -> Vec<WeighedReplicas> {
+        let of_topics = self.image.topics().enumerate().flat_map(|(at, topic)| {
+            let in_sync_min = PartitionRules::new(self.image, topic, defaults).settings.in_sync_min;
+            topic.states().map(move |(id, state)| WeighedReplicas {
+                topic: at,
+                // A partition that falls idle must still count, or its topic would move again.
+                weight: self.weight(id, duty).max(1),
+                size_bytes: self.usage.size_bytes(id),
+                is_pinned: !may_move(state, in_sync_min)
+                    || self.usage.weight(id, self.settings).is_none(),
+                nodes: state.replicas.iter().map(|node| node.get()).collect(),
+            })
+        });
+        of_topics.collect()
+    }
+
+    fn balance(
         &self,
         duty: Duty,
-        mut totals: BTreeMap<i32, u64>,
-        mut movable: Vec<(TopicPartition, &PartitionState)>,
+        (totals, divisor): (&BTreeMap<i32, u64>, u64),
+        planned: &mut [WeighedReplicas],
         prng: &mut Prng,
-    ) -> Vec<PlannedMove> {
+    ) {
+        let mut movable: Vec<usize> =
+            (0..planned.len()).filter(|at| !planned[*at].is_pinned).collect();
         let is_sample = movable.len() > PLANNED_PARTITIONS_MAX;
+        let (racks, room_bytes) = (&self.racks, &self.usage.room_bytes().collect_tree());
+        let terms = SpreadTerms { duty, racks, room_bytes, is_sample, steps_max: STEPS_MAX };
+        let brokers = || totals.keys().map(|node| (*node, 0)).collect_tree();
+        let is_complete = match terms.spread_topics(brokers(), planned, PLANNED_PARTITIONS_MAX) {
+            0 => is_within(totals, divisor),
+            // The weights of a large cluster wait until further plans have spread all topics.
+            _ => is_sample,
+        };
+        if is_complete {
+            return;
+        }
         if is_sample {
             // Half are the heaviest, which close a gap soonest. Chance picks the others.
-            let half = PLANNED_PARTITIONS_MAX / 2;
-            movable.sort_by_cached_key(|(id, _)| core::cmp::Reverse(self.weight(*id, duty)));
-            for at in half..PLANNED_PARTITIONS_MAX {
+            movable.sort_by_key(|at| core::cmp::Reverse(planned[*at].weight));
+            for at in PLANNED_PARTITIONS_MAX / 2..PLANNED_PARTITIONS_MAX {
                 let chosen = at + prng.below((movable.len() - at) as u64) as usize;
                 movable.swap(at, chosen);
             }
-            movable.truncate(PLANNED_PARTITIONS_MAX);
+            movable[PLANNED_PARTITIONS_MAX..].iter().for_each(|at| planned[*at].is_pinned = true);
         }
-        let mut planned = Vec::new();
-        for (id, state) in &movable {
-            let weight = self.weight(*id, duty);
-            let nodes: Vec<i32> = state.replicas.iter().map(|node| node.get()).collect();
-            for node in duty.holders(&nodes) {
-                totals.entry(*node).and_modify(|total| *total -= weight);
-            }
-            planned.push(WeighedReplicas { weight, nodes });
-        }
-        let terms = SpreadTerms { duty, racks: &self.racks, is_sample, steps_max: STEPS_MAX };
-        terms.even_out(totals, &mut planned);
-        let moves = movable.into_iter().zip(planned).map(|((id, state), planned)| PlannedMove {
-            id,
-            from: state.replicas.clone(),
-            to: planned.nodes.into_iter().map(NodeId::new).collect(),
+        terms.even_out(brokers(), planned);
+    }
+
+    fn moves_to(&self, planned: Vec<WeighedReplicas>) -> Vec<PlannedMove> {
+        let moves = self.partitions().zip(planned).filter_map(|((id, state), planned)| {
+            let to: Vec<NodeId> = planned.nodes.into_iter().map(NodeId::new).collect();
+            (to != state.replicas).then(|| PlannedMove { id, from: state.replicas.clone(), to })
         });
-        moves.filter(|it| it.from != it.to).collect()
+        moves.collect()
     }
 }

@@ -96,6 +96,13 @@ impl Usage {
         })
     }
 
+    /// The bytes that each broker can still take, if it has reported its disks.
+    pub(super) fn room_bytes(&self) -> impl Iterator<Item = (i32, u64)> {
+        self.brokers.iter().filter_map(|(id, (_, disk))| {
+            disk.map(|(free, total)| (id.get(), free.saturating_sub(total / FREE_SHARE_MIN)))
+        })
+    }
+
     pub(super) fn has_room(&self, broker: NodeId, bytes: u64) -> bool {
         let disk = self.brokers.get(&broker).and_then(|(_, disk)| *disk);
         disk.is_none_or(|(free, total)| free.saturating_sub(bytes) >= total / FREE_SHARE_MIN)

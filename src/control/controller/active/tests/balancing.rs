@@ -50,8 +50,8 @@ impl BalancedCluster {
     }
 
     fn states(&self) -> Vec<(TopicPartition, PartitionState)> {
-        let topic = self.bench.controller.head().topic_named("t").unwrap();
-        topic.states().map(|(id, state)| (id, state.clone())).collect()
+        let topics = self.bench.controller.head().topics();
+        topics.flat_map(|topic| topic.states()).map(|(id, state)| (id, state.clone())).collect()
     }
 
     fn report(&mut self, broker: i32) {
@@ -121,6 +121,25 @@ fn new_brokers_fill_within_their_racks_and_the_moves_end() {
     for (_, state) in cluster.states() {
         let racks: BTreeSet<i32> = state.replicas.iter().map(|it| it.get() % 3).collect_tree();
         assert_eq!(racks.len(), 3, "{state:?}");
+    }
+}
+
+#[test]
+fn a_new_broker_gets_its_part_of_each_topic_in_one_plan_or_in_several() {
+    for partitions in [12, 1400] {
+        let mut cluster = BalancedCluster::new(1, &[]);
+        cluster.size = |_| MIB;
+        for name in ["a", "b", "c"] {
+            cluster.bench.create(name, partitions, 1).unwrap();
+        }
+        cluster.add(4);
+        cluster.pass(30);
+        let states = cluster.states();
+        for topic in states.chunk_by(|one, other| one.0.topic == other.0.topic) {
+            let moved = topic.iter().filter(|(_, it)| it.replicas == nodes(&[4]));
+            assert_eq!(moved.count(), topic.len() / 4);
+        }
+        assert_eq!(cluster.copies, states.len() / 4);
     }
 }
 
