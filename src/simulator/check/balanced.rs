@@ -1,10 +1,11 @@
 //! With `replica.balancing`, moves end once the faults and the writes have. The brokers are then
-//! within 10 % of each other, unless no single move would bring them clearly closer.
+//! within 10 % of each other, unless no single move or exchange that keeps its topic spread would
+//! bring them clearly closer.
 
 use std::collections::BTreeMap;
 
 use crate::metadata::{Image, PartitionState};
-use crate::types::NodeId;
+use crate::types::{NodeId, Uuid};
 
 const INTERVAL_MILLIS: u64 = 100;
 const BASE_BYTES: u64 = 200;
@@ -26,6 +27,7 @@ pub(crate) fn settings() -> impl Iterator<Item = String> {
 
 #[derive(Debug)]
 pub(crate) struct SizedPartition<'a> {
+    pub(crate) topic: Uuid,
     pub(crate) state: &'a PartitionState,
     pub(crate) size_bytes: u64,
     /// Unset if the partition has fewer replicas than its `min.insync.replicas`.
@@ -46,15 +48,20 @@ pub(crate) fn check(image: &Image, partitions: &[SizedPartition<'_>]) -> Result<
         return Ok(true);
     }
     let rack = |node: &NodeId| image.brokers[node].rack.as_ref();
-    let helps = |it: &&SizedPartition<'_>| {
+    let may_go = |it: &SizedPartition<'_>, from, to| {
         let replicas = &it.state.replicas;
         let keeps_racks =
-            rack(heavy) == rack(light) || replicas.iter().all(|node| rack(node) != rack(light));
-        it.may_move
-            && replicas.contains(heavy)
-            && !replicas.contains(light)
-            && keeps_racks
-            && gap.abs_diff(2 * (it.size_bytes + BASE_BYTES)) < gap * 3 / 4
+            rack(from) == rack(to) || replicas.iter().all(|node| rack(node) != rack(to));
+        it.may_move && replicas.contains(from) && !replicas.contains(to) && keeps_racks
+    };
+    let narrows = |bytes: u64| gap.abs_diff(2 * bytes) < gap * 3 / 4;
+    let helps = |it: &&SizedPartition<'_>| {
+        let siblings = || partitions.iter().filter(|other| other.topic == it.topic);
+        let count = |node| siblings().filter(|it| it.state.replicas.contains(node)).count();
+        let mut returnable = siblings().filter(|other| may_go(other, light, heavy));
+        may_go(it, heavy, light)
+            && (count(heavy) > count(light) && narrows(it.size_bytes + BASE_BYTES)
+                || returnable.any(|other| narrows(it.size_bytes.saturating_sub(other.size_bytes))))
     };
     match partitions.iter().find(helps) {
         Some(it) => Err(format!(

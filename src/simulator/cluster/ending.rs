@@ -144,6 +144,7 @@ impl ClusterWorld<'_> {
         let sized = partitions_in(image).map(|(id, state)| {
             let leader = node_index(state.leader).and_then(|it| self.nodes[it].replica(id));
             SizedPartition {
+                topic: id.topic,
                 state,
                 size_bytes: leader.expect("it has caught up").log.size_bytes(),
                 may_move: state.replicas.len() >= self.in_sync_min(image, id),
