@@ -17,6 +17,7 @@ pub(super) use self::options::ClientOptions;
 use super::{CliError, password};
 use crate::config::{SecurityOptions, SecurityProtocol};
 use crate::security::connector::Connector;
+use crate::security::sasl::PasswordLogin;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const ADMIN_ADDRESS: &str = "admin.address";
@@ -73,10 +74,18 @@ impl ClientSettings {
                 merged.complete_from(files::read_profile(&source.written("profile"), name)?);
             }
         }
-        if options.has_lone_password() && !merged.has(USER) && !merged.has(JAAS) {
+        let settings = Self { merged, addresses };
+        // The user of a login with a password may still come from a JAAS file.
+        let has_login =
+            settings.protocol().has_sasl() && settings.mechanism().is_some_and(takes_password);
+        if options.has_lone_password()
+            && !has_login
+            && !settings.merged.has(USER)
+            && !settings.merged.has(JAAS)
+        {
             bail!("the password needs its user: add --user NAME");
         }
-        Ok(Self { merged, addresses })
+        Ok(settings)
     }
 
     /// The comma-separated addresses of the destination.
@@ -120,12 +129,18 @@ impl ClientSettings {
 
     /// Asks the terminal for the password if the login needs one and no source has it.
     pub(super) fn ask_for_password(&mut self) -> Result<(), CliError> {
-        let is_needed = self.protocol().has_sasl() && self.mechanism().is_some_and(takes_password);
-        if !is_needed || self.merged.has(PASSWORD) || self.merged.has(JAAS) {
+        if !self.protocol().has_sasl() {
             return Ok(());
         }
-        let missing = || failure!("the login needs a user: add --user NAME");
-        let user = self.merged.get(USER).ok_or_else(missing)?.escape_debug().to_string();
+        let login = PasswordLogin::incomplete(&self.security_options());
+        let Some(login) = login.map_err(|error| CliError::Message(error.0))? else { return Ok(()) };
+        let user = match (&login.user, login.jaas_origin()) {
+            (Some(user), _) => user.escape_debug().to_string(),
+            (None, Some(origin)) => {
+                bail!("{origin} needs the options username and password; or add --user NAME")
+            }
+            (None, None) => bail!("the login needs a user: add --user NAME"),
+        };
         let password = password::prompt(&format!("Password of {user}"))?.ok_or_else(|| {
             failure!(
                 "no password for user {user}: add --password-file FILE, or set MILLSTREAM_PASSWORD"
@@ -134,8 +149,7 @@ impl ClientSettings {
         self.merged.set(PASSWORD, password, "the password".to_owned())
     }
 
-    /// Loads the stores and credentials.
-    pub(super) fn connector(&self) -> Result<Arc<Connector>, CliError> {
+    fn security_options(&self) -> SecurityOptions {
         let mut options = SecurityOptions::default();
         for (name, property) in &self.merged.properties {
             options.set_as(name, &property.value.0, &property.written);
@@ -144,6 +158,12 @@ impl ClientSettings {
         if let Some(mechanism) = self.mechanism().filter(|_| !self.merged.has(MECHANISM)) {
             options.set_as(MECHANISM, mechanism, "--sasl-mechanism");
         }
+        options
+    }
+
+    /// Loads the stores and credentials.
+    pub(super) fn connector(&self) -> Result<Arc<Connector>, CliError> {
+        let mut options = self.security_options();
         if self.has_tls() {
             self.load_key_files(&mut options)?;
         }

@@ -105,19 +105,61 @@ fn mechanism_name(options: &SecurityOptions) -> Result<&'static str, SecurityErr
     })
 }
 
+/// The credentials for PLAIN or SCRAM, as far as the settings and the JAAS file have them.
+pub struct PasswordLogin {
+    pub user: Option<String>,
+    password: Option<String>,
+    is_token: bool,
+    jaas: JaasContext,
+}
+
+impl Debug for PasswordLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PasswordLogin({:?})", self.user)
+    }
+}
+
+impl PasswordLogin {
+    /// Returns the login if its mechanism takes a password, and the user or the password is missing.
+    ///
+    /// # Errors
+    /// The mechanism is unknown, or the JAAS entry or file is invalid.
+    pub fn incomplete(options: &SecurityOptions) -> Result<Option<Self>, SecurityError> {
+        let login = match mechanism_name(options)? {
+            OAUTHBEARER | GSSAPI => return Ok(None),
+            name => Self::resolve(options, name)?,
+        };
+        Ok((login.user.is_none() || login.password.is_none()).then_some(login))
+    }
+
+    /// The origin of the JAAS entry that was read, if there is one.
+    pub fn jaas_origin(&self) -> Option<&str> {
+        (!self.jaas.modules.is_empty()).then_some(&self.jaas.place)
+    }
+
+    fn resolve(options: &SecurityOptions, mechanism: &str) -> Result<Self, SecurityError> {
+        let jaas = JaasContext::load(options, mechanism)?;
+        let account = jaas.account(if mechanism == PLAIN { plain::MODULE } else { scram::MODULE });
+        // The password and options of a JAAS entry belong to its user only.
+        let user = options.get("sasl.username");
+        let account = account.filter(|(_, own, _)| user.is_none_or(|user| user == *own));
+        let password = options.get("sasl.password").or(account.map(|(.., password)| password));
+        let is_token = account.and_then(|(module, ..)| module.get("tokenauth"));
+        Ok(Self {
+            user: user.or(account.map(|(_, user, _)| user)).map(str::to_owned),
+            password: password.map(str::to_owned),
+            is_token: is_token.is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            jaas,
+        })
+    }
+}
+
 fn with_password(
     options: &SecurityOptions,
     name: &str,
 ) -> Result<Box<dyn ClientMechanism>, SecurityError> {
-    let hash = ScramHash::of_mechanism(name);
-    let jaas = JaasContext::load(options, name)?;
-    let account = jaas.account(if hash.is_some() { scram::MODULE } else { plain::MODULE });
-    // The password and options of a JAAS entry belong to its user only.
-    let user = options.get("sasl.username");
-    let account = account.filter(|(_, own, _)| user.is_none_or(|user| user == *own));
-    let user = user.or(account.map(|(_, user, _)| user));
-    let password = options.get("sasl.password").or(account.map(|(.., password)| password));
-    let (Some(user), Some(password)) = (user, password) else {
+    let PasswordLogin { user, password, is_token, jaas } = PasswordLogin::resolve(options, name)?;
+    let (Some(user), Some(password)) = (&user, &password) else {
         return Err(jaas.refuse(&match options.listener {
             Some(_) => format!(
                 "this node logs in at other nodes with {name}, and needs the options \
@@ -129,9 +171,7 @@ fn with_password(
             ),
         }));
     };
-    let is_token = account.and_then(|(module, ..)| module.get("tokenauth"));
-    let is_token = is_token.is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    Ok(match hash {
+    Ok(match ScramHash::of_mechanism(name) {
         Some(hash) => Box::new(ScramClient::new(hash, user, password, is_token)),
         None => Box::new(PlainClient::new(user, password)),
     })

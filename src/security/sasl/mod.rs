@@ -11,8 +11,8 @@ use core::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use self::client::ClientLogin;
 pub(crate) use self::client::SaslClient;
+pub use self::client::{ClientLogin, PasswordLogin};
 use self::jaas::JaasContext;
 use self::kerberos::server::KerberosServer;
 use self::oauth::server::TokenValidator;

@@ -11,7 +11,17 @@ fn every_source_of_settings_logs_in() {
                    config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
     broker.folder.write("librdkafka.properties", library);
     broker.folder.write("password", "top-secret\r\n");
+    let entry =
+        r#"KafkaClient { PlainLoginModule required username="admin" password="top-secret"; };"#;
+    broker.folder.write("jaas.conf", entry);
+    let with_file = "KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf \
+                     millstream topics list -b $SASL_PLAINTEXT --sasl-mechanism PLAIN";
+    broker.fails(&format!("{with_file} --user other"), "no password for user other");
+    broker.fails(&format!("{with_file} --password wrong"), "login failed");
     for line in [
+        with_file,
+        &format!("{with_file} --user admin"),
+        "millstream topics list -b $SASL_PLAINTEXT --sasl-mechanism PLAIN -X sasl.jaas.file=jaas.conf",
         "millstream topics list -b $SSL --tls-ca ca.pem --tls-cert admin.crt --tls-key admin.key",
         "cat admin.key admin.crt > both; millstream topics list -b $SSL --tls-ca ca.pem --tls-cert both",
         "millstream topics list -b $SASL_PLAINTEXT --user admin --sasl-mechanism plain --password-file password",
