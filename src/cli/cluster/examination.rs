@@ -11,7 +11,8 @@ use crate::cli::{Bootstrap, CliError, units};
 use crate::client::{Cluster, nodes};
 use crate::insight::copy_meter::CopyMeter;
 use crate::insight::doctor::Evidence;
-use crate::runtime::Status;
+use crate::insight::figures;
+use crate::runtime::{FigureQuery, Status};
 
 /// The time over which the load of cores is measured.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,11 +55,33 @@ pub(super) fn gather(
     }
     for NodeFigures { node, port, status } in &figures {
         evidence.add_certificates(*node, status);
-        let later = port.status().ok();
-        evidence.core_loads.extend(later.map(|later| (*node, core_loads(status, &later))));
+        match port.status() {
+            Ok(later) => _ = evidence.core_loads.insert(*node, core_loads(status, &later)),
+            Err(error) => evidence.unchecked.push(format!("the cores of node {node}: {error}")),
+        }
     }
+    measure_young_nodes(&mut evidence, cluster);
     evidence.overview.measure_again(cluster);
     Ok((evidence, figures))
+}
+
+/// A node that has just started has no sample of its cores yet.
+fn measure_young_nodes(evidence: &mut Evidence, cluster: &mut Cluster) {
+    let nodes = evidence.overview.status.nodes.iter();
+    let young = nodes.filter(|it| evidence.core_loads.get(&it.id).is_some_and(Vec::is_empty));
+    let mut ask = |node| figures::ask::<Status>(cluster, node, &FigureQuery::Status).ok().flatten();
+    let samples: Vec<_> = young.map(|it| (it.id, &*it.address)).map(|it| (it, ask(it))).collect();
+    if !samples.is_empty() {
+        thread::sleep(LOAD_INTERVAL);
+    }
+    for (node, earlier) in samples {
+        match earlier.zip(ask(node)).filter(|(earlier, later)| later.at_nanos > earlier.at_nanos) {
+            Some((earlier, later)) => {
+                _ = evidence.core_loads.insert(node.0, core_loads(&earlier, &later))
+            }
+            None => evidence.unchecked.push(format!("the cores of node {}: no sample yet", node.0)),
+        }
+    }
 }
 
 fn ask_admin_ports(
@@ -70,6 +93,7 @@ fn ask_admin_ports(
     let (alone, mut ports) =
         (evidence.overview.status.nodes.first().map(|it| it.id), access.named_ports());
     let mut figures: Vec<NodeFigures> = Vec::new();
+    let mut errors = Vec::new();
     let is_named = !ports.is_empty();
     if !is_named {
         let found = missing.iter().filter_map(|node| admin_address(cluster, *node));
@@ -83,7 +107,7 @@ fn ask_admin_ports(
                     && status.cluster_id != evidence.overview.status.id =>
             {
                 let stranger = || format!("{} belongs to another cluster", port.admin);
-                evidence.unchecked.extend(is_named.then(stranger));
+                errors.extend(is_named.then(stranger));
             }
             Ok(status) => {
                 let node = status.cluster.map(|it| it.node).or(alone).unwrap_or_default();
@@ -91,10 +115,14 @@ fn ask_admin_ports(
                 figures.retain(|it| it.node != node);
                 figures.push(NodeFigures { node, port, status });
             }
-            Err(error) => evidence.unchecked.push(error.to_string()),
+            Err(error) => errors.push(error.to_string()),
         }
     }
-    if !missing.is_empty() {
+    if missing.is_empty() {
+        // Every node has reported in another way, so no evidence is missing.
+        errors.iter().for_each(|error| eprintln!("millstream: {error}"));
+    } else {
+        evidence.unchecked.append(&mut errors);
         evidence.unchecked.push(format!(
             "the cores and the other listeners' certificates of node {}: name admin ports with \
                  --admin, or open them to this machine with admin.listen",

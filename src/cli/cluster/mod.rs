@@ -17,6 +17,8 @@ mod voters;
 use clap::{Args, Subcommand};
 
 use super::CliError;
+use super::json::Json;
+use crate::verdict::Verdict;
 
 /// Show a cluster, add and remove its nodes, or run one on this machine
 #[derive(Debug, Args)]
@@ -74,4 +76,9 @@ pub(super) fn run(args: &ClusterArgs) -> Result<(), CliError> {
         ClusterAction::SetFeature(args) => features::set(args),
         ClusterAction::Recover(args) => recover::run(args),
     }
+}
+
+/// The field `verdict` of a check's JSON.
+pub(super) fn verdict_json(verdict: Verdict) -> Json {
+    serde_json::json!(verdict).as_str().map(Json::text).into()
 }

@@ -11,7 +11,7 @@ use crate::cli::CliError;
 use crate::verification::Written;
 
 /// The record of a `verify` run: how far each producer's writes were acknowledged.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) topic: String,
     /// Id that distinguishes this run's records from those of other runs.

@@ -18,8 +18,10 @@ use clap_complete::engine::ArgValueCandidates;
 
 use self::journal::Journal;
 use self::pace::{GAP_MIN, ProduceGaps, WritePace};
-use self::readers::Reader;
+use self::readers::{FOLLOWER, Reader};
 use self::writers::{Progress, Shape};
+use super::cluster::verdict_json;
+use super::failure::conclude;
 use super::json::Json;
 use super::output::{print, print_json};
 use super::produce::{codec, codecs};
@@ -31,6 +33,7 @@ use crate::client::{ClientError, Cluster, Patience, TopicInfo};
 use crate::load::bytes;
 use crate::protocol::ErrorCode;
 use crate::record::{Codec, Compression};
+use crate::verdict::Verdict;
 use crate::verification::Finding;
 
 /// Maximum number of findings per reader in the text output. The JSON output lists more.
@@ -51,7 +54,8 @@ Examples:
   millstream verify --duration 600 --journal written.json     then cut the power
   millstream verify --again written.json                      once the broker is back
 
-The exit code is 3 if a record is wrong. The topic is kept in that case, and always with --journal.")]
+The exit code is 3 if a record is wrong. The topic is kept in that case, and always with --journal.
+It is 1 if the run could not be judged: no record was acknowledged, or a writer or a reader gave up.")]
 pub(super) struct VerifyArgs {
     /// Use this topic and keep it [default: a new one, deleted at the end]
     #[arg(long, short = 't', value_name = "NAME")]
@@ -108,7 +112,7 @@ pub(super) struct VerifyArgs {
 }
 
 /// The result of one reader.
-struct Verdict {
+struct ReaderResult {
     /// Label of the reader in the output, such as "afterwards".
     reading: &'static str,
     records: u64,
@@ -116,32 +120,74 @@ struct Verdict {
     findings_count: usize,
 }
 
+impl ReaderResult {
+    /// Drops the findings that a broker's silence explains as well as a loss does.
+    fn keep_certain(&mut self) {
+        let reads_in_order = self.reading == FOLLOWER;
+        self.findings.retain(|finding| match finding {
+            Finding::Lost { before, .. } => reads_in_order && before.is_some(),
+            other => !matches!(other, Finding::Torn { .. }),
+        });
+        self.findings_count = self.findings.len();
+    }
+}
+
+/// The evidence of a run, as far as the run has come.
+#[derive(Default)]
+struct RunEvidence {
+    journal: Journal,
+    waits: ProduceGaps,
+    verdicts: Vec<ReaderResult>,
+    doubts: Vec<String>,
+}
+
 /// Writes records, reads them back and reports any discrepancies.
 pub(super) fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let mut cluster = args.report.bootstrap.patient_cluster()?;
-    let timeout = cluster.timeout();
     cluster.set_read_committed(args.transactions);
-    let mut verdicts = Vec::new();
-    let (journal, gaps) = match &args.again {
-        Some(path) => (Journal::read(path)?, ProduceGaps::default()),
-        None => write(args, &mut cluster, &mut verdicts)?,
-    };
+    let mut evidence = RunEvidence::default();
+    if let Err(error) = gather(args, &mut cluster, &mut evidence) {
+        evidence.doubts.insert(0, error.to_string());
+        evidence.verdicts.iter_mut().for_each(ReaderResult::keep_certain);
+        evidence.verdicts.retain(|it| it.findings_count > 0);
+    }
+    evidence.doubts.dedup();
+    let has_failed = evidence.verdicts.iter().any(|it| it.findings_count > 0);
+    let is_temporary = args.again.is_none() && args.topic.is_none() && args.journal.is_none();
+    let deletes = is_temporary && !has_failed && evidence.doubts.is_empty();
+    if evidence.journal.acknowledged() == 0 && evidence.doubts.is_empty() {
+        evidence.doubts.push("no record was acknowledged".to_owned());
+    }
+    let printed = tell(args, &evidence, Verdict::of(has_failed, &evidence.doubts));
+    if deletes {
+        let gone = ErrorCode::UnknownTopicOrPartition;
+        remove(cluster.timeout(), gone, || delete_topic(&mut cluster, &evidence.journal.topic))?;
+    }
+    conclude(has_failed, &evidence.doubts, printed)
+}
+
+fn gather(
+    args: &VerifyArgs,
+    cluster: &mut Cluster,
+    evidence: &mut RunEvidence,
+) -> Result<(), CliError> {
+    match &args.again {
+        Some(path) => evidence.journal = Journal::read(path)?,
+        None => write(args, cluster, evidence)?,
+    }
+    let (journal, timeout) = (&evidence.journal, cluster.timeout());
+    // The journal of a run that ended before it had a topic.
+    if journal.producers.is_empty() {
+        return Ok(());
+    }
     let topic = cluster.await_topic(&journal.topic, false, Patience::new(timeout))?;
     // Abort any transactions that an interrupted run left open: they would hide later records.
     for producer in journal.transactional() {
         cluster.set_read_committed(true);
-        fence(&mut cluster, &transactions::options(journal.run, producer))?;
+        fence(cluster, &transactions::options(journal.run, producer))?;
     }
     let reader = Reader { cluster: cluster.apart(), topic, run: journal.run, timeout };
-    verdicts.push(reader.read_to_the_end(&journal.producers)?);
-    tell(args, &journal, &gaps, &verdicts)?;
-    if verdicts.iter().any(|verdict| verdict.findings_count > 0) {
-        return Err(CliError::Refuted);
-    }
-    if args.again.is_none() && args.topic.is_none() && args.journal.is_none() {
-        let gone = ErrorCode::UnknownTopicOrPartition;
-        remove(timeout, gone, || delete_topic(&mut cluster, &journal.topic))?;
-    }
+    evidence.verdicts.push(reader.read_to_the_end(&journal.producers)?);
     Ok(())
 }
 
@@ -149,8 +195,8 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), CliError> {
 fn write(
     args: &VerifyArgs,
     cluster: &mut Cluster,
-    verdicts: &mut Vec<Verdict>,
-) -> Result<(Journal, ProduceGaps), CliError> {
+    evidence: &mut RunEvidence,
+) -> Result<(), CliError> {
     let timeout = cluster.timeout();
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let run = since.as_nanos() as u64;
@@ -177,21 +223,28 @@ fn write(
         compression: Compression::new(args.compression),
         timeout,
     };
+    let until = Instant::now() + Duration::from_secs(args.duration);
     let pace = WritePace {
-        until: Instant::now() + Duration::from_secs(args.duration),
+        until,
+        first_record_until: until
+            .checked_add(timeout)
+            .filter(|_| args.duration > 0)
+            .unwrap_or(until),
         signals: Signals::register()?,
         per_record: args.rate.map(|rate| Duration::from_secs(args.producers.into()) / rate),
         gaps: Mutex::default(),
     };
     let written = progress.write(cluster, shape, &pace, args.journal.as_deref());
     // Join the readers before returning a write error. They stop on their own either way.
-    let read = [Some(follower), members, queue].into_iter().flatten().map(|it| it());
-    let read: Vec<_> = read.collect();
-    let journal = written?;
-    for verdict in read {
-        verdicts.push(verdict?);
+    for reader in [Some(follower), members, queue].into_iter().flatten() {
+        match reader() {
+            Ok(result) => evidence.verdicts.push(result),
+            Err(error) => evidence.doubts.push(error.to_string()),
+        }
     }
-    Ok((journal, pace.gaps.into_inner().unwrap_or_else(PoisonError::into_inner)))
+    evidence.journal = progress.journal();
+    evidence.waits = pace.gaps.into_inner().unwrap_or_else(PoisonError::into_inner);
+    written.map(drop)
 }
 
 /// Calls `delete` until it succeeds or `timeout` passes. The error code `gone` ("not found") counts
@@ -224,12 +277,8 @@ fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicIn
     cluster.await_topic(&name, false, cluster.patience())
 }
 
-fn tell(
-    args: &VerifyArgs,
-    journal: &Journal,
-    waits: &ProduceGaps,
-    verdicts: &[Verdict],
-) -> Result<(), CliError> {
+fn tell(args: &VerifyArgs, evidence: &RunEvidence, verdict: Verdict) -> Result<(), CliError> {
+    let RunEvidence { journal, waits, verdicts, doubts } = evidence;
     let acknowledged = journal.acknowledged();
     if args.report.json {
         let verdicts = verdicts.iter().map(|verdict| {
@@ -252,7 +301,12 @@ fn tell(
             ("longest_gap_seconds", Json::Real(waits.longest.as_secs_f64())),
             ("gaps", Json::list(gaps)),
             ("verdicts", Json::List(verdicts.collect())),
+            ("verdict", verdict_json(verdict)),
+            ("unknown", Json::list(doubts.iter().map(Json::text))),
         ]));
+    }
+    if acknowledged == 0 && verdict == Verdict::Unknown {
+        return Ok(());
     }
     let mut text = format!("{} acknowledged\n", units::count(acknowledged, "record"));
     if args.again.is_none() {
@@ -260,7 +314,7 @@ fn tell(
         let count = waits.gaps.len();
         text += &format!("produce gaps: longest {longest}, {count} of {least} or more\n");
     }
-    for Verdict { reading, records, findings, findings_count } in verdicts {
+    for ReaderResult { reading, records, findings, findings_count } in verdicts {
         let what = match findings_count {
             0 => "no errors".to_owned(),
             count => units::count(*count as u64, "error"),
@@ -270,6 +324,9 @@ fn tell(
         if *findings_count > SHOWN_MAX {
             text += &format!("  and {} more\n", findings_count - SHOWN_MAX);
         }
+    }
+    if verdict == Verdict::Failed {
+        doubts.iter().for_each(|doubt| text += &format!("not checked: {doubt}\n"));
     }
     print(text)
 }

@@ -45,6 +45,8 @@ impl ProduceGaps {
 /// Pacing state shared by all writers of a run.
 pub(super) struct WritePace {
     pub(super) until: Instant,
+    /// The later end for a writer that has no acknowledged record yet.
+    pub(super) first_record_until: Instant,
     pub(super) signals: Signals,
     /// Interval between two records of one writer, or `None` for no rate limit.
     pub(super) per_record: Option<Duration>,
@@ -52,8 +54,15 @@ pub(super) struct WritePace {
 }
 
 impl WritePace {
-    pub(super) fn is_over(&self) -> bool {
+    fn is_over(&self) -> bool {
         Instant::now() >= self.until || self.signals.asked_to_end()
+    }
+
+    /// Whether a writer with this many acknowledged records goes on. A slow start must not leave its
+    /// partition unchecked.
+    pub(super) fn goes_on(&self, acknowledged: u64) -> bool {
+        let until = if acknowledged == 0 { self.first_record_until } else { self.until };
+        Instant::now() < until && !self.signals.asked_to_end()
     }
 
     /// Returns the number of records that a rate-limited writer sends per tick.

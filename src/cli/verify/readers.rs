@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Instant;
 
 use super::writers::Progress;
-use super::{Verdict, remove};
+use super::{ReaderResult, remove};
 use crate::cli::CliError;
 use crate::client::{
     ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Patience, Progress as Reading, Span,
@@ -16,13 +16,15 @@ use crate::client::{
 use crate::protocol::ErrorCode;
 use crate::verification::{Finding, Ledger, Repeats, Written};
 
+/// The label of the reader that follows the writers.
+pub(super) const FOLLOWER: &str = "meanwhile";
 pub(super) const WAIT: Duration = Duration::from_millis(200);
 /// Base time that a group member stays before it leaves and rejoins. Each member adds a different
 /// extra time, and the first member never leaves.
 const STAY: Duration = Duration::from_secs(3);
 
 /// Waits for a background reader to finish and returns its verdict.
-pub(super) type Pending = Box<dyn FnOnce() -> Result<Verdict, CliError>>;
+pub(super) type Pending = Box<dyn FnOnce() -> Result<ReaderResult, CliError>>;
 
 /// Reads the records of a run.
 #[derive(Debug)]
@@ -87,7 +89,7 @@ impl Reader {
     pub(super) fn read_to_the_end(
         mut self,
         written: &BTreeMap<u32, Written>,
-    ) -> Result<Verdict, CliError> {
+    ) -> Result<ReaderResult, CliError> {
         let mut ledger = Ledger::new(self.run, Repeats::Wrong);
         if self.cluster.reads_committed() {
             self.await_stable()?.into_iter().for_each(|finding| ledger.found(finding));
@@ -115,7 +117,7 @@ impl Reader {
                     Flow::More
                 })?;
             }
-            Ok::<_, ClientError>(judge("meanwhile", ledger, &progress.journal().producers))
+            Ok::<_, ClientError>(judge(FOLLOWER, ledger, &progress.journal().producers))
         });
         Ok(Box::new(|| Ok(thread.join().expect("a reader does not panic")?)))
     }
@@ -246,8 +248,8 @@ pub(super) fn judge(
     reading: &'static str,
     ledger: Ledger,
     written: &BTreeMap<u32, Written>,
-) -> Verdict {
+) -> ReaderResult {
     let records = ledger.records();
     let (findings, findings_count) = ledger.judge(written);
-    Verdict { reading, records, findings, findings_count }
+    ReaderResult { reading, records, findings, findings_count }
 }

@@ -37,7 +37,7 @@ pub(super) fn transact(
     let options = options(first.run, first.producer);
     let start = || Producer::transactional(cluster.apart(), topic, shape.options(first), &options);
     let (mut producer, mut prng) = (start()?, Prng::new(first.run ^ u64::from(first.producer)));
-    while !pace.is_over() {
+    while pace.goes_on(twins[0].number) {
         let since = Instant::now();
         let (count, commits) = (1 + prng.below(RECORDS_MAX), prng.below(ABORTS_ONE_IN) > 0);
         match write_one(&mut producer, twins, shape, count, commits) {

@@ -153,7 +153,7 @@ impl Progress {
         pace: &WritePace,
     ) -> Result<(), ClientError> {
         let mut producer = Producer::new(cluster, topic, shape.options(next))?;
-        while !pace.is_over() {
+        while pace.goes_on(next.number) {
             let (since, first) = (Instant::now(), next.number);
             // Append until this tick's records are all queued, or a full batch has been sent.
             while producer.sent().records == first && pace.burst() != Some(next.number - first) {

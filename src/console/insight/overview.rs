@@ -9,7 +9,7 @@ use super::stalls;
 use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::log_directories::LogDirectory;
-use crate::client::nodes::{self, ClusterStatus, NodeStatus};
+use crate::client::nodes::{self, ClusterStatus, MissingEvidence, NodeStatus};
 use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
 use crate::client::visibility::{self, ListGap};
@@ -72,6 +72,8 @@ pub struct Overview {
     /// Unhealthy partitions, the most severe first.
     pub ailing: Vec<(Ailment, NamedPartition)>,
     pub moves: Vec<ReplicaMove>,
+    /// The error if the controller has not listed the moves.
+    pub unlisted_moves: Option<String>,
     /// Copied and total bytes of each entry in `moves`. Empty if a broker did not report sizes.
     pub sizes: Vec<(u64, u64)>,
     pub meter: CopyMeter,
@@ -106,10 +108,13 @@ impl Overview {
         let (topics, gap) = (cluster.topics()?, visibility::topic_gap(cluster)?);
         let (minimums, moves) = nodes::briefly(cluster, |cluster| {
             let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
-            let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
-            (minimums, moves.unwrap_or_default())
+            (minimums, status.controller.map_or(Ok(Vec::new()), |_| reassignments::list(cluster)))
         });
-        let mut overview = Self { gap, moves, meter, ..Self::new(status, topics, minimums) };
+        let error =
+            moves.as_ref().err().filter(|it| !matches!(it, ClientError::Unsupported { .. }));
+        let (unlisted_moves, moves) = (error.map(ClientError::cause), moves.unwrap_or_default());
+        let mut overview =
+            Self { gap, moves, unlisted_moves, meter, ..Self::new(status, topics, minimums) };
         let internal = &overview.internal_topics;
         overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
         overview.ailing = overview.ailing_among(&overview.partitions);
@@ -151,6 +156,49 @@ impl Overview {
 
     pub fn is_internal(&self, topic: &str) -> bool {
         self.internal_topics.contains(topic)
+    }
+
+    /// The reasons why this snapshot cannot show that the cluster is well.
+    pub fn doubts(&self) -> Vec<MissingEvidence> {
+        let doubt = |reason, is_denial| MissingEvidence { reason, is_denial };
+        let gap = self.gap.map(|gap| doubt(format!("the whole cluster, since {gap}"), true));
+        // That gap names the permission which all of these denials lack.
+        let is_explained = self.gap == Some(ListGap::NoClusterAccess);
+        let withheld = self.status.doubts.iter().filter(|it| !(it.is_denial && is_explained));
+        let forming = self.missing_member().filter(|_| self.is_new());
+        let forming = forming.map(|it| doubt(format!("the cluster is still forming: {it}"), false));
+        gap.into_iter().chain(withheld.cloned()).chain(forming).collect()
+    }
+
+    /// A founder is the only voter at first. In an established cluster, a missing member may have been
+    /// removed on purpose.
+    pub fn is_new(&self) -> bool {
+        let quorum = self.status.quorum.as_ref();
+        self.partitions.is_empty() || quorum.is_some_and(|it| it.voters.len() == 1)
+    }
+
+    /// Describes a sign that a node has yet to join. The metadata has no trace of such a node.
+    pub fn missing_member(&self) -> Option<String> {
+        let voters = self.status.quorum.as_ref()?.voters.len();
+        let brokers = self.status.nodes.iter().filter(|node| node.is_broker);
+        let running = || brokers.clone().filter_map(|it| Some((it.id, it.details.as_ref().ok()?)));
+        // Beside Kafka, or without `controller.quorum.auto.join.enable`, controllers stay observers.
+        if running().any(|(_, it)| it.expected_voters.is_none()) {
+            return None;
+        }
+        let controllers = running().filter(|(_, it)| it.has_controller_role == Some(true));
+        let waiting = controllers.map(|(id, _)| id).filter(|id| self.voter(*id).is_none());
+        if let Some(id) = waiting.chain(self.bare_observers()).next() {
+            return Some(format!("node {id} runs, but has not joined in all its roles"));
+        }
+        let (listed, id) =
+            running().filter_map(|(id, it)| Some((it.expected_voters?, id))).max()?;
+        (listed > voters).then(|| {
+            format!(
+                "the settings of node {id} name {listed} controllers, but the quorum has {voters}; \
+                 start the others, or correct the settings"
+            )
+        })
     }
 
     /// Describes each node problem and the gap, with the cause or remedy.

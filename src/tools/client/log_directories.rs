@@ -93,7 +93,12 @@ pub(super) fn of_broker(
     node: i32,
     address: &str,
 ) -> Result<Vec<LogDirectory>, ClientError> {
-    ask(cluster, node, address, &DescribeLogDirsRequest { topics: Some(Array::new(&[])) })
+    let all =
+        ask(cluster, node, address, &DescribeLogDirsRequest { topics: Some(Array::new(&[])) })?;
+    // Before version 3 the response has no error code, and a denial is an empty list.
+    let none =
+        || format!("broker {node} names no log directory, as without DESCRIBE on the cluster");
+    if all.is_empty() { Err(ClientError::Invalid(none())) } else { Ok(all) }
 }
 
 fn ask(

@@ -20,7 +20,7 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
 use crate::protocol::messages::unregister_broker::UnregisterBrokerRequest;
-use crate::protocol::{Array, NodeQuery};
+use crate::protocol::{ApiKey, Array, NodeQuery};
 use crate::types::CollectTree as _;
 
 /// Timeout for querying one node. It is short because a status is needed most when nodes are
@@ -37,6 +37,22 @@ pub struct ClusterStatus {
     pub controller: Option<i32>,
     pub quorum: Option<QuorumInfo>,
     pub nodes: Vec<NodeStatus>,
+    /// The answers that running nodes have withheld.
+    pub doubts: Vec<MissingEvidence>,
+}
+
+/// A reason why a check cannot pass, although it has found nothing wrong.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MissingEvidence {
+    pub reason: String,
+    /// Set if a permission is missing, so that waiting does not help.
+    pub is_denial: bool,
+}
+
+impl MissingEvidence {
+    pub fn of(subject: &str, error: &ClientError) -> Self {
+        Self { reason: format!("{subject}: {}", error.cause()), is_denial: error.is_denial() }
+    }
 }
 
 /// A node of a cluster.
@@ -57,6 +73,10 @@ pub struct NodeStatus {
 pub struct NodeDetails {
     /// The Millstream version, or `None` for other brokers.
     pub version: Option<String>,
+    /// Known even if the client may not read the node's settings.
+    pub is_millstream: bool,
+    /// The number of controllers in the node's settings, if controllers become voters by themselves.
+    pub expected_voters: Option<usize>,
     pub listeners: Option<String>,
     /// `None` if the node does not report its roles.
     pub has_controller_role: Option<bool>,
@@ -151,13 +171,19 @@ fn status_of(
     elected: i32,
     brokers: BTreeMap<i32, RegisteredBroker>,
 ) -> ClusterStatus {
+    let mut doubts = Vec::new();
     // KRaft brokers report an arbitrary node as the controller, so prefer the quorum's leader.
     let (controller, quorum) = match cluster.through_failover(quorum::describe) {
         Ok(quorum) => (quorum.leader, Some(quorum)),
         Err(error) if error.is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {
             (-1, None)
         }
-        Err(_) => (elected, None),
+        // A cluster in ZooKeeper mode has no quorum.
+        Err(ClientError::Unsupported { .. }) => (elected, None),
+        Err(error) => {
+            doubts.push(MissingEvidence::of("the voters", &error));
+            (elected, None)
+        }
     };
     let mut nodes = BTreeMap::new();
     for (id, RegisteredBroker { address, rack, is_fenced }) in brokers {
@@ -165,7 +191,7 @@ fn status_of(
             true => {
                 Err("it is fenced: stopped, still starting, or cut off from the controller".into())
             }
-            false => details(cluster, id, &address).map_err(|error| error.cause()),
+            false => details(cluster, id, &address, &mut doubts).map_err(|error| error.cause()),
         };
         nodes.insert(id, NodeStatus { id, address, rack, is_broker: true, is_fenced, details });
     }
@@ -175,7 +201,7 @@ fn status_of(
         }
     }
     let controller = Some(controller).filter(|node| *node >= 0);
-    ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() }
+    ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect(), doubts }
 }
 
 /// Builds the status of a controller-only node from the quorum leader's description. The node is
@@ -238,7 +264,12 @@ pub fn software(
     Ok(NodeSoftware { millstream_version, metadata_version_max: metadata.map(|it| it.max_version) })
 }
 
-fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetails, ClientError> {
+fn details(
+    cluster: &mut Cluster,
+    node: i32,
+    address: &str,
+    doubts: &mut Vec<MissingEvidence>,
+) -> Result<NodeDetails, ClientError> {
     let answer = cluster.ask_at_most(address, i16::MAX, &versions_request())?;
     let response: ApiVersionsResponse<'_> = answer.decode()?;
     let features = response.finalized_features.iter();
@@ -254,14 +285,25 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
     };
     let has_controller_role = value("process.roles").map(|it| it.contains("controller"));
     let directories = match log_directories::of_broker(cluster, node, address) {
-        Err(error) if error.code().is_some() || !error.is_retriable() => Vec::new(),
+        Err(error) if error.code().is_some() || !error.is_retriable() => {
+            doubts.push(MissingEvidence::of(&format!("the disks of node {node}"), &error));
+            Vec::new()
+        }
         described => described?,
     };
+    let is_millstream = value(VERSION).is_some()
+        || response.api_keys.iter().any(|it| it.api_key == ApiKey::DescribeNode.key())
+        || response.supported_features.iter().any(|it| it.name.starts_with("millstream."));
+    let is_on = |name| value(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let listed = value("controller.quorum.voters").or(value("controller.quorum.bootstrap.servers"));
+    let listed = listed.iter().flat_map(|it| it.split(',')).filter(|it| !it.trim().is_empty());
     Ok(NodeDetails {
         version: value(VERSION),
+        is_millstream,
+        expected_voters: is_on("controller.quorum.auto.join.enable").then(|| listed.count()),
         listeners: value("listeners"),
         has_controller_role,
-        is_in_maintenance: value(MAINTENANCE).is_some_and(|it| it.eq_ignore_ascii_case("true")),
+        is_in_maintenance: is_on(MAINTENANCE),
         directories,
         features,
         id_shortage: id_shortage(cluster, node, address),

@@ -19,6 +19,7 @@ mod topics;
 mod transactions;
 mod tuning;
 mod upkeep;
+mod verdicts;
 mod verify;
 mod watching;
 

@@ -56,6 +56,7 @@ fn what_is_lost_later_is_named() {
     let output = finish(broker.command(&again), b"");
     let told = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(3), "{told}");
+    assert_eq!(super::verdicts::code_without_reader(broker.command(&again)), Some(3));
     // Only the second of the three producers writes to the second partition.
     let lost =
         "partition 1: lost 7 records of producer 1, from number 0 on, expected before offset 7";

@@ -25,6 +25,8 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
         subject: subject(fleet),
         obstacles: health(fleet),
         warnings: availability(fleet, topics, &in_sync_minimums(cluster, topics)?),
+        doubts: fleet.overview.doubts().into_iter().map(|it| it.reason).collect(),
+        has_gap: fleet.overview.gap.is_some(),
     };
     match fleet.target {
         Product::Millstream => towards_millstream(cluster, fleet, topics, &mut report)?,
@@ -36,9 +38,12 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
     let Objections { obstacles, warnings } = judge_settings(cluster, fleet, topics)?;
     report.obstacles.extend(obstacles);
     report.warnings.extend(warnings);
+    let skipped = report.warnings.iter().filter(|it| it.cure == AS_SUPER_USER);
+    report.doubts.extend(skipped.map(|it| it.problem.clone()));
     Ok(report)
 }
 
+/// A warning that also keeps the check from passing.
 fn unchecked(what: String) -> Obstacle {
     Obstacle::new(ObstacleKind::Health, what, AS_SUPER_USER)
 }
@@ -193,8 +198,7 @@ fn towards_millstream(
     let (mut progress, mut unread) = (Progress::new(), Vec::new());
     for (done, topic) in topics.iter().enumerate() {
         progress.show("reading the first batches of topics", done, topics.len());
-        let led = topic.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index);
-        match stalls::old_messages(cluster, topic, &led.collect::<Vec<_>>()) {
+        match old_messages(cluster, topic) {
             Ok(found) => obstacles.extend(found),
             Err(ClientError::Refused { .. }) => unread.push(&*topic.name),
             Err(error) => return Err(error.into()),
@@ -205,6 +209,20 @@ fn towards_millstream(
             .map(|names| unchecked(format!("the message format of {names} was not checked"))),
     );
     Ok(())
+}
+
+/// Tries once more with new metadata, since a leader or a log's start may have moved meanwhile.
+fn old_messages(cluster: &mut Cluster, topic: &TopicInfo) -> Result<Vec<Obstacle>, ClientError> {
+    let read = |cluster: &mut Cluster, topic: &TopicInfo| {
+        let led = topic.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index);
+        stalls::old_messages(cluster, topic, &led.collect::<Vec<_>>())
+    };
+    match read(cluster, topic) {
+        Err(error @ ClientError::Refused { .. }) if !error.is_denial() => {
+            cluster.topic(&topic.name, false).and_then(|topic| read(cluster, &topic))
+        }
+        found => found,
+    }
 }
 
 fn early_release(node: &FleetNode) -> Option<Obstacle> {

@@ -9,16 +9,19 @@ use clap::Args;
 
 use super::stopped::NodeArgs;
 use super::{Product, list_obstacles, obstacles_json};
+use crate::cli::cluster::verdict_json;
+use crate::cli::failure::conclude;
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, ReportArgs, units};
 use crate::migration::Obstacle;
+use crate::verdict::Verdict;
 
 /// Say what stands in the way of a move, and the command that cures it
 ///
 /// Without a path it asks a running cluster, and reads the first batch of each partition. With the settings or the
 /// directories of a stopped node, it reads every batch of that node; while the node runs, only its settings.
-/// The exit code is 3 if there are obstacles.
+/// The exit code is 3 if there are obstacles, and otherwise 1 if a node or a topic could not be checked.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -42,24 +45,44 @@ struct CheckReport {
     obstacles: Vec<Obstacle>,
     /// The move works despite these, but clients notice it.
     warnings: Vec<Obstacle>,
+    /// The parts that could not be checked, each with the reason.
+    doubts: Vec<String>,
+    /// Set if ACLs hide a part of the cluster. One of the obstacles then says only that.
+    has_gap: bool,
+}
+
+impl CheckReport {
+    fn new(target: Product, subject: String) -> Self {
+        let (obstacles, warnings, doubts) = Default::default();
+        Self { target, subject, obstacles, warnings, doubts, has_gap: false }
+    }
 }
 
 pub(super) fn run(args: &MigrationCheckArgs) -> Result<(), CliError> {
-    let CheckReport { target, subject, obstacles, warnings } = match args.node.is_given() {
-        true => node::check(&args.node, args.to)?,
-        false => cluster::check(
-            &mut args.report.bootstrap.cluster()?,
-            args.to.unwrap_or(Product::Millstream),
-        )?,
+    let target = args.to.unwrap_or(Product::Millstream);
+    let report = match args.node.is_given() {
+        true => node::check(&args.node, args.to),
+        false => cluster::check(&mut args.report.bootstrap.cluster()?, target),
     };
-    if args.report.json {
+    let CheckReport { target, subject, obstacles, warnings, doubts, has_gap } = match report {
+        Ok(report) => report,
+        Err(error) if args.report.json => CheckReport {
+            doubts: vec![error.to_string()],
+            ..CheckReport::new(target, "nothing".to_owned())
+        },
+        Err(error) => return Err(CliError::Unjudged(vec![error.to_string()])),
+    };
+    let verdict = Verdict::of(obstacles.len() > usize::from(has_gap), &doubts);
+    let printed = if args.report.json {
         print_json(&Json::object([
             ("to", target.json()),
             ("checked", Json::text(subject)),
-            ("ready", Json::Bool(obstacles.is_empty())),
+            ("ready", Json::Bool(verdict == Verdict::Passed)),
+            ("verdict", verdict_json(verdict)),
+            ("unknown", Json::list(doubts.iter().map(Json::text))),
             ("obstacles", obstacles_json(&obstacles)),
             ("warnings", obstacles_json(&warnings)),
-        ]))?;
+        ]))
     } else {
         let mut text = format!("{subject}\n");
         for (list, noun) in [(&warnings, "warning"), (&obstacles, "obstacle")] {
@@ -71,8 +94,12 @@ pub(super) fn run(args: &MigrationCheckArgs) -> Result<(), CliError> {
                 );
             }
         }
-        let verdict = if obstacles.is_empty() { "ready" } else { "not ready" };
-        print(format!("{text}\n{verdict} for {}\n", target.name()))?;
-    }
-    if obstacles.is_empty() { Ok(()) } else { Err(CliError::Refuted) }
+        let name = target.name();
+        print(match verdict {
+            Verdict::Passed => format!("{text}\nready for {name}\n"),
+            Verdict::Unknown => format!("{text}\nthe move to {name} {verdict}\n"),
+            Verdict::Failed => format!("{text}\nnot ready for {name}\n"),
+        })
+    };
+    conclude(!obstacles.is_empty(), &doubts, printed)
 }

@@ -32,7 +32,17 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
         let subject = "the settings of a running node; its directories were not read".to_owned();
         let Objections { obstacles, mut warnings } = judge(None, None);
         warnings.push(running.clone());
-        return Ok(CheckReport { target, subject, obstacles, warnings });
+        // Only a file of settings for Millstream can be judged while the node runs.
+        let is_unchecked = target == Product::Kafka || settings.file.is_none();
+        let doubts = Vec::from_iter(
+            is_unchecked.then(|| "the node runs, so nothing was checked: stop it first".to_owned()),
+        );
+        return Ok(CheckReport {
+            obstacles,
+            warnings,
+            doubts,
+            ..CheckReport::new(target, subject)
+        });
     }
     let (node, mut cluster) = (node.as_ref().map_err(|it| vec![it.clone()]), None);
     let directories = node.as_ref().ok().map(|node| &node.directories);
@@ -57,7 +67,7 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
     let Objections { mut obstacles, warnings } = judge(directories, cluster.as_ref());
     let found = read.map_err(|found| obstacles.extend(found)).map(|text| format!(": {text}"));
     let subject = settings.log_directories.join(", ") + &found.unwrap_or_default();
-    Ok(CheckReport { target, subject, obstacles, warnings })
+    Ok(CheckReport { obstacles, warnings, ..CheckReport::new(target, subject) })
 }
 
 /// The objections to a start of Millstream, except those to the content of the directories.

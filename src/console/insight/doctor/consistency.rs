@@ -22,6 +22,7 @@ const OF_ONE_NODE: &[&str] = &[
     "audit.log.file",
     "broker.id",
     "broker.rack",
+    "console.administration.enable",
     "console.changes.enable",
     "console.enable",
     "console.records.enable",

@@ -57,8 +57,9 @@ impl Evidence {
     pub fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
         let overview = Overview::gather(cluster, meter)?;
         let (mut evidence, topics) = (Self::new(timestamp::now(), overview), cluster.topics()?);
-        let gap = evidence.overview.gap;
-        evidence.unchecked.extend(gap.map(|gap| format!("the whole cluster, since {gap}")));
+        let overview = &evidence.overview;
+        evidence.unchecked.extend(overview.doubts().into_iter().map(|it| it.reason));
+        evidence.unchecked.extend(overview.unlisted_moves.iter().map(|it| format!("moves: {it}")));
         let running = evidence.overview.status.nodes.iter();
         let running = running.filter(|it| it.is_broker && it.details.is_ok());
         let running: Vec<(i32, String)> = running.map(|it| (it.id, it.address.clone())).collect();
@@ -73,7 +74,10 @@ impl Evidence {
     }
 
     fn note<T>(&mut self, subject: &str, answer: Result<T, ClientError>) -> Option<T> {
-        answer.map_err(|error| self.unchecked.push(format!("{subject}: {}", error.cause()))).ok()
+        let reason = answer.as_ref().err().map(|error| format!("{subject}: {}", error.cause()));
+        let reason = reason.filter(|it| !self.unchecked.contains(it));
+        self.unchecked.extend(reason);
+        answer.ok()
     }
 
     fn ask_broker(&mut self, cluster: &mut Cluster, node: i32, address: &str) {

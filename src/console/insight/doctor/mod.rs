@@ -85,8 +85,9 @@ pub fn text(evidence: &Evidence) -> String {
     let overview = &evidence.overview;
     let gap = if text.is_empty() { "" } else { "\n" };
     let tiering = evidence.tiering.summary().map(|line| line + "\n").unwrap_or_default();
+    let rest = if evidence.unchecked.is_empty() { "" } else { "; the rest could not be judged" };
     format!(
-        "{text}{gap}{tiering}{} and {} in {} with {}\n",
+        "{text}{gap}{tiering}{} and {} in {} with {}{rest}\n",
         count(Severity::Problem),
         count(Severity::Warning),
         units::count(overview.status.nodes.len() as u64, "node"),

@@ -23,7 +23,7 @@ fn healthy() -> Evidence {
         details: Ok(NodeDetails::default()),
     };
     let nodes = [1, 2, 3].map(node).to_vec();
-    let status = ClusterStatus { id: None, controller: Some(1), quorum: None, nodes };
+    let status = ClusterStatus { controller: Some(1), nodes, ..ClusterStatus::default() };
     let partitions = (0..30).map(|index| PartitionInfo {
         index,
         leader: 1 + index % 3,

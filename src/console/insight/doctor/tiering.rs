@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use super::Diagnosis;
 use super::Severity::{Problem, Warning};
-use crate::client::{Cluster, nodes};
+use crate::client::Cluster;
+use crate::client::nodes::{self, MissingEvidence};
 use crate::insight::overview::Overview;
 use crate::insight::{figures, units};
 use crate::runtime::{FailingRequests, FigureQuery, Status, TieringStatus};
@@ -20,24 +21,21 @@ const GRACE_MILLIS: u64 = 60_000;
 pub struct ClusterTiering(BTreeMap<i32, TieringStatus>);
 
 impl ClusterTiering {
-    /// Asks the running Millstream brokers. Also returns a sentence for each that has not answered.
-    pub fn gather(cluster: &mut Cluster, overview: &Overview) -> (Self, Vec<String>) {
+    /// Asks the running Millstream brokers. Also returns the reason for each that has not answered.
+    pub fn gather(cluster: &mut Cluster, overview: &Overview) -> (Self, Vec<MissingEvidence>) {
         let (mut all, mut gaps) = (Self::default(), Vec::new());
         let brokers = overview.status.nodes.iter().filter(|it| it.is_broker);
         nodes::briefly(cluster, |cluster| {
-            for node in
-                brokers.filter(|it| it.details.as_ref().is_ok_and(|it| it.version.is_some()))
-            {
+            for node in brokers.filter(|it| it.details.as_ref().is_ok_and(|it| it.is_millstream)) {
                 match figures::ask::<Status>(
                     cluster,
                     (node.id, &node.address),
                     &FigureQuery::Status,
                 ) {
                     Ok(status) => all.add(node.id, status.and_then(|it| it.tiering)),
-                    Err(error) => gaps.push(format!(
-                        "tiered storage of node {} is not checked: {}",
-                        node.id,
-                        error.cause()
+                    Err(error) => gaps.push(MissingEvidence::of(
+                        &format!("tiered storage of node {}", node.id),
+                        &error,
                     )),
                 }
             }

@@ -57,6 +57,10 @@ fn a_filtered_list_of_topics_is_not_taken_as_complete() {
     assert!(!broker.succeeds(&anonymous("cluster status")).contains("maintenance"));
     broker.succeeds(&anonymous("cluster health"));
     broker.fails(&anonymous("migrate check"), "DESCRIBE_CONFIGS on the topic");
+    assert!(!broker.shell(&anonymous("cluster doctor")).status.success());
+    broker.admin(&format!("{GRANT} --operation describe-configs --topic '*'"));
+    broker.fails(&anonymous("migrate check"), "could not be judged: the message format of hidden");
+    broker.fails(&anonymous("verify -t shown -d 1 --rate 50"), "could not be judged: ");
 }
 
 /// The way for Kafka's brokers, which do not count hidden topics.
