@@ -3,7 +3,7 @@
 pub mod insight;
 pub mod web;
 
-use millstream_base::{config, metrics, record};
+use millstream_base::{acl, config, metrics, record};
 use millstream_control::metadata;
 use millstream_migration as migration;
 use millstream_security as security;

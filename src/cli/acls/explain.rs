@@ -7,13 +7,14 @@ use clap::Args;
 
 use super::row;
 use super::rules::{ALLOW_EVERYONE, ClusterRules, SUPER_USERS};
-use super::selection::{applies, operation, operations_of, principal, typed};
+use super::selection::{operation, operations_of, principal, typed};
 use crate::acl::{
     Acl, AclDecision, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD, host_range,
 };
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, ReportArgs};
+use crate::insight::acl_forms::applies;
 use crate::types::{CollectTree as _, Principal, Requester};
 
 /// Tell whether a user may perform an operation, and name the rule that decides

@@ -16,8 +16,8 @@ use super::output::{print, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::acl::{Acl, AclEffect};
-use crate::client::{Cluster, acls, features};
-use crate::metadata::{METADATA_VERSION, metadata_level};
+use crate::client::{Cluster, acls};
+use crate::insight::acl_forms::require_ranges;
 use crate::protocol::ErrorCode;
 
 /// Allow and deny operations to users, and find out which rules they need
@@ -127,19 +127,6 @@ fn existing(cluster: &mut Cluster) -> Result<BTreeSet<Acl>, CliError> {
         ),
         _ => error.into(),
     })
-}
-
-/// Kafka before 4.4 and earlier releases store a range without an error, and then ignore the rule.
-fn require_ranges(cluster: &mut Cluster) -> Result<(), CliError> {
-    let level = features::describe(cluster)?.get(METADATA_VERSION).map_or(0, |it| it.finalized);
-    let needed = metadata_level::HOST_RANGES;
-    if level >= needed {
-        return Ok(());
-    }
-    Err(failure!(
-        "at {METADATA_VERSION} {level}, ACLs know only single IP addresses: for ranges, run \
-         `millstream cluster set-feature {METADATA_VERSION}={needed}`, which shuts out Kafka 4.3"
-    ))
 }
 
 fn create(change: &AclChange) -> Result<(), CliError> {

@@ -1,17 +1,15 @@
 //! The options that describe ACLs, to create them or to find existing ones.
 
-use core::net::IpAddr;
 use std::collections::BTreeSet;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 
-use crate::acl::{
-    Acl, AclEffect, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD, host_range,
-};
+use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource, CLUSTER_NAME, WILDCARD};
 use crate::cli::CliError;
 use crate::cli::names::{complete_group, complete_topic, complete_transactional_id};
+use crate::insight::acl_forms::{applies, is_host, is_principal, matches_names, normal_host};
 use crate::types::CollectTree as _;
 
 /// Who may do what on which resources.
@@ -94,34 +92,9 @@ pub(super) fn option_of(resource: AclResource) -> String {
     }
 }
 
-/// Whether brokers ever ask for `operation` on this type of resource.
-pub(super) fn applies(operation: AclOperation, resource: AclResource) -> bool {
-    operation == AclOperation::All
-        || resource.operations().contains(&operation)
-        // It stands for the deletion of every topic.
-        || (operation, resource) == (AclOperation::Delete, AclResource::Cluster)
-}
-
 /// The error for a resource that none of the given operations applies to.
 pub(super) fn operations_of(resource: AclResource) -> String {
     format!("the operations of {} are {}", typed(resource.name()), listed(resource.operations()))
-}
-
-/// Whether a topic can have this name, or one that starts with it.
-pub(super) fn is_topic_name(name: &str) -> bool {
-    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-}
-
-/// Formats an address as Java does, because Kafka compares the hosts of ACLs as text.
-pub(super) fn host_text(address: IpAddr) -> String {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join(":"),
-    }
-}
-
-fn normal_host(host: &str) -> String {
-    host.parse().map_or_else(|_| host.to_owned(), host_text)
 }
 
 impl AclSelection {
@@ -198,15 +171,10 @@ impl AclSelection {
         if self.principal.is_empty() {
             return Err("for whom? Add --principal USER".to_owned());
         }
-        for (kind, name) in self.principal.iter().filter_map(|it| it.split_once(':')) {
-            if name.is_empty() || (kind != "User" && kind.eq_ignore_ascii_case("user")) {
-                return Err(format!("--principal {kind}:{name}: write NAME or User:NAME"));
-            }
+        if let Some(principal) = self.principal.iter().find(|it| !is_principal(it)) {
+            return Err(format!("--principal {principal}: write NAME or User:NAME"));
         }
-        let is_valid = |host: &str| {
-            host == WILDCARD || host.parse::<IpAddr>().is_ok() || host_range(host).is_some()
-        };
-        match self.host.iter().find(|host| !is_valid(host)) {
+        match self.host.iter().find(|host| !is_host(host)) {
             Some(host) => {
                 Err(format!("--host {host}: write an IP address, or a range such as 10.0.0.0/8"))
             }
@@ -232,10 +200,7 @@ impl AclSelection {
         }
         for (resource, pattern, name) in self.resources() {
             let option = option_of(resource);
-            let is_all = name == WILDCARD && pattern == AclPattern::Literal;
-            let is_odd =
-                name == WILDCARD || (resource == AclResource::Topic && !is_topic_name(name));
-            if name.is_empty() || (is_odd && !is_all) {
+            if !matches_names(resource, pattern, name) {
                 return Err(format!(
                     "{option} {name:?} matches nothing: write a name, '*' for all, or the start of \
                      names with --prefix"

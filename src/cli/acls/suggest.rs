@@ -10,7 +10,7 @@ use super::audit_log::{AuditSummary, LoggedAccess};
 use super::explain::rule_text;
 use super::row;
 use super::rules::{ClusterRules, SUPER_USERS};
-use super::selection::{applies, host_text, is_topic_name, option_of, principal, typed};
+use super::selection::{option_of, principal, typed};
 use crate::acl::{
     ANY_USER, Acl, AclDecision, AclEffect, AclOperation, AclPattern, AclResource, CLUSTER_NAME,
     WILDCARD,
@@ -18,6 +18,7 @@ use crate::acl::{
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, ReportArgs, units};
+use crate::insight::acl_forms::{applies, host_text, is_topic_name};
 use crate::types::{CollectTree as _, Requester};
 
 /// Print the least ACLs that allow what the audit logs show

@@ -130,8 +130,9 @@ async function start() {
   }
   report("");
   const { viewer, node: own, version } = session;
-  const facts = [viewer?.name, viewer?.changes_refusal && "read-only", `node ${own}`].filter(Boolean).join(" · ");
-  const title = [`Millstream ${version}`, viewer?.changes_refusal].filter(Boolean).join("; ");
+  const isReadOnly = viewer?.changes_refusal && viewer.administration_refusal;
+  const facts = [viewer?.name, isReadOnly && "read-only", `node ${own}`].filter(Boolean).join(" · ");
+  const title = [`Millstream ${version}`, isReadOnly && viewer.changes_refusal].filter(Boolean).join("; ");
   fill(account, html("span", { title }, facts), button("Theme", switchTheme), viewer?.has_session && button("Log out", logOut));
   if (viewer) show();
   else showLogin();

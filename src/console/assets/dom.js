@@ -13,7 +13,7 @@
  * @property {Child[]} [tools] Controls beside the title.
  * @property {(Widget | false)[]} widgets
  */
-/** @typedef {{ records_refusal: string | null, changes_refusal: string | null }} Viewer */
+/** @typedef {{ records_refusal: string | null, changes_refusal: string | null, administration_refusal: string | null }} Viewer */
 
 /**
  * @template {Element} E
@@ -142,13 +142,13 @@ export function refusal(subject, reason) {
 }
 
 /**
- * @param {(data: any) => [string, string, (string | false)?][]} values Each with a label and a tone.
+ * @param {(data: any) => [string, string, (string | false)?, (string | false)?][]} values Each with a label, a tone and a remark.
  * @returns {Widget}
  */
 export function tiles(values) {
   return rebuilt(html("dl", { class: "tiles" }), (data) =>
-    values(data).map(([label, value, tone]) =>
-      html("div", { class: "card" }, html("dt", {}, label), html("dd", { class: tone }, value)),
+    values(data).map(([label, value, tone, remark]) =>
+      html("div", { class: "card" }, html("dt", {}, label), html("dd", { class: tone }, value, remark && html("small", {}, remark))),
     ),
   );
 }

@@ -66,6 +66,7 @@ export function shares(parts) {
  * @returns {HTMLElement}
  */
 function heading(name, [field, label, , kind]) {
+  if (!label) return html("td", {});
   const sort = () => {
     const [first, second] = kind === "number" ? [`-${field}`, field] : [field, `-${field}`];
     setOptions({ [`${name}.sort`]: options().get(`${name}.sort`) === first ? second : first, [`${name}.at`]: "" });

@@ -1,6 +1,7 @@
 //! Asks a cluster about its state and judges the answers, for the commands and the console. Nothing
 //! here prints.
 
+pub mod acl_forms;
 pub mod copy_meter;
 pub mod doctor;
 pub mod figures;

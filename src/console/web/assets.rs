@@ -9,7 +9,7 @@ macro_rules! files {
     ($($name:literal,)*) => { [$(($name, include_str!(concat!("../assets/", $name)))),*] };
 }
 
-static FILES: [(&str, &str); 18] = files![
+static FILES: [(&str, &str); 19] = files![
     "index.html",
     "console.css",
     "icon.svg",
@@ -17,6 +17,7 @@ static FILES: [(&str, &str); 18] = files![
     "api.js",
     "charts.js",
     "dom.js",
+    "export.js",
     "format.js",
     "forms.js",
     "location.js",

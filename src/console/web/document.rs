@@ -57,6 +57,16 @@ impl Document {
         self
     }
 
+    /// Keeps the rows that have this text in this column. A table without the column stays whole.
+    pub(super) fn only(mut self, column: &str, text: &str) -> Self {
+        for DocumentTable { columns, cells, .. } in &mut self.tables {
+            let Some(at) = columns.iter().position(|it| *it == column) else { continue };
+            let rows = cells.chunks(columns.len()).filter(|row| row[at] == text);
+            *cells = rows.flatten().cloned().collect();
+        }
+        self
+    }
+
     /// Returns JSON. For a table `t`, the query may have `t.q` (text to find), `t.sort` (a column, after
     /// a minus for descending order) and `t.at` (the first row).
     pub(super) fn render(&self, query: &UrlQuery) -> String {

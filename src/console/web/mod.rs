@@ -1,6 +1,7 @@
 //! The web console: static pages, and a JSON API that asks the cluster as a Kafka client with the
 //! viewer's credentials. It runs inside the broker, where a panic would stop the process.
 
+mod administration;
 mod assets;
 mod changes;
 mod document;
@@ -104,6 +105,11 @@ impl Console {
         let document = if path == "records" {
             rights.records.map_err(ApiError::forbidden)?;
             records::search(viewer, &self.searches, &parse(body)?)?
+        } else if let Some(action) = administration::action(path) {
+            rights.administration.map_err(ApiError::forbidden)?;
+            let done = viewer.ask(|cluster| action(cluster, body));
+            viewer.forget_documents();
+            json!({ "done": done? })
         } else {
             rights.changes.map_err(ApiError::forbidden)?;
             changes::make(viewer, path, body)?
@@ -125,12 +131,14 @@ impl Console {
 
     fn describe_session(&self, access: &ClusterAccess<'_>, request: &SiteRequest) -> Value {
         let viewer = self.viewer(access, request).ok().map(|viewer| {
-            let Rights { records, changes, .. } = access.rights(&viewer, request.is_local);
+            let Rights { records, changes, administration, .. } =
+                access.rights(&viewer, request.is_local);
             json!({
                 "name": viewer.identity.name(),
                 "has_session": self.sessions.find(&request.session).is_some(),
                 "records_refusal": records.err(),
                 "changes_refusal": changes.err(),
+                "administration_refusal": administration.err(),
             })
         });
         json!({ "version": env!("CARGO_PKG_VERSION"), "node": access.node(), "login": access.login_methods(), "viewer": viewer })

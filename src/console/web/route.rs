@@ -218,7 +218,16 @@ impl<'a> ClusterAccess<'a> {
         } else {
             Err("the console is read-only; console.changes.enable=true allows changes")
         };
-        Rights { details, records: details.and(records), changes: changes.and(details) }
+        let administration = match console.allows_administration {
+            true => details,
+            false => Err("deleting and editing ACLs need console.administration.enable=true"),
+        };
+        Rights {
+            details,
+            records: details.and(records),
+            changes: changes.and(details),
+            administration,
+        }
     }
 
     pub(super) fn without_user(&self) -> Viewer {

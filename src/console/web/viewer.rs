@@ -49,6 +49,8 @@ pub(super) struct Rights {
     pub(super) details: Result<(), &'static str>,
     pub(super) records: Result<(), &'static str>,
     pub(super) changes: Result<(), &'static str>,
+    /// Deleting topics and groups, and editing ACLs.
+    pub(super) administration: Result<(), &'static str>,
 }
 
 type Outcome = Result<Arc<Document>, ApiError>;

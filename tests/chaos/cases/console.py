@@ -1,9 +1,13 @@
 """The web console, in headless Chromium."""
 
+import base64
 import contextlib
+import csv
+import io
 import json
 import os
 import pathlib
+import re
 import shutil
 import ssl
 import urllib.error
@@ -14,7 +18,7 @@ import faults
 import users
 from cases import case
 from clients import Failed
-from cluster import WAIT_SECONDS, expect, say
+from cluster import WAIT_SECONDS, Cluster, expect, say
 from judge import Traffic
 from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
@@ -25,14 +29,17 @@ WAIT_MILLIS = 1000 * WAIT_SECONDS
 SCRIPT = "<script>document.title='run'</script><img src=x onerror=\"document.title='run'\">"
 GROUP = "<b>billing</b>"
 SHOWS_ALL = "texts => texts.every(text => document.querySelector('main').innerText.includes(text))"
+FORMULAS = ["=1+1", "+1", "-1", "@SUM(A1)", " =1", "\t=1", "'quoted"]
+TEXTS = [SCRIPT, 'a,"b"\rc', "gr\u00fc\u00df\u2028e"]
+BINARY_VALUE = b"\x00\xff\x1b"
 PHONE = {"width": 360, "height": 740}
 # Each page, with texts that it must show.
 PAGES = {
-    "": ["3 of 3", "Throughput", "Acknowledgement latency", "Consumer lag", "Disk space"],
+    "": ["3 of 3", "Topics\n3\nand 2 internal", "Throughput", "Acknowledgement latency", "Consumer lag", "Disk space"],
     "nodes": ["10.18.0.3:9092", "node2/data", "leader", "No partition is moving"],
     "node?name=2": ["num.partitions"],
     "topics": ["orders", "verified", "in sync"],
-    "topic?name=verified": ["producer\tapp", "consumer\tapp", "min.insync.replicas"],
+    "topic?name=verified": ["producer\tapp", "consumer\tapp", "min.insync.replicas", "millstream-verify-"],
     "groups": [GROUP, "Stable"],
     f"group?name={GROUP}": ["orders", "Lag in records", "joined"],
     "latency": ["ack.p99<30s", "Produce"],
@@ -80,6 +87,26 @@ class Viewer:
             panel.locator(f"[name={name}]").fill(value)
         panel.get_by_role("button", name=action).click()
 
+    def confirm(self, action: str, typed: str | None = None) -> None:
+        dialog = self.page.get_by_role("dialog")
+        if typed is not None:
+            dialog.locator("[name=confirmation]").fill(typed)
+        dialog.get_by_role("button", name=action).click()
+
+    def delete(self, kind: str, name: str, typed: str) -> None:
+        self.visit(f"{kind}?name={name}", f"{kind.title()} {name}", "State")
+        self.page.get_by_role("button", name=f"Delete {kind}").click()
+        self.confirm("Delete", typed)
+
+    def export(self, form: str) -> str:
+        with self.page.expect_download() as download:
+            self.page.get_by_role("button", name=f"Export {form}").click()
+        return download.value.path().read_bytes().decode("utf-8-sig")
+
+    def rows(self, table: str) -> list[list[str]]:
+        rows = self.page.get_by_role("region", name=table).locator("tbody tr")
+        return [row.split("\t") for row in rows.all_inner_texts()]
+
     def photograph(self, name):
         if folder := os.environ.get("CONSOLE_SCREENSHOTS"):
             self.page.screenshot(path=pathlib.Path(folder) / f"{name}.png", full_page=True)
@@ -97,6 +124,7 @@ def start(cluster):
         tls = cluster.authority.listener_settings("admin", "PLAIN", node.key_store(cluster.authority))
         node.settings |= {name: value for name, value in tls.items() if ".ssl." in name}
         node.settings |= {"admin.ssl.enable": "true", "console.changes.enable": str(node.id == 1).lower()}
+    cluster[1].settings["console.administration.enable"] = "true"
     cluster.start(*cluster.nodes.values())
     Traffic(cluster)
     users.create(cluster, cluster[1], "guest")
@@ -140,6 +168,70 @@ def check_changes(cluster, viewer):
     viewer.submit("Reset offsets", "Show the plan", topic="orders", to="beginning")
     viewer.page.get_by_role("button", name="Commit the offsets").click()
     cluster.wait("the reset", lambda: set(admin.committed(cluster, GROUP).values()) == {0})
+
+
+def check_topic(viewer: Viewer) -> None:
+    viewer.visit("topic?name=orders", f"{GROUP}\tEmpty\t0\t3", "Acknowledgement latency", "100.000 %")
+    expect("the groups", [it[0] for it in viewer.rows("Groups")], [GROUP])
+    expect("the first setting", viewer.rows("Changed settings")[0], ["latency.objectives", "ack.p99<30s", "topic"])
+    viewer.photograph("topic-orders")
+    viewer.visit("topic?name=verified", "Topic verified", "to measure its own requests")
+    for rate in ("Records/s", "Written"):
+        viewer.page.locator(".tiles .card", has_text=re.compile(f"^{rate}[1-9]")).wait_for()
+    viewer.photograph("topic-busy")
+
+
+def check_export(cluster: Cluster, viewer: Viewer) -> None:
+    admin.create(cluster, "exported", [[1, 2, 3]])
+    path = cluster.folder / "exported"
+    path.write_bytes(b"\n".join([*(it.encode() for it in FORMULAS + TEXTS), BINARY_VALUE, b"x" * 40_000, b""]))
+    cluster.run("produce", "exported", "--file", path, "--key", "=key", "--header", "source=shop")
+    viewer.visit("records?name=exported&from=beginning", "12 shown")
+    lines = [json.loads(line) for line in viewer.export("JSON lines").splitlines()]
+    encoded = base64.b64encode(BINARY_VALUE).decode()
+    expect("the values", [it["value"] for it in lines[:10]] + [lines[10]["value_base64"]], [*FORMULAS, *TEXTS, encoded])
+    expect("the truncated records", [it["offset"] for it in lines if it["truncated"]], [11])
+    expect("the headers", lines[0]["headers"], [{"key": "source", "value": "shop"}])
+    rows = list(csv.DictReader(io.StringIO(viewer.export("CSV"), newline="")))
+    expect("the cells", [it["value"] for it in rows[:11]], [*(f"'{it}" for it in FORMULAS), *TEXTS, encoded])
+    expect("a binary record", (rows[10]["key"], rows[10]["value_encoding"]), ("'=key", "base64"))
+    viewer.sees("marks 1 of its records as truncated")
+    viewer.photograph("export")
+    viewer.visit("records?name=exported&text=%3D1", "3 shown")
+    offsets = [json.loads(it)["offset"] for it in viewer.export("JSON lines").splitlines()]
+    expect("the filtered export", offsets, [5, 4, 0])
+
+
+def check_acls(cluster: Cluster, viewer: Viewer, guest: Viewer) -> None:
+    viewer.visit("access", "Add an ACL")
+    viewer.submit("Add an ACL", "Add", principal="guest", resource_name="verif*")
+    viewer.sees("matches nothing")
+    viewer.page.fill("[name=resource_name]", "verified")
+    viewer.page.keyboard.press("Enter")
+    viewer.sees("User:guest\tALLOW\tREAD\tTOPIC\tverified")
+    viewer.photograph("acl-added")
+    users.wait_for_acls(cluster, "guest", 1)
+    guest.delete("topic", "verified", "verified")
+    guest.sees("DELETE on the topic")
+    guest.confirm("Cancel")
+    guest.page.locator(".tiles .card", has_text=re.compile("^Records/s[1-9]")).wait_for()
+    expect("the groups that the guest sees", guest.rows("Groups"), [])
+    guest.photograph("topic-guest")
+    viewer.page.locator("tr", has_text="User:guest").get_by_role("button", name="Remove").click()
+    viewer.photograph("acl-removal")
+    viewer.confirm("Remove")
+    users.wait_for_acls(cluster, "guest", 0)
+    viewer.sees("User:app")
+
+
+def check_deletions(cluster: Cluster, viewer: Viewer) -> None:
+    for kind, name in (("topic", "made"), ("group", GROUP)):
+        viewer.delete(kind, name, "another")
+        viewer.sees("nothing was deleted", f"Delete {kind} {name}?")
+        viewer.photograph(f"delete-{kind}")
+        viewer.confirm("Delete", name)
+        viewer.sees(f"All {kind}s")
+    cluster.wait("the deletions", lambda: not cluster.partitions(topic="made") and not admin.committed(cluster, GROUP))
 
 
 def check_guest(guest):
@@ -198,10 +290,16 @@ def console(cluster):
                 expect(f"refusals on {view}", shown.page.locator(".refusal").all_inner_texts(), [])
                 shown.photograph(f"{view.partition('?')[0] or 'overview'}-{name}")
             expect(f"the width of {view}", phone.page.evaluate("document.documentElement.scrollWidth"), PHONE["width"])
+        expect("the buttons of a read-only node", phone.page.locator(".danger").count(), 0)
         phone.page.close()
         check_records(cluster, viewer)
         check_changes(cluster, viewer)
-        check_guest(Viewer(browser, cluster[1], "guest"))
+        check_topic(viewer)
+        check_export(cluster, viewer)
+        guest = Viewer(browser, cluster[1], "guest")
+        check_guest(guest)
+        check_acls(cluster, viewer, guest)
+        check_deletions(cluster, viewer)
         check_api(cluster, cluster[2])
         viewer.visit("", "3 of 3")
         with faults.killed(cluster, cluster[3]):

@@ -76,3 +76,33 @@ fn the_newest_records_are_found_among_large_ones_and_in_many_partitions() {
     let page = search(&node, &following);
     assert_eq!((page["records"].as_array().unwrap().len(), &page["skipped"]), (40, &json!(0)));
 }
+
+#[test]
+fn a_deletion_needs_its_own_setting_and_the_typed_name() {
+    let mut node = Node::start_with(&["--set", "console.changes.enable=true"]);
+    node.produce(&["orders"], b"one\n");
+    node.run(&["groups", "reset-offsets", "g", "--topic", "orders", "--to", "end", "--execute"]);
+    let delete = |node: &Node, path, name: &str, typed: &str| {
+        post(node, path, OWN, &json!({ "name": name, "confirmation": typed }).to_string()).0
+    };
+    for path in ["delete-topic", "delete-group", "create-acl", "delete-acl"] {
+        assert_eq!(delete(&node, path, "orders", "orders"), 403, "{path}");
+    }
+    let on = ["--set", "console.administration.enable=true"];
+    // Without a user's login the console would act with the node's rights.
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    node.restart_with(
+        &[&on[..], &["--set", authorizer, "--set", "super.users=User:ANONYMOUS"]].concat(),
+    );
+    assert_eq!(delete(&node, "delete-topic", "orders", "orders"), 403);
+    node.restart_with(&on);
+    node.run(&["groups", "describe", "g"]);
+    assert_eq!(delete(&node, "delete-topic", "__consumer_offsets", "__consumer_offsets"), 400);
+    for (path, name) in [("delete-group", "g"), ("delete-topic", "orders")] {
+        assert_eq!(
+            ["other", name, name].map(|typed| delete(&node, path, name, typed)),
+            [400, 200, 404]
+        );
+    }
+}

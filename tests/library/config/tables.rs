@@ -26,6 +26,7 @@ const OWN: &[&str] = &[
     "authorizer.mode",
     "checkpoint.bytes",
     "checkpoint.interval.ms",
+    "console.administration.enable",
     "console.changes.enable",
     "console.enable",
     "console.records.enable",

@@ -23,6 +23,8 @@ pub struct ConsoleSettings {
     /// `None` leaves it to the viewer's login and to the address of the admin port.
     pub shows_records: Option<bool>,
     pub allows_changes: bool,
+    /// Deleting topics and groups, and editing ACLs.
+    pub allows_administration: bool,
 }
 
 /// Settings for the admin port and for logging.
@@ -62,6 +64,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingErro
                 .then(|| reader.boolean(RECORDS))
                 .transpose()?,
             allows_changes: reader.boolean("console.changes.enable")?,
+            allows_administration: reader.boolean("console.administration.enable")?,
         },
         log_format: if json { LogFormat::Json } else { LogFormat::Text },
         log_level: reader.text("log.level")?,

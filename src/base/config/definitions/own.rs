@@ -38,6 +38,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("console.changes.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
         "Whether viewers of the console may create topics, change settings, produce, reset offsets \
          and move partitions."),
+    row("console.administration.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether viewers of the console may delete topics and groups, and edit ACLs."),
     row("latency.objectives", List, Some(""), ItemsOrNone, ClusterWide, Effective,
         "Up to four limits on the time until an acknowledgement or a delivery, such as \
          ack.p99<5ms or delivery.p99<20ms, for all topics that have none of their own."),

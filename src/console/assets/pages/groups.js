@@ -4,7 +4,7 @@ import { call, reason } from "../api.js";
 import { lines } from "../charts.js";
 import { button, fill, html, part, tiles, together } from "../dom.js";
 import { compact, count, plain, seconds, time } from "../format.js";
-import { change, field, form, offered } from "../forms.js";
+import { change, deleter, field, form, offered } from "../forms.js";
 import { linkTo } from "../location.js";
 import { badge, table, toneOf } from "../tables.js";
 
@@ -67,7 +67,8 @@ export function group(viewer, name) {
       ["member", "Member id", plain, "long"],
     ]),
   );
-  return { title: `Group ${name}`, view: "group", widgets: [state] };
+  const consequence = "Its offsets are lost, so its consumers will skip records or read them again. Stop them first.";
+  return { title: `Group ${name}`, view: "group", tools: [deleter(viewer, "group", name, consequence)], widgets: [state] };
 }
 
 /** @returns {Page} */

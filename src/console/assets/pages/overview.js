@@ -44,10 +44,12 @@ export function historyCharts() {
 
 /** @returns {Page} */
 export function overview() {
+  const remark = (/** @type {any} */ health, /** @type {number} */ internal) =>
+    health.is_partial ? "that you may see" : internal > 0 && `and ${count(internal)} internal`;
   const sums = tiles((it) => [
-    ["Nodes up", `${it.node_count - it.down_count} of ${it.node_count}`, it.down_count > 0 && "problem"],
-    ["Topics", count(it.topic_count)],
-    ["Partitions", count(it.partition_count)],
+    ["Nodes up", `${it.node_count - it.down_count} of ${it.node_count}`, it.down_count > 0 && "problem", remark(it, 0)],
+    ["Topics", count(it.topic_count), false, remark(it, it.internal_topic_count)],
+    ["Partitions", count(it.partition_count), false, remark(it, it.internal_partition_count)],
     ["Under-replicated", count(it.under_replicated), it.under_replicated > 0 && "warning"],
     ["Offline", count(it.offline), it.offline > 0 && "problem"],
   ]);

@@ -2,13 +2,15 @@
 
 import { call, reason } from "../api.js";
 import { button, fill, html, refusal, sentence } from "../dom.js";
+import { csv, isTruncated, jsonLines, save } from "../export.js";
 import { bytes, count, hexDump, indented, time } from "../format.js";
 import { change, field, form, numberOrNull, offered } from "../forms.js";
 import { address, options, setOptions } from "../location.js";
 
 /** @typedef {import("../dom.js").Page} Page */
 /** @typedef {import("../dom.js").Viewer} Viewer */
-/** @typedef {{ text?: string, hex?: string, size: number, is_cut: boolean } | null} Bytes */
+/** @typedef {import("../export.js").Bytes} Bytes */
+/** @typedef {import("../export.js").ShownRecord} ShownRecord */
 
 const SHOWN_MAX = 500;
 const FOLLOW_MILLIS = 1000;
@@ -31,7 +33,7 @@ function entry(label, value) {
 }
 
 /**
- * @param {{ partition: number, offset: string, timestamp: number, key: Bytes, value: Bytes, headers: Bytes[][], header_count: number }} record
+ * @param {ShownRecord} record
  * @returns {HTMLElement}
  */
 function row({ partition, offset, timestamp, key, value, headers, header_count: headerCount }) {
@@ -60,6 +62,15 @@ function results(topic) {
   };
   const [list, progress] = [html("div", { class: "records" }), html("p", { class: "note", role: "status" }, "Reading…")];
   const sums = { read: 0, skipped: 0, cursor: {} };
+  /** In the order of the list. @type {ShownRecord[]} */
+  let shown = [];
+  const warning = html("output", { class: "warning" });
+  const exporter = (/** @type {string} */ label, /** @type {string} */ suffix, /** @type {typeof csv} */ write) => button(label, () => {
+    save(`${topic}.${suffix}`, write(topic, shown));
+    const cut = shown.filter(isTruncated).length;
+    fill(warning, ...sentence(cut ? `The file marks ${count(cut)} of its records as truncated. \`millstream consume --json\` writes them whole.` : ""));
+  });
+  const exporters = html("div", { class: "bar", hidden: true }, exporter("Export JSON lines", "jsonl", jsonLines), exporter("Export CSV", "csv", csv));
   const read = async () => {
     if (more.ariaDisabled) return;
     more.ariaDisabled = "true";
@@ -69,6 +80,8 @@ function results(topic) {
       if (search.from) list.append(...page.records.map(row));
       else list.prepend(...page.records.map(row).reverse());
       while (list.children.length > SHOWN_MAX) (search.from ? list.firstChild : list.lastChild)?.remove();
+      shown = search.from ? [...shown, ...page.records].slice(-SHOWN_MAX) : [...page.records.reverse(), ...shown].slice(0, SHOWN_MAX);
+      exporters.hidden = !shown.length;
       const newest = `These are the newest among the last ${count(page.window)} of each partition; set From to go further back`;
       const end = follow ? "Following" : page.left ? `${count(page.left)} later offsets are left` : search.from ? "This is the end" : newest;
       const skipped = sums.skipped ? `, ${count(sums.skipped)} skipped to keep up` : "";
@@ -83,7 +96,7 @@ function results(topic) {
   };
   const more = button("Read on", read);
   more.hidden = true;
-  const element = html("section", { class: "card", "aria-label": "Records" }, progress, list, more);
+  const element = html("section", { class: "card", "aria-label": "Records" }, html("div", { class: "bar apart" }, progress, exporters), warning, list, more);
   const keepReading = async () => {
     if (!document.hidden || !follow) await read();
     if (follow) setTimeout(() => element.isConnected && keepReading(), FOLLOW_MILLIS);

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::client::configs::{self, Resource};
+use crate::acl::AclResource;
+use crate::client::configs::{self, Resource, Setting};
 use crate::client::{self, Cluster};
 use crate::insight::doctor::without_url_secrets;
 use crate::protocol::ErrorCode;
@@ -11,7 +12,9 @@ use crate::web::failure::ApiError;
 
 pub(super) fn settings(cluster: &mut Cluster, resource: &Resource) -> Result<Document, ApiError> {
     let mut settings = configs::describe(cluster, resource)?;
-    settings.sort_by_key(|it| !it.is_own(resource));
+    let is_default = |it: &Setting| it.source_name() == "default";
+    settings.sort_by_key(|it| (!it.is_own(resource), is_default(it)));
+    let changed = settings.partition_point(|it| !is_default(it));
     let rows = settings.iter().map(|it| {
         let value = if it.is_sensitive {
             Some("(hidden)".to_owned())
@@ -20,7 +23,16 @@ pub(super) fn settings(cluster: &mut Cluster, resource: &Resource) -> Result<Doc
         };
         [json!(it.name), value.into(), it.source_name().into(), json!(it.no_effect)]
     });
-    Ok(Document::default().with("settings", &["name", "value", "source", "no_effect"], rows))
+    let columns = &["name", "value", "source", "no_effect"];
+    let all = Document::default().with("settings", columns, rows.clone());
+    Ok(match resource {
+        Resource::Topic(_) => all.with("changed", columns, rows.clone().take(changed)).with(
+            "defaults",
+            columns,
+            rows.skip(changed),
+        ),
+        _ => all,
+    })
 }
 
 pub(super) fn users(cluster: &mut Cluster) -> Result<Document, ApiError> {
@@ -62,5 +74,14 @@ pub(super) fn acls(cluster: &mut Cluster) -> Result<Document, ApiError> {
         "pattern",
         "resource_name",
     ];
-    Ok(Document::new(json!({ "notes": notes })).with("acls", columns, rows))
+    let operations = AclResource::ALL.iter().map(|resource| {
+        let names = resource.operations().iter().map(|it| it.name());
+        json!([resource.name(), names.chain(["ALL"]).collect::<Value>()])
+    });
+    let facts = json!({
+        "has_authorizer": notes.is_empty(),
+        "notes": notes,
+        "operations": operations.collect::<Value>(),
+    });
+    Ok(Document::new(facts).with("acls", columns, rows))
 }

@@ -42,14 +42,19 @@ pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
     ))
 }
 
-/// Returns each position with its lag.
-fn positions_of(
+/// Returns each position with its lag. `topic` selects among the stored offsets.
+pub(super) fn positions_of(
     cluster: &mut Cluster,
     id: &str,
     group: &Group,
+    topic: Option<&str>,
 ) -> Result<Vec<(Position, Option<i64>)>, ApiError> {
+    // An age needs a fetch, which would list the console among the topic's consumers.
+    let ages_max = if topic.is_some() { 0 } else { AGES_MAX };
+    let is_wanted = |name: &str| topic.is_none_or(|topic| topic == name);
     if group.is_share {
-        let stored = share_groups::progress(cluster, id)?;
+        let mut stored = share_groups::progress(cluster, id)?;
+        stored.retain(|(name, _), _| is_wanted(name));
         let extents = positions::extents(cluster, stored.keys().cloned(), &mut |_, _| ())?;
         let all = stored.into_iter().map(|(partition, it)| {
             let position = Position {
@@ -64,18 +69,19 @@ fn positions_of(
         let mut all: Vec<_> = all.collect();
         let unread =
             all.iter().filter(|(_, lag)| *lag > Some(0)).filter_map(|(it, _)| it.first_unread());
-        let ages = positions::ages(cluster, unread.take(AGES_MAX))?;
+        let ages = positions::ages(cluster, unread.take(ages_max))?;
         for (position, lag) in &mut all {
             let age = ages.get(&position.partition).copied();
             position.age_nanos = age.or((*lag == Some(0)).then_some(0));
         }
         return Ok(all);
     }
-    let committed = groups::committed(cluster, id)?;
+    let mut committed = groups::committed(cluster, id)?;
     if group.state == "Dead" && committed.is_empty() {
         return Err(ApiError::not_found(format!("there is no group {id}")));
     }
-    let all = Position::all(cluster, group, &committed, AGES_MAX, &mut |_, _| ())?.into_iter().map(
+    committed.retain(|(name, _), _| is_wanted(name));
+    let all = Position::all(cluster, group, &committed, ages_max, &mut |_, _| ())?.into_iter().map(
         |it| {
             // A transaction marker at the end of the log is not an unread record.
             let lag = it.lag().map(|lag| if (lag, it.age_nanos) == (1, Some(0)) { 0 } else { lag });
@@ -87,7 +93,7 @@ fn positions_of(
 
 pub(super) fn one(cluster: &mut Cluster, id: &str) -> Result<Document, ApiError> {
     let group = groups::describe(cluster, id)?;
-    let positions = positions_of(cluster, id, &group)?;
+    let positions = positions_of(cluster, id, &group, None)?;
     let mut nodes = optional_figures::<GroupFigures>(cluster, &FigureQuery::Group(id.to_owned()));
     nodes.gaps.extend(group.is_share.then(|| "the lag of share groups has no history".to_owned()));
     // Each coordinator has the part of the hour in which the group was its own.

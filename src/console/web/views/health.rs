@@ -86,6 +86,8 @@ fn facts(evidence: &Evidence, shows_settings: bool) -> Value {
     });
     let problems = all.iter().filter(|it| it.severity == Severity::Problem).count();
     let topics: BTreeSet<&str> = overview.partitions.keys().map(|(topic, _)| &**topic).collect();
+    let internal_topics = topics.iter().filter(|topic| overview.is_internal(topic)).count();
+    let internal = overview.partitions.keys().filter(|it| overview.is_internal(&it.0)).count();
     json!({
         "checked_at": timestamp::now().get(),
         "cluster_id": overview.status.id,
@@ -96,8 +98,11 @@ fn facts(evidence: &Evidence, shows_settings: bool) -> Value {
         "not_checked": evidence.unchecked,
         "node_count": overview.status.nodes.len(),
         "down_count": overview.down_nodes().len(),
-        "topic_count": topics.iter().filter(|topic| !overview.is_internal(topic)).count(),
-        "partition_count": overview.partitions.len(),
+        "topic_count": topics.len() - internal_topics,
+        "partition_count": overview.partitions.len() - internal,
+        "internal_topic_count": internal_topics,
+        "internal_partition_count": internal,
+        "is_partial": overview.gap.is_some(),
         "offline": overview.count(Ailment::Offline),
         "under_replicated": overview.count(Ailment::UnderReplicated),
         "move_progress": (!overview.moves.is_empty()).then(|| overview.meter.to_string()),

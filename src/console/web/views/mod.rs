@@ -4,6 +4,7 @@ mod access;
 mod groups;
 mod health;
 mod latency;
+mod topic_groups;
 mod topics;
 
 use serde::de::DeserializeOwned;
@@ -27,6 +28,9 @@ enum ViewPart<'a> {
     Settings(Resource),
     Topics,
     Topic(&'a str),
+    TopicLatency(&'a str),
+    TopicObjectives(&'a str),
+    TopicGroups(&'a str),
     Groups,
     Group(&'a str),
     Objectives,
@@ -60,7 +64,13 @@ fn parts<'a>(
         "topics" => vec![("topics", Topics)],
         "topic" => {
             let name = query.required("name")?;
-            vec![("topic", Topic(name)), ("settings", Settings(Resource::Topic(name.to_owned())))]
+            vec![
+                ("topic", Topic(name)),
+                ("latency", TopicLatency(name)),
+                ("objectives", TopicObjectives(name)),
+                ("groups", TopicGroups(name)),
+                ("settings", Settings(Resource::Topic(name.to_owned()))),
+            ]
         }
         "groups" => vec![("groups", Groups)],
         "group" => vec![("group", Group(query.required("name")?))],
@@ -85,6 +95,9 @@ impl ViewPart<'_> {
             Self::Settings(resource) => access::settings(cluster, resource),
             Self::Topics => topics::list(cluster),
             Self::Topic(name) => topics::one(cluster, name),
+            Self::TopicLatency(name) => topics::latency(cluster, name),
+            Self::TopicObjectives(name) => Ok(latency::objectives(cluster)?.only("topic", name)),
+            Self::TopicGroups(name) => topic_groups::list(cluster, name),
             Self::Groups => groups::list(cluster),
             Self::Group(id) => groups::one(cluster, id),
             Self::Objectives => latency::objectives(cluster),

@@ -1,13 +1,15 @@
 //! The list of topics, and one topic with its partitions and clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::latency::SHORT_MINUTES;
 use super::optional_figures;
-use crate::client::{Cluster, PartitionInfo, visibility};
-use crate::insight::{positions, timestamp};
-use crate::runtime::{FigureQuery, TopicFigures, TopicLoad};
+use crate::client::{Cluster, PartitionInfo, TopicInfo, visibility};
+use crate::insight::{figures, positions, timestamp};
+use crate::metrics::Histogram;
+use crate::runtime::{FigureQuery, NodeHistory, TopicFigures, TopicLoad};
 use crate::web::document::{Document, exact};
 use crate::web::failure::ApiError;
 
@@ -87,20 +89,18 @@ pub(super) fn one(cluster: &mut Cluster, name: &str) -> Result<Document, ApiErro
             extent.and_then(|it| it.2).into(),
         ]
     });
-    let mut connections: BTreeMap<_, u64> = BTreeMap::new();
-    for it in nodes.answers.iter().flat_map(|(_, it)| &it.clients) {
-        let count = connections
-            .entry((&it.role, &it.user, &it.address, &it.client, &it.software))
-            .or_default();
-        *count = count.saturating_add(it.connections);
-    }
-    let clients = connections.into_iter().map(|(it, count)| {
-        [json!(it.0), json!(it.1), json!(it.2), json!(it.3), json!(it.4), count.into()]
-    });
+    let [records_per_second, bytes_per_second] = rates(cluster, &topic);
+    // Without figures, the page derives the rate of records from the growth of this sum.
+    let ends = extents.values().fold(0_i64, |sum, it| sum.saturating_add(it.1));
     let facts = json!({
         "notes": nodes.gaps,
         "checked_at": timestamp::now().get(),
         "state": state(&topic.partitions),
+        "has_figures": !nodes.answers.is_empty(),
+        "is_internal": topic.is_internal,
+        "records_per_second": records_per_second,
+        "bytes_per_second": bytes_per_second,
+        "end_sum": exact((extents.len() == topic.partitions.len()).then_some(ends)),
         "partition_count": topic.partitions.len(),
         "records": extents.values().fold(0_u64, |sum, it| sum.saturating_add(it.1.abs_diff(it.0))),
         "size_bytes": extents.values().filter_map(|it| it.2).reduce(u64::saturating_add),
@@ -116,6 +116,53 @@ pub(super) fn one(cluster: &mut Cluster, name: &str) -> Result<Document, ApiErro
         .with(
             "clients",
             &["role", "user", "address", "client", "software", "connections"],
-            clients,
+            client_rows(&nodes.answers),
         ))
+}
+
+fn client_rows(answers: &[(i32, TopicFigures)]) -> impl Iterator<Item = [Value; 6]> {
+    let mut connections: BTreeMap<_, u64> = BTreeMap::new();
+    for it in answers.iter().flat_map(|(_, it)| &it.clients) {
+        let count = connections
+            .entry((&it.role, &it.user, &it.address, &it.client, &it.software))
+            .or_default();
+        *count = count.saturating_add(it.connections);
+    }
+    connections.into_iter().map(|(it, count)| {
+        [json!(it.0), json!(it.1), json!(it.2), json!(it.3), json!(it.4), count.into()]
+    })
+}
+
+fn leaders(topic: &TopicInfo) -> BTreeSet<i32> {
+    topic.partitions.iter().map(|it| it.leader).filter(|node| *node >= 0).collect()
+}
+
+/// The records and the bytes written per second; `None` unless every leader has a rate.
+fn rates(cluster: &mut Cluster, topic: &TopicInfo) -> [Option<f64>; 2] {
+    let nodes = optional_figures::<BTreeMap<String, TopicLoad>>(cluster, &FigureQuery::Topics);
+    let load = |node| nodes.answers.iter().find(|it| it.0 == node)?.1.get(&topic.name);
+    let sum = |rate: fn(&TopicLoad) -> Option<f64>| {
+        leaders(topic).into_iter().try_fold(0.0, |sum, node| Some(sum + rate(load(node)?)?))
+    };
+    [sum(|it| it.records_per_second), sum(|it| it.bytes_per_second)]
+}
+
+/// The acknowledgements of the brokers that lead the topic. A broker has one histogram for all topics.
+pub(super) fn latency(cluster: &mut Cluster, name: &str) -> Result<Document, ApiError> {
+    let leaders = leaders(&cluster.topic(name, false)?);
+    let mut nodes = figures::ask_all::<NodeHistory>(cluster, &FigureQuery::History(SHORT_MINUTES))?;
+    nodes.answers.retain(|(node, _)| leaders.contains(node));
+    let mut points: BTreeMap<i64, Histogram> = BTreeMap::new();
+    for point in nodes.answers.iter().flat_map(|(_, it)| &it.points) {
+        points.entry(point.at_millis).or_default().add(&point.acknowledgements.histogram());
+    }
+    let seconds = |part| -> Value {
+        points.values().map(|it| it.quantile(part).map(|nanos| nanos as f64 / 1e9)).collect()
+    };
+    Ok(Document::new(json!({
+        "leaders": nodes.answers.iter().map(|it| it.0).collect::<Value>(),
+        "times": points.keys().collect::<Vec<_>>(),
+        "ack_p50": seconds(0.5),
+        "ack_p99": seconds(0.99),
+    })))
 }
