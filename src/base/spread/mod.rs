@@ -133,15 +133,13 @@ impl SpreadTerms<'_> {
 
     /// Whether the partition stays in as many racks. The result is the same for all brokers of a rack.
     fn keeps_racks(self, partition: &WeighedReplicas, from: i32, to: i32) -> bool {
-        let others_beside = |node| {
-            let Some(rack) = self.racks.get(&node) else { return 0 };
-            partition
-                .nodes
-                .iter()
-                .filter(|it| **it != from && self.racks.get(it) == Some(rack))
-                .count()
-        };
-        self.duty == Duty::Leadership || others_beside(to) <= others_beside(from)
+        let (old, new) = (self.racks.get(&from), self.racks.get(&to));
+        if self.duty == Duty::Leadership || new.is_none() || new == old {
+            return true;
+        }
+        let others =
+            partition.nodes.iter().filter(|it| **it != from).filter_map(|it| self.racks.get(it));
+        others.map(|it| i32::from(Some(it) == new) - i32::from(Some(it) == old)).sum::<i32>() <= 0
     }
 
     fn may_move(self, partition: &WeighedReplicas, from: i32, to: i32) -> bool {

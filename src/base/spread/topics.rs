@@ -47,6 +47,12 @@ impl<'a> TopicSpreader<'a> {
                 shares[holder].offers.extend((!it.is_pinned).then_some(at));
             }
         }
+        // Otherwise new brokers would get the same partitions, and could trade leaderships only among
+        // themselves.
+        for (at, share) in shares.iter_mut().enumerate() {
+            let first = share.offers.len() * at / totals.len();
+            share.offers.rotate_left(first);
+        }
         Self { terms, partitions, shares }
     }
 
