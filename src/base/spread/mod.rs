@@ -68,6 +68,9 @@ pub struct SpreadTerms<'a> {
     pub racks: &'a BTreeMap<i32, String>,
     /// The bytes that each broker can still take. A broker without an entry has no limit.
     pub room_bytes: &'a BTreeMap<i32, u64>,
+    /// The size of all its replicas up to which a broker takes more to spread a topic. It is well
+    /// below the size at which the broker gives replicas away, or they would move back and forth.
+    pub spreading_bytes_max: &'a BTreeMap<i32, u64>,
     /// Set if the partitions are a sample of those that may move. Steps with a small gain are then
     /// taken too, since further samples follow.
     pub is_sample: bool,
@@ -109,10 +112,16 @@ impl SpreadTerms<'_> {
         partitions: &mut [WeighedReplicas],
         moves_max: usize,
     ) -> usize {
-        let mut moves = 0;
+        let (mut moves, mut rooms) = (0, self.spreading_bytes_max.clone());
+        for it in partitions.iter() {
+            for node in &it.nodes {
+                rooms.entry(*node).and_modify(|room| *room = room.saturating_sub(it.size_bytes));
+            }
+        }
         for topic in partitions.chunk_by_mut(|one, other| one.topic == other.topic) {
             if topic.len() > 1 && moves < moves_max {
-                moves += TopicSpreader::new(self, totals, topic).spread(totals, moves_max - moves);
+                moves += TopicSpreader::new(self, totals, topic, &mut rooms)
+                    .spread(totals, moves_max - moves);
             }
         }
         moves

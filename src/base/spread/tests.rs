@@ -6,6 +6,7 @@ struct Brokers {
     count: i32,
     racks: BTreeMap<i32, String>,
     room_bytes: BTreeMap<i32, u64>,
+    spreading_bytes_max: BTreeMap<i32, u64>,
 }
 
 impl Brokers {
@@ -17,9 +18,15 @@ impl Brokers {
     /// Returns the number of new replicas, and whether the brokers are even. Checks that the racks
     /// hold, and that a second plan is empty.
     fn balance(&self, duty: Duty, all: &mut [WeighedReplicas]) -> (usize, bool) {
-        let Self { racks, room_bytes, .. } = self;
-        let terms =
-            SpreadTerms { duty, racks, room_bytes, is_sample: false, steps_max: usize::MAX };
+        let Self { racks, room_bytes, spreading_bytes_max, .. } = self;
+        let terms = SpreadTerms {
+            duty,
+            racks,
+            room_bytes,
+            spreading_bytes_max,
+            is_sample: false,
+            steps_max: usize::MAX,
+        };
         let (fixed, before) = (|| (0..self.count).map(|it| (it, 0)).collect(), all.to_vec());
         terms.even_out(fixed(), all);
         let mut again = all.to_vec();
@@ -124,4 +131,18 @@ fn a_hundred_thousand_partitions_need_hardly_more_copies_than_the_new_brokers_ho
         assert!(is_even && copies <= 63_000, "{copies}");
         brokers.assert_spread_within_racks(&all, 3);
     }
+}
+
+#[test]
+fn spreading_does_not_refill_a_broker_that_has_given_replicas_away() {
+    let on = |node, topic, weight| WeighedReplicas {
+        topic,
+        weight,
+        size_bytes: weight,
+        is_pinned: false,
+        nodes: vec![node],
+    };
+    let mut all = [vec![on(0, 0, 505)], vec![on(0, 1, 10); 15], vec![on(1, 1, 10); 65]].concat();
+    let brokers = Brokers { spreading_bytes_max: [(0, 700)].into(), ..Brokers::new(2, 0) };
+    assert_eq!(brokers.balance(Duty::Replica, &mut all).0, 4);
 }

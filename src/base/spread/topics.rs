@@ -26,6 +26,7 @@ struct TopicShare<'a> {
 pub(super) struct TopicSpreader<'a> {
     terms: SpreadTerms<'a>,
     partitions: &'a mut [WeighedReplicas],
+    rooms: &'a mut BTreeMap<i32, u64>,
     shares: Vec<TopicShare<'a>>,
 }
 
@@ -34,6 +35,7 @@ impl<'a> TopicSpreader<'a> {
         terms: SpreadTerms<'a>,
         totals: &BTreeMap<i32, u64>,
         partitions: &'a mut [WeighedReplicas],
+        rooms: &'a mut BTreeMap<i32, u64>,
     ) -> Self {
         let share = |(&node, &total)| TopicShare { node, total, ..TopicShare::default() };
         let mut shares: Vec<_> = totals.iter().map(share).collect();
@@ -53,7 +55,7 @@ impl<'a> TopicSpreader<'a> {
             let first = share.offers.len() * at / totals.len();
             share.offers.rotate_left(first);
         }
-        Self { terms, partitions, shares }
+        Self { terms, partitions, rooms, shares }
     }
 
     /// Makes one pass, and returns the number of its moves. After none, no broker can hand a
@@ -84,7 +86,9 @@ impl<'a> TopicSpreader<'a> {
     fn hand_over(&mut self, giver: usize, taker: usize) -> Option<()> {
         let [giver, taker] = self.shares.get_disjoint_mut([giver, taker]).ok()?;
         let (terms, all, from, to) = (self.terms, &*self.partitions, giver.node, taker.node);
-        let may_move = |at: &&usize| terms.may_move(&all[**at], from, to);
+        let room = self.rooms.get(&to).copied().unwrap_or(u64::MAX);
+        let may_move =
+            |at: &&usize| all[**at].size_bytes < room && terms.may_move(&all[**at], from, to);
         let harms_racks = |at: &&usize| !terms.keeps_racks(&all[**at], from, to);
         let of_rack = giver.refused_by_rack.entry(terms.racks.get(&to)).or_default();
         *of_rack += giver.offers[*of_rack..].iter().take_while(harms_racks).count();
@@ -95,6 +99,7 @@ impl<'a> TopicSpreader<'a> {
         let choices = giver.offers[*first..].iter().take(CHOICES_MAX).filter(may_move);
         let at = *choices.min_by_key(|at| all[**at].weight.abs_diff(ideal))?;
         let weight = all[at].weight;
+        self.rooms.entry(to).and_modify(|room| *room -= all[at].size_bytes);
         giver.count -= 1;
         giver.weight -= weight;
         giver.total -= weight;

@@ -52,8 +52,14 @@ impl PartitionWeights {
             }));
         }
         let (racks, room_bytes) = (&goal.racks, &BTreeMap::new());
-        let terms =
-            SpreadTerms { duty, racks, room_bytes, is_sample: false, steps_max: usize::MAX };
+        let terms = SpreadTerms {
+            duty,
+            racks,
+            room_bytes,
+            spreading_bytes_max: room_bytes,
+            is_sample: false,
+            steps_max: usize::MAX,
+        };
         terms.even_out(fixed, &mut partitions);
         moves.iter_mut().zip(partitions).for_each(|(it, planned)| it.to = planned.nodes);
     }

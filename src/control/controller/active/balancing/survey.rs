@@ -269,7 +269,23 @@ impl<'a> Survey<'a> {
             (0..planned.len()).filter(|at| !planned[*at].is_pinned).collect();
         let is_sample = movable.len() > PLANNED_PARTITIONS_MAX;
         let (racks, room_bytes) = (&self.racks, &self.usage.room_bytes().collect_tree());
-        let terms = SpreadTerms { duty, racks, room_bytes, is_sample, steps_max: STEPS_MAX };
+        let limited = self.usage.spreading_room_bytes().filter(|_| duty == Duty::Replica);
+        let spreading_bytes_max: &mut BTreeMap<i32, u64> = &mut limited.collect_tree();
+        for it in planned.iter() {
+            for node in &it.nodes {
+                spreading_bytes_max
+                    .entry(*node)
+                    .and_modify(|max| *max = max.saturating_add(it.size_bytes));
+            }
+        }
+        let terms = SpreadTerms {
+            duty,
+            racks,
+            room_bytes,
+            spreading_bytes_max,
+            is_sample,
+            steps_max: STEPS_MAX,
+        };
         let brokers = || totals.keys().map(|node| (*node, 0)).collect_tree();
         let is_complete = match terms.spread_topics(brokers(), planned, PLANNED_PARTITIONS_MAX) {
             0 => is_within(totals, divisor),

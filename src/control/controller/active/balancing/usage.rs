@@ -96,6 +96,13 @@ impl Usage {
         })
     }
 
+    /// Like [`Self::room_bytes`], for moves that only spread a topic. They leave more space free.
+    pub(super) fn spreading_room_bytes(&self) -> impl Iterator<Item = (i32, u64)> {
+        self.brokers.iter().filter_map(|(id, (_, disk))| {
+            disk.map(|(free, total)| (id.get(), free.saturating_sub(total / FREE_SHARE_MIN * 2)))
+        })
+    }
+
     /// The bytes that each broker can still take, if it has reported its disks.
     pub(super) fn room_bytes(&self) -> impl Iterator<Item = (i32, u64)> {
         self.brokers.iter().filter_map(|(id, (_, disk))| {
