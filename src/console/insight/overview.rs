@@ -170,11 +170,9 @@ impl Overview {
         gap.into_iter().chain(withheld.cloned()).chain(forming).collect()
     }
 
-    /// A founder is the only voter at first. In an established cluster, a missing member may have been
-    /// removed on purpose.
+    /// In an established cluster, a missing member may have been removed on purpose.
     pub fn is_new(&self) -> bool {
-        let quorum = self.status.quorum.as_ref();
-        self.partitions.is_empty() || quorum.is_some_and(|it| it.voters.len() == 1)
+        self.partitions.is_empty()
     }
 
     /// Describes a sign that a node has yet to join. The metadata has no trace of such a node.

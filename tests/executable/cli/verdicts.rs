@@ -68,6 +68,7 @@ fn a_cluster_that_waits_for_its_other_controllers_is_not_healthy() {
     // A broker with data founds the cluster without waiting for the others.
     let mut first = Node::start();
     run(&first, "topics create t --partitions 1");
+    run(&first, "topics delete t");
     first.stop();
     let list = format!("--set controller.quorum.bootstrap.servers={own},{other}");
     first.restart_with(&words(&format!("--cluster --controller-listen {own} {list}")));
