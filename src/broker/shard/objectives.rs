@@ -163,7 +163,7 @@ impl ObjectiveHost<'_> {
     #[inline(never)]
     pub(super) fn sending(&mut self, open: &mut Connection) {
         let mut burns = false;
-        for Acknowledgement { request, topic, ready } in core::mem::take(&mut open.unjudged) {
+        for Acknowledgement { request, topic, ready } in open.unjudged.drain(..) {
             let Some(entry) = self.view.topics.by_id(topic.id) else { continue };
             let (taken, unsent) =
                 (request.times.total() + request.quota_nanos, nanos_between(ready, self.now));

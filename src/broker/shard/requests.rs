@@ -179,7 +179,9 @@ impl Shard {
             };
             let end = handled + frame.end;
             let (frame, rest) = (&bytes[handled..][frame], bytes.len() - end);
-            open.arrived = open.session.arrivals.date(end - handled, rest, || newest_record(frame));
+            // Only an objective is worth a second look into the request.
+            let newest = || self.view.topics.has_objectives().then(|| newest_record(frame))?;
+            open.arrived = open.session.arrivals.date(end - handled, rest, newest);
             match self.request(now, connection, frame) {
                 Flow::Next => handled = end,
                 Flow::Again | Flow::Gone => break,
@@ -588,6 +590,7 @@ impl Shard {
         let Some(open) = self.connections.get_mut(connection) else {
             // The next client must not be charged for this request.
             self.request_state.mutations = Mutations::default();
+            self.request_state.watch.delivered.clear();
             return self.operations.orphan_settled(&operation);
         };
         open.waiting.retain(|waiting| *waiting != id);

@@ -18,8 +18,8 @@ use crate::kafka_files::UNKNOWN_EPOCH;
 use crate::metadata::Image;
 use crate::obstacle::all_or_obstacles;
 use crate::store::{
-    CLEAN_MARKER, META_PROPERTIES, METADATA_LOG_POINTER, MetaProperties, RESERVE_PREFIX,
-    RESTORED_MARKER, Sources, clean_marker, has_kafka_run,
+    CLEAN_MARKER, META_PROPERTIES, METADATA_LOG_POINTER, MetaProperties, OBJECTIVE_COUNTS,
+    RESERVE_PREFIX, RESTORED_MARKER, Sources, clean_marker, has_kafka_run,
 };
 use crate::types::{Now, Offset, Uuid};
 use crate::{
@@ -166,6 +166,7 @@ impl ExportPlan {
             Change::Remove(node.metadata.join(COMMITTED_FILE)),
             Change::SyncDirectory(node.metadata.clone()),
             Change::Remove(node.root.join(CLEAN_MARKER)),
+            Change::Remove(node.root.join(OBJECTIVE_COUNTS)),
             Change::Remove(node.root.join(METADATA_LOG_POINTER)),
         ];
         for path in node.log_directories() {

@@ -12,8 +12,8 @@ use super::ObjectiveWindow;
 use super::history::{Carried, CarriedCounts};
 use crate::io::FileName;
 use crate::record::crc32c;
+use crate::store::OBJECTIVE_COUNTS;
 
-const NAME: &str = "objectives.counts";
 const TARGET: &str = "millstream::runtime::figures";
 
 #[derive(Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub(crate) struct CountsFile(PathBuf);
 
 impl CountsFile {
     pub(crate) fn new(root: &FileName) -> Self {
-        Self(root.join(NAME).to_string().into())
+        Self(root.join(OBJECTIVE_COUNTS).to_string().into())
     }
 
     /// Fails only if a later release wrote the file.

@@ -236,7 +236,8 @@ impl Partition {
     #[inline(never)]
     fn time_append(&mut self, base_offset: Offset, now: Instant) {
         let is_leader = self.is_leader();
-        self.timeline.take_if(|it| !is_leader || it.end_offset() != base_offset);
+        self.timeline
+            .take_if(|it| !is_leader || it.end_offset() != base_offset || it.is_abandoned(now));
         if let Some(timeline) = &mut self.timeline {
             timeline.appended(self.end, now);
         }

@@ -12,6 +12,8 @@ use crate::types::{Instant, NodeId, Offset};
 const AGE_PER_SPAN: u32 = 8;
 /// A run of this age may span as much as its age.
 const COARSE_AGE: Duration = Duration::from_secs(120);
+/// A consumer that leaves new records unread for this long is forgotten.
+const ABSENCE_MAX: Duration = Duration::from_secs(600);
 const APPENDS_PER_MERGE: u32 = 32;
 /// A consumer that is forgotten counts again once it has caught up.
 const CONSUMERS_MAX: usize = 256;
@@ -86,7 +88,19 @@ impl Timeline {
         self.runs.push(AppendRun { end, first, last, stored: None, visible: None, follower: None });
     }
 
+    pub(super) fn is_abandoned(&self, now: Instant) -> bool {
+        self.consumers.is_empty()
+            && self.runs.first().is_some_and(|it| now.since(it.first) > ABSENCE_MAX)
+    }
+
     fn merge(&mut self, now: Instant) {
+        let unread = |it: &ConsumerTrack| {
+            self.runs.partition_point(|run| run.end.offset <= it.last.readable_end)
+        };
+        let absent_since = |it: &ConsumerTrack| {
+            self.runs.get(unread(it)).map_or(now, |run| run.first).max(it.asked)
+        };
+        self.consumers.retain(|_, it| now.since(absent_since(it)) <= ABSENCE_MAX);
         let stage = |it: &AppendRun| (it.stored.is_some(), it.visible.is_some());
         self.runs.dedup_by(|next, run| {
             let age = now.since(next.last);

@@ -8,6 +8,8 @@ pub const WAL_DIRECTORY: &str = "wal";
 pub const JOURNAL_DIRECTORY: &str = "metadata";
 /// This file exists only after a clean shutdown.
 pub const CLEAN_MARKER: &str = "clean-shutdown";
+/// The counts of latency objectives, between a clean stop and the next start.
+pub const OBJECTIVE_COUNTS: &str = "objectives.counts";
 /// The operator creates this file in a directory restored from a backup.
 pub const RESTORED_MARKER: &str = "restored";
 /// The operator creates this file on a new disk that replaces a lost one. An empty directory is not

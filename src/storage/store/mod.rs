@@ -77,8 +77,8 @@ pub use self::jobs::rate::JobCounts;
 pub use self::jobs::removal::{DELETED_SUFFIX, STRAY_SUFFIX, is_name_aside, name_aside};
 pub use self::jobs::transfers::{TransferRoom, TransferredPartition};
 pub use self::layout::{
-    CLEAN_MARKER, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, REPLACED_MARKER,
-    RESTORED_MARKER, WAL_DIRECTORY, journal_snapshot_index, journal_snapshot_name,
+    CLEAN_MARKER, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, OBJECTIVE_COUNTS,
+    REPLACED_MARKER, RESTORED_MARKER, WAL_DIRECTORY, journal_snapshot_index, journal_snapshot_name,
     partition_metadata, partition_named, wal_id_named,
 };
 pub use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
