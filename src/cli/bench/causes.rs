@@ -10,9 +10,10 @@ use super::topics::Topics;
 use crate::client::configs::{self, Resource};
 use crate::client::{Cluster, nodes};
 use crate::config::OBJECTIVES;
-use crate::insight::objectives::{ClusterObjectives, DelayShare};
+use crate::insight::objectives::ClusterObjectives;
 use crate::load::Objective;
 use crate::load::report::{BrokerCause, Manifest};
+use crate::runtime::CulpritCount;
 
 /// The most objectives that a topic can have.
 const LIMITS_MAX: usize = 4;
@@ -78,26 +79,24 @@ impl CauseWatch {
         let all = ClusterObjectives::gather(&mut nodes::impatient(&self.cluster));
         let all = all.map_err(|error| self.gaps.insert(error.cause())).unwrap_or_default();
         self.gaps.extend(all.gaps.iter().cloned());
+        self.gaps.extend(
+            all.outdated.iter().map(|it| format!("the release on node {it} names no culprits")),
+        );
         let mut found = Vec::new();
         for standing in all.standings() {
             let objective = standing.objective.parse::<Objective>().ok();
             let Some((topic, objective)) = self.topics.get(&standing.topic).zip(objective) else {
                 continue;
             };
-            for it in DelayShare::all(&standing.hour) {
-                let text = it.explanation().to_owned();
-                let before = self.counted.entry(format!("{topic} {objective} {text}")).or_default();
-                let requests = it.requests.saturating_sub(*before);
+            for CulpritCount { culprit, requests } in &standing.total.culprits {
+                let (cause, node) = (culprit.cause.clone(), culprit.node);
+                let key = format!("{topic} {objective} {cause} {node:?} {}", culprit.directory_id);
+                let before = self.counted.entry(key).or_default();
+                let requests = requests.saturating_sub(*before);
                 *before += requests;
-                let limit_ms = objective.limit_ms;
-                let cause = BrokerCause {
-                    limit_ms,
-                    requests,
-                    cause: it.cause,
-                    node: None,
-                    log_directory: None,
-                    text,
-                };
+                let log_directory = Some(culprit.log_directory.clone()).filter(|it| !it.is_empty());
+                let (limit_ms, text) = (objective.limit_ms, format!("{culprit} ({cause})"));
+                let cause = BrokerCause { limit_ms, requests, cause, node, log_directory, text };
                 found.extend((requests > 0).then(|| (topic.clone(), cause)));
             }
         }

@@ -216,6 +216,7 @@ mod tests {
 
     use super::*;
     use crate::load::{Pace, Rate, Spacing};
+    use crate::record::Codec;
 
     fn file(name: &str, text: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("{}-{name}", std::process::id()));
