@@ -113,7 +113,11 @@ pub(super) fn culprit_fields(culprit: &Culprit) -> Vec<(String, Json)> {
 }
 
 pub(super) fn culprit(slow: &SlowStatus) -> String {
-    slow.culprit.as_ref().map_or("-".to_owned(), |it| format!("{it} ({})", it.cause))
+    slow.culprit.as_ref().map_or("-".to_owned(), |it| match it.cause.as_str() {
+        // Scripts count the mark "(checkpoint)" of the other column.
+        "checkpoint" => format!("{it} (in a checkpoint)"),
+        cause => format!("{it} ({cause})"),
+    })
 }
 
 /// Describes the stages that took more than a tenth of the time, longest first.
