@@ -233,8 +233,9 @@ impl Part {
         } else if self.asked.produces && self.ack.count == 0 {
             found.add(self.without_samples(), "no record was measured".to_owned());
         }
+        let counts_warm_up = self.asked.produces || self.is_interrupted;
         let has_consumed = self.consumed.records > 0
-            || self.timeline.iter().any(|it| self.asked.produces && it.consumed.records > 0);
+            || self.timeline.iter().any(|it| counts_warm_up && it.consumed.records > 0);
         if let count @ 1.. = self.not_consumed() {
             found.add(blame, format!("{count} acknowledged records were not consumed"));
         } else if self.asked.consumes && !has_consumed {
