@@ -61,6 +61,9 @@ impl Rate {
     /// inverse of the rate's integral over time. The result is infinite if the final rate is zero
     /// and the count is never passed, and is never NaN.
     fn seconds_until(&self, count: f64) -> f64 {
+        if self.ramp.is_zero() && self.to > 0.0 {
+            return count / self.to;
+        }
         let ramp = self.ramp.as_secs_f64();
         let in_ramp = (self.from + self.to) / 2.0 * ramp;
         if count >= in_ramp {
@@ -129,6 +132,7 @@ impl Arrivals {
     }
 
     /// Advances to the following record. Returns false if it is due together with this one.
+    #[inline]
     pub fn advance(&mut self) -> bool {
         if self.together > 1.0 {
             self.left -= 1.0;

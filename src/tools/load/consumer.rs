@@ -334,7 +334,7 @@ pub(super) fn observe(
     }
     let mut latency = |due: Instant, count: u64| {
         if count > 0 && rules.window.contains(due) {
-            observed.of_phase(due).end_to_end.record(now.since(due), count);
+            observed.of_phase(due).end_to_end.record_wait(due, now, count);
         }
     };
     let mut scratch = Vec::new();

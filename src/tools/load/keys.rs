@@ -62,8 +62,13 @@ impl KeyDrawer {
 }
 
 pub(super) fn key_bytes(key: u32) -> [u8; KEY_BYTES] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    core::array::from_fn(|at| DIGITS[(key >> (28 - 4 * at) & 15) as usize])
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    // Gives each digit a byte, and then turns all eight into letters at once.
+    let halves = (u64::from(key) | u64::from(key) << 16) & 0x0000_ffff_0000_ffff;
+    let pairs = (halves | halves << 8) & 0x00ff_00ff_00ff_00ff;
+    let digits = (pairs | pairs << 4) & (15 * ONES);
+    let above_nine = (digits + 6 * ONES) >> 4 & ONES;
+    (digits + u64::from(b'0') * ONES + above_nine * u64::from(b'a' - b'9' - 1)).to_be_bytes()
 }
 
 impl FromStr for Keys {
@@ -131,6 +136,7 @@ mod tests {
     #[test]
     fn a_key_is_its_number_in_hexadecimal() {
         assert_eq!(&key_bytes(0x0012_abcd), b"0012abcd");
+        assert_eq!(&key_bytes(0xfe98_7654), b"fe987654");
         for text in ["", "random", "random:0", "random:5:1", "zipf:5:x", "none:1"] {
             assert!(text.parse::<Keys>().is_err(), "{text}");
         }

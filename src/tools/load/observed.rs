@@ -35,8 +35,18 @@ impl Default for Latencies {
 impl Latencies {
     /// Records `count` samples of the same latency.
     pub fn record(&mut self, latency: Duration, count: u64) {
-        let nanos = (latency.as_nanos() as u64).min(3_600_000_000_000);
-        self.0.record_n(nanos, count).expect("the histogram grows");
+        self.record_nanos(latency.as_nanos() as u64, count);
+    }
+
+    /// Like [`Latencies::record`], without the divisions of a `Duration`. It runs for each record.
+    #[inline]
+    pub(super) fn record_wait(&mut self, from: Instant, until: Instant, count: u64) {
+        self.record_nanos(until.get().saturating_sub(from.get()), count);
+    }
+
+    #[inline]
+    fn record_nanos(&mut self, nanos: u64, count: u64) {
+        self.0.record_n(nanos.min(3_600_000_000_000), count).expect("the histogram grows");
     }
 
     /// Merges another histogram into this one.
@@ -218,7 +228,7 @@ impl Observed {
         }
         for alike in due.chunk_by(|one, other| one == other) {
             if window.contains(alike[0]) {
-                self.of_phase(alike[0]).ack.record(now.since(alike[0]), alike.len() as u64);
+                self.of_phase(alike[0]).ack.record_wait(alike[0], now, alike.len() as u64);
             }
         }
     }

@@ -91,10 +91,13 @@ impl RecordStream {
     ) -> usize {
         let (start, count) = (self.starts[position], records.len());
         if start.record == 0 {
-            // A buffer that holds a full template of the same sizes saves the copy.
+            // A buffer that holds as many records of about the same size saves the copy.
             let own = start.template as usize;
             let held = batch.holds.filter(|(template, held)| {
-                *held == start.full as usize && (!self.is_mixed || *template == own)
+                let bytes = |template: usize| self.templates[template].payload_bytes(*held);
+                let is_alike =
+                    || count == *held && bytes(*template).abs_diff(bytes(own)) <= bytes(own) / 20;
+                *held == start.full as usize && (!self.is_mixed || is_alike())
             });
             let (template, held) = held.unwrap_or((own, 0));
             let of = &self.templates[template];

@@ -288,8 +288,11 @@ impl Generator {
             let at = arrivals.next();
             let is_last_of_its_time = arrivals.advance();
             if self.rules.producers.window.contains(at) {
-                let lag = now.since(at.max(self.resumed_at));
-                self.observed.of_phase(at).schedule_lag.record(lag, 1);
+                self.observed.of_phase(at).schedule_lag.record_wait(
+                    at.max(self.resumed_at),
+                    now,
+                    1,
+                );
             }
             let key = self.keys.draw(&mut self.prng);
             let producer = &mut self.producers[self.next_producer];
@@ -298,7 +301,8 @@ impl Generator {
                 if self.rules.producers.keeps_together {
                     producer.next_turn();
                 }
-                self.next_producer = (self.next_producer + 1) % self.producers.len();
+                let next = self.next_producer + 1;
+                self.next_producer = if next < self.producers.len() { next } else { 0 };
             }
             waiting += 1;
         }

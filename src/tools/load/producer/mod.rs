@@ -64,6 +64,8 @@ struct Lane {
     next_sequence: i32,
     /// Position of the next batch in the [`RecordStream`].
     position: usize,
+    /// Number of records that fill the next batch.
+    full: usize,
     acknowledged: OffsetTally,
     /// The send time with which this partition is entered in `Node::waiting`, or `None` if it is
     /// not queued there.
@@ -125,7 +127,11 @@ impl Producer {
         // Start each partition at a different position, so that their bytes differ.
         let positions = (0..partitions)
             .map(|it| rules.stream.first_position(first * partitions + it, only_full));
-        let lanes = positions.map(|position| Lane { position, ..Lane::default() });
+        let lanes = positions.map(|position| Lane {
+            position,
+            full: rules.stream.full(position),
+            ..Lane::default()
+        });
         let turns = rules.partitions.turns(partitions);
         // Producers that walk the same stretch of weighted turns would add up its error.
         let turn =
@@ -228,18 +234,18 @@ impl Producer {
         let index = match key {
             Some(key) if !rules.keeps_together => {
                 let hash = murmur2(&super::keys::key_bytes(key)) & 0x7fff_ffff;
-                self.turns[hash as usize % self.turns.len()] as usize
+                self.turns[(hash % self.turns.len() as u32) as usize] as usize
             }
             _ => self.sticky,
         };
-        let full = rules.stream.full(self.lanes[index].position);
+        let full = self.lanes[index].full;
         let lane = &mut self.lanes[index];
         lane.records.push_back(Due { at, key: key.unwrap_or(0) });
         if let Some(own) = &mut self.transactional {
             own.include(index, 1);
         }
         let count = lane.records.len();
-        if key.is_none() && count.is_multiple_of(full) && !rules.keeps_together {
+        if key.is_none() && count >= full && count.is_multiple_of(full) && !rules.keeps_together {
             self.next_turn();
         }
         if count != 1 && count != full {
@@ -254,7 +260,7 @@ impl Producer {
     fn refresh(&mut self, index: usize, rules: &ProducerRules) {
         let lane = &mut self.lanes[index];
         let Some(node) = lane.node else { return };
-        let full = rules.stream.full(lane.position);
+        let full = lane.full;
         let flushes = self.transactional.as_ref().is_some_and(Transactional::is_committing);
         let wanted = match (lane.again.is_empty(), lane.records.front()) {
             _ if lane.awaits_old_leader => None,
@@ -325,7 +331,7 @@ impl Producer {
             let index = node.lanes[node.next];
             let lane = &mut self.lanes[index];
             if lane.again.is_empty() && !lane.awaits_old_leader {
-                let full = rules.stream.full(lane.position);
+                let full = lane.full;
                 lane.records.extend(core::iter::repeat_n(Due { at: now, key: 0 }, full));
                 self.records_waiting += full;
                 return self.refresh(index, rules);
@@ -340,7 +346,7 @@ impl Producer {
         if let Some(batch) = lane.again.pop_front() {
             return batch;
         }
-        let count = lane.records.len().min(rules.stream.full(lane.position));
+        let count = lane.records.len().min(lane.full);
         self.records_waiting -= count;
         if self.only_full {
             lane.records.range_mut(..count).for_each(|record| record.at = now);
@@ -351,6 +357,7 @@ impl Producer {
         let identity = Identity { base_sequence: sequence, ..self.identity };
         let records = lane.records.range(..count).copied();
         lane.position = rules.stream.write(lane.position, records, identity, &mut batch);
+        lane.full = rules.stream.full(lane.position);
         batch.due.clear();
         batch.due.extend(lane.records.drain(..count).map(|record| record.at));
         batch.partition = index as i32;
