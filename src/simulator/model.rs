@@ -111,6 +111,23 @@ pub(super) struct PartitionModel {
     pub(super) asked_to: i64,
 }
 
+impl PartitionModel {
+    /// The keys that may be at `offsets`. An offset without an acknowledgement holds a record whose
+    /// response was lost, which shows as a gap in its client's numbers.
+    pub(super) fn keys_within(&self, offsets: core::ops::Range<i64>) -> BTreeSet<[u8; 12]> {
+        let mut records = Vec::from_iter(self.acknowledged.range(offsets.clone()).map(|it| *it.1));
+        if records.len() < offsets.count() {
+            let mut all = Vec::from_iter(self.acknowledged.values().copied());
+            all.sort_unstable();
+            for pair in all.windows(2).filter(|it| it[0].client == it[1].client) {
+                let gap = pair[0].number + 1..pair[1].number;
+                records.extend(gap.map(|number| Identity { number, ..pair[0] }));
+            }
+        }
+        records.into_iter().map(Identity::key).collect()
+    }
+}
+
 /// The clients' knowledge of a group. Maps are by partition of the topic that the group reads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GroupModel {

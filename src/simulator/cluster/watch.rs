@@ -240,8 +240,7 @@ impl ClusterWorld<'_> {
         let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
         // A partial copy of a compacted log lacks the records that the rest has replaced.
         let (end, source) = self.seen.copied.get(&(node, id)).copied().unwrap_or_default();
-        let rest = known.acknowledged.range(end.get()..source.max(end).get());
-        let replaced: BTreeSet<_> = rest.map(|(_, record)| record.key()).collect();
+        let replaced = known.keys_within(end.get()..source.max(end).get());
         known.acknowledged.retain(|at, it| *at < kept.get() && !replaced.contains(&it.key()));
         self.seen.compacted.entry(id).and_modify(|it| *it = end.min(*it));
         // Disconnect all clients. Otherwise an acknowledgement of the old leader that is still in
