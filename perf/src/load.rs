@@ -51,7 +51,7 @@ impl Load {
         // Closing standard input stops the generators that run indefinitely.
         drop(self.child.stdin.take());
         let output = self.child.wait_with_output()?;
-        // Some loads exceed a broker on purpose, so a result counts whatever its verdict is.
+        // Some loads exceed a broker on purpose, so a result with a bad verdict counts too.
         if !output.status.success() && (!self.is_bench || output.stdout.is_empty()) {
             return Err("the generator failed".into());
         }

@@ -36,7 +36,7 @@ const REPLICATION_TIMEOUT_MS: i32 = 30_000;
 pub(super) struct ProducerRules {
     pub(super) stream: RecordStream,
     pub(super) partitions: PartitionChoice,
-    /// Set if records that are due together go to one partition, whatever their keys.
+    /// Set if records that are due together go to one partition, even if their keys differ.
     pub(super) keeps_together: bool,
     pub(super) linger: Duration,
     /// The request's `acks` field: 0, 1, or -1 for all.
