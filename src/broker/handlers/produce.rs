@@ -634,7 +634,7 @@ impl Produce {
     }
 
     pub(crate) fn respond(&self, ctx: &mut Context<'_>) {
-        if ctx.view.topics.has_objectives() {
+        if ctx.view.topics.has_objectives() || !ctx.state.watch.timed.is_empty() {
             self.note_acknowledged(ctx);
         }
         let has_failed = self.first_error().is_some();

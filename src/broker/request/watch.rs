@@ -1,8 +1,10 @@
 //! What handlers report for monitoring: the topics that a client uses, the acknowledgements that
 //! count towards latency objectives, and queries for the broker's figures.
 
+use std::collections::BTreeMap;
+
 use super::context::{Context, Frame};
-use crate::metrics::{Blame, Suspects};
+use crate::metrics::{Blame, Histogram, Suspects};
 use crate::partition::DeliveredRange;
 use crate::protocol::FigureQuery;
 use crate::store::Reply;
@@ -62,7 +64,9 @@ pub enum FigureWork {
 pub struct RequestWatch {
     /// Topics that the request's connection had not used before.
     pub new_topics: Vec<(Uuid, TopicUse)>,
-    /// Filled only while a topic or the broker has a latency objective.
+    /// The latencies of produce requests for the topics that a console shows.
+    pub timed: BTreeMap<Uuid, Histogram>,
+    /// Filled only while a topic is timed, or a topic or the broker has a latency objective.
     pub acknowledged: Vec<AcknowledgedTopic>,
     /// The replicas for which the request of `acknowledged` has waited.
     pub suspects: Suspects,

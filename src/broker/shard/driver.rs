@@ -18,7 +18,7 @@ use crate::consensus::Quorum;
 use crate::coordinator::group::{Groups, Rebalance};
 use crate::gate::Party;
 use crate::metadata::Image;
-use crate::metrics::Metrics;
+use crate::metrics::{Histogram, Metrics};
 use crate::node::ClusterNode;
 use crate::protocol::ApiKey;
 use crate::quota::Limits;
@@ -310,6 +310,16 @@ impl Shard {
     pub fn clients_of(&self, topic: &str) -> Vec<TopicClient> {
         let topic = self.view.image.topic_named(topic);
         topic.map(|it| pulse::clients_of(&self.connections, it.id)).unwrap_or_default()
+    }
+
+    /// Times the produce requests of exactly these topics from now on. Returns their latencies
+    /// since the previous call.
+    pub fn time_topics(&mut self, names: &[String]) -> Vec<Histogram> {
+        let timed = &mut self.request_state.watch.timed;
+        let mut before = core::mem::take(timed);
+        let ids = names.iter().map(|name| self.view.image.topic_named(name).map(|it| it.id));
+        timed.extend(ids.clone().flatten().map(|id| (id, Histogram::default())));
+        ids.map(|id| id.and_then(|id| before.remove(&id)).unwrap_or_default()).collect()
     }
 
     /// The last rebalances of a group that this shard coordinates.

@@ -141,6 +141,11 @@ impl ObjectiveHost<'_> {
         let (times, quota_nanos) = (stamps.times(self.now, 0), quota_wait.as_nanos() as u64);
         let (suspects, pressure) = (watch.suspects, open.session.pressure);
         let request = AnsweredRequest { stamps, times, suspects, pressure, quota_nanos };
+        for topic in watch.acknowledged.iter().filter(|it| it.refusal.is_none()) {
+            if let Some(histogram) = watch.timed.get_mut(&topic.id) {
+                histogram.record(times.total());
+            }
+        }
         let (topics, acknowledged) = (&self.view.topics, &mut watch.acknowledged);
         while let Some(AcknowledgedTopic { id, mut refusal }) = acknowledged.pop() {
             let Some(entry) = topics.by_id(id).filter(|it| !it.settings.objectives.is_empty())

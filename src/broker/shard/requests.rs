@@ -518,7 +518,7 @@ impl Shard {
         let Self { connections, view, request_state: state, metrics, .. } = self;
         let quota_wait =
             self.throttle.throttle_answer(now, (connection, api), connections, state, metrics);
-        if view.topics.has_objectives()
+        if (view.topics.has_objectives() || !state.watch.timed.is_empty())
             && let Some(open) = connections.get_mut(connection)
         {
             let stamps = stamps.copied().unwrap_or_else(|| self.timing.stamps_of_last(now));

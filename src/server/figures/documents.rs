@@ -219,6 +219,8 @@ pub struct TopicFigures {
     /// The partitions that the node leads.
     pub partitions: Vec<PartitionExtent>,
     pub clients: Vec<ConnectedClient>,
+    /// The produce requests of each interval, with its end. `None` from an older release.
+    pub latency: Option<Vec<(i64, SparseHistogram)>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -119,7 +119,7 @@ impl BrokerPulse {
     }
 }
 
-fn push_bounded<T>(ring: &mut VecDeque<T>, item: T, length_max: usize) {
+pub(super) fn push_bounded<T>(ring: &mut VecDeque<T>, item: T, length_max: usize) {
     if ring.len() == length_max {
         ring.pop_front();
     }

@@ -6,6 +6,7 @@ mod culprits;
 mod documents;
 mod groups;
 mod history;
+mod topic_latency;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ pub use self::documents::{
 };
 use self::history::TICK_MILLIS;
 pub(crate) use self::history::{BrokerPulse, History};
+use self::topic_latency::TopicLatencies;
 use self::topics::TopicMeter;
 use crate::clock;
 use crate::observer::Observer;
@@ -54,12 +56,18 @@ struct FigureKeeper {
     /// Recent documents, each with the end of its use.
     answers: BTreeMap<FigureQuery, (Instant, Arc<str>)>,
     meter: TopicMeter,
+    latencies: TopicLatencies,
 }
 
 /// Starts the thread, which ends with the last sender.
 pub(crate) fn start(observer: Observer) -> io::Result<FigureQueue> {
     let (queue, orders) = sync_channel(WAITING_MAX);
-    let keeper = FigureKeeper { observer, answers: BTreeMap::new(), meter: TopicMeter::default() };
+    let keeper = FigureKeeper {
+        observer,
+        answers: BTreeMap::new(),
+        meter: TopicMeter::default(),
+        latencies: TopicLatencies::default(),
+    };
     std::thread::Builder::new().name("figures".to_owned()).spawn(move || keeper.run(&orders))?;
     Ok(queue)
 }
@@ -84,6 +92,7 @@ impl FigureKeeper {
                     self.observer.history().add(pulse);
                 }
                 self.meter.expire();
+                self.latencies.tick(&self.observer);
                 self.answers.retain(|_, (until, _)| *until > Instant::now());
                 tick = next_tick();
             }
@@ -145,7 +154,10 @@ impl FigureKeeper {
                     partitions(),
                 )
             }
-            FigureQuery::Topic(name) => (json(&topics::figures(observer, name)?)?, partitions()),
+            FigureQuery::Topic(name) => {
+                let latency = Some(self.latencies.of(observer, name));
+                (json(&TopicFigures { latency, ..topics::figures(observer, name)? })?, partitions())
+            }
             FigureQuery::Groups => {
                 let history = observer.history();
                 let groups = BTreeMap::from_iter(history.groups.iter().map(|(id, it)| (&**id, it)));

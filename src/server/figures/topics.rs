@@ -77,6 +77,7 @@ pub(super) fn figures(observer: &Observer, name: &str) -> Option<TopicFigures> {
     Some(TopicFigures {
         partitions: partitions.collect(),
         clients: clients.take(CLIENTS_MAX).collect(),
+        latency: None,
     })
 }
 

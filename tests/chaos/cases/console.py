@@ -170,15 +170,20 @@ def check_changes(cluster, viewer):
     cluster.wait("the reset", lambda: set(admin.committed(cluster, GROUP).values()) == {0})
 
 
-def check_topic(viewer: Viewer) -> None:
+def check_topic(cluster: Cluster, viewer: Viewer) -> None:
     viewer.visit("topic?name=orders", f"{GROUP}\tEmpty\t0\t3", "Acknowledgement latency", "100.000 %")
     expect("the groups", [it[0] for it in viewer.rows("Groups")], [GROUP])
     expect("the first setting", viewer.rows("Changed settings")[0], ["latency.objectives", "ack.p99<30s", "topic"])
     viewer.photograph("topic-orders")
-    viewer.visit("topic?name=verified", "Topic verified", "to measure its own requests")
+    viewer.visit("topic?name=verified", "Topic verified", "to see the causes of slow requests")
     for rate in ("Records/s", "Written"):
         viewer.page.locator(".tiles .card", has_text=re.compile(f"^{rate}[1-9]")).wait_for()
     viewer.photograph("topic-busy")
+    admin.create(cluster, "quiet", [[1, 2, 3]])
+    viewer.visit("topic?name=quiet", "Topic quiet", "Requests timed: 0.")
+    for value in ("one", "two"):
+        admin.write(cluster, "quiet", value)
+    viewer.sees("Requests timed: 2.")
 
 
 def check_export(cluster: Cluster, viewer: Viewer) -> None:
@@ -294,7 +299,7 @@ def console(cluster):
         phone.page.close()
         check_records(cluster, viewer)
         check_changes(cluster, viewer)
-        check_topic(viewer)
+        check_topic(cluster, viewer)
         check_export(cluster, viewer)
         guest = Viewer(browser, cluster[1], "guest")
         check_guest(guest)

@@ -53,11 +53,13 @@ export function topic(viewer, name) {
     ...tierTiles(it),
   ]);
   const sinceOpened = () => "Since this page was opened";
-  const latency = lines("Acknowledgement latency of its leaders", seconds, 0.001, [["ack_p50", "p50"], ["ack_p99", "p99"]]);
+  const latency = lines("Acknowledgement latency", seconds, 0.001, [["ack_p50", "p50"], ["ack_p99", "p99"]]);
+  const coverage = (/** @type {any} */ it) =>
+    `Requests timed: ${count(it.requests)}.${it.untimed_leaders.length ? ` No figures from node ${plain(it.untimed_leaders)}.` : ""}`;
   const charts = together("grid",
     ofTopic(captioned(lines("Records written", compact, 10, [["record_rates", "per second"]]), sinceOpened)),
     withFigures(ofTopic(captioned(lines("Bytes written", byteRate, 1024, [["byte_rates", "in"]]), sinceOpened))),
-    withFigures(part("latency", captioned(latency, (it) => `Covers all topics of node ${plain(it.leaders)}`))),
+    withFigures(part("latency", captioned(latency, coverage))),
   );
   const groups = table("groups", "Groups", "No group reads this topic, or none that you may describe.", [
     ["group", "Group", linkTo("group"), "long"], ["state", "State", badge], ["members", "Members", count, "number"],
@@ -130,7 +132,7 @@ function captioned(chart, text) {
 function objectives() {
   // Rounds down, since 100 % beside a miss would mislead.
   const met = (/** @type {number | null} */ share) => (share == null ? "–" : `${(Math.floor(share * 1e5) / 1e3).toFixed(3)} %`);
-  const none = "Set latency.objectives on this topic, such as ack.p99<5ms, to measure its own requests.";
+  const none = "Set latency.objectives on this topic, such as ack.p99<5ms, to see the causes of slow requests.";
   return table("objectives", "Latency objectives in the last hour", none, [
     ["objective", "Objective"], ["state", "State", badge], ["requests", "Requests", count, "number"], ["attainment", "Met", met, "number"],
     ["causes", "Time of the missed requests", shares],

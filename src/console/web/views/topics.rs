@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::latency::SHORT_MINUTES;
 use super::optional_figures;
 use crate::client::{Cluster, PartitionInfo, TopicInfo, visibility};
 use crate::insight::{figures, positions, timestamp};
 use crate::metrics::Histogram;
-use crate::runtime::{FigureQuery, NodeHistory, TopicFigures, TopicLoad};
+use crate::runtime::{FigureQuery, TopicFigures, TopicLoad};
 use crate::web::document::{Document, exact};
 use crate::web::failure::ApiError;
 
@@ -147,20 +146,24 @@ fn rates(cluster: &mut Cluster, topic: &TopicInfo) -> [Option<f64>; 2] {
     [sum(|it| it.records_per_second), sum(|it| it.bytes_per_second)]
 }
 
-/// The acknowledgements of the brokers that lead the topic. A broker has one histogram for all topics.
+/// The latency of the produce requests that have records for the topic.
 pub(super) fn latency(cluster: &mut Cluster, name: &str) -> Result<Document, ApiError> {
     let leaders = leaders(&cluster.topic(name, false)?);
-    let mut nodes = figures::ask_all::<NodeHistory>(cluster, &FigureQuery::History(SHORT_MINUTES))?;
-    nodes.answers.retain(|(node, _)| leaders.contains(node));
+    let nodes = figures::ask_all::<TopicFigures>(cluster, &FigureQuery::Topic(name.to_owned()))?;
+    let is_timed =
+        |node: &i32| nodes.answers.iter().any(|it| it.0 == *node && it.1.latency.is_some());
+    let (timed, untimed): (Vec<i32>, Vec<i32>) = leaders.into_iter().partition(is_timed);
     let mut points: BTreeMap<i64, Histogram> = BTreeMap::new();
-    for point in nodes.answers.iter().flat_map(|(_, it)| &it.points) {
-        points.entry(point.at_millis).or_default().add(&point.acknowledgements.histogram());
+    for (at, requests) in nodes.answers.iter().flat_map(|(_, it)| it.latency.iter().flatten()) {
+        points.entry(*at).or_default().add(&requests.histogram());
     }
     let seconds = |part| -> Value {
         points.values().map(|it| it.quantile(part).map(|nanos| nanos as f64 / 1e9)).collect()
     };
     Ok(Document::new(json!({
-        "leaders": nodes.answers.iter().map(|it| it.0).collect::<Value>(),
+        "leaders": timed,
+        "untimed_leaders": untimed,
+        "requests": points.values().map(Histogram::count).fold(0, u64::saturating_add),
         "times": points.keys().collect::<Vec<_>>(),
         "ack_p50": seconds(0.5),
         "ack_p99": seconds(0.99),
