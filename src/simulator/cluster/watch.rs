@@ -95,6 +95,11 @@ impl ClusterWorld<'_> {
                 let compacted = self.seen.compacted.entry(id).or_default();
                 if partition.is_leader() && partition.leader_epoch == state.leader_epoch {
                     *compacted = partition.first_dirty_offset.max(*compacted);
+                    // A pass replaces segments before it moves the first dirty offset.
+                    if shard.store().compacting() == Some(id) {
+                        let ends = partition.log.compactable().map(|it| it.end_offset);
+                        *compacted = ends.fold(*compacted, Ord::max);
+                    }
                 }
                 let (end, source) = self.seen.copied.entry((node, id)).or_default();
                 if partition.end().offset > *end {
