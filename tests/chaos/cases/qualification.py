@@ -2,6 +2,7 @@
 
 import json
 import pathlib
+import re
 import socket
 import subprocess
 import time
@@ -13,6 +14,7 @@ from broker import BINARY, ROOT
 from cases import case
 from clients import Failed
 from cluster import METADATA_TOPIC, PATIENT, Cluster, expect, say
+from nodes import KafkaNode
 from sandbox import Machine, shell
 
 LAYER = ROOT / ".cache" / "packaging" / "layers" / "generators"
@@ -176,3 +178,61 @@ def qualification(cluster: Cluster) -> str:
     expect("whether the groups have committed", all(it["groups"]["commits"] for it in loads.values()), True)
     wait_for_cleanup(cluster)
     return f"{result['verdict']}, seconds to recover: {[it and round(it, 1) for it in recoveries.values()]}"
+
+
+def built_in(name: str) -> str:
+    """A built-in scenario whose limits of latency a busy machine can meet."""
+    text = re.sub(r"\.p[\d.]+<\w+", ".max<100s", benchmarks.run("scenarios", name).stdout)
+    return text.replace("rate: max", "rate: 100MB")
+
+
+def check_sound(result: dict, events: list[str]) -> None:
+    (total,) = result["parts"]
+    expect("the events", {it["name"]: it["error"] for it in total.get("events", [])}, dict.fromkeys(events))
+    for load in total["loads"]:
+        counts = load["integrity"]
+        expect(f"the records of {load['name']}", (counts["checked"] > 0, counts["lost"], counts["doubled"]), (True, 0, 0))
+
+
+@case("long")
+def built_in_scenarios(cluster: Cluster) -> str:
+    """Each built-in scenario runs on three nodes. The rolling ones reach every node."""
+    cluster.found(PATIENT)
+    file, gate = cluster.folder / "scenario.yaml", cluster.folder / "restart-"
+    restart = f"run: touch {gate}$BENCH_NODE; while test -e {gate}$BENCH_NODE; do sleep 0.1; done"
+    runs = {"low-latency": (4, []), "throughput": (3, []), "catch-up": (7, []), "fan-out": (12, ["rebalance of events"])}
+    runs |= {f"rolling-{it}": (45, [f"{it} on node {n}" for n in (1, 2, 3)]) for it in ("maintenance", "restart")}
+    for name, (seconds, events) in runs.items():
+        file.write_text(re.sub("run: ssh.*", restart, built_in(name)))
+        options = ("--scenario", file, "--allow-commands", "--scale", 0.05, "-d", seconds, "-b", cluster.bootstrap)
+        with ThreadPoolExecutor() as pool:
+            running = pool.submit(benchmarks.result, *options)
+            while not running.done():
+                for request in cluster.folder.glob("restart-*"):
+                    (node := cluster[int(request.name[-1])]).stop()
+                    node.start()
+                    request.unlink()
+                time.sleep(0.1)
+        check_sound(running.result(), events)
+    wait_for_cleanup(cluster)
+    return f"{len(runs)} scenarios"
+
+
+@case("long")
+def events_on_kafka(cluster: Cluster) -> str:
+    """A scenario moves partitions, elects leaders and rebalances a group on Apache Kafka."""
+    cluster.settings |= PATIENT | {"offsets.topic.replication.factor": 1, "min.insync.replicas": 1}
+    first = cluster.add(1, controllers=[1], kind=KafkaNode)
+    second = cluster.add(2, "broker", controllers=[1], kind=KafkaNode)
+    first.format("--standalone")
+    second.format("--no-initial-controllers")
+    cluster.start(first, second)
+    admin.create(cluster, "moved", [[1]], {"min.insync.replicas": 1})
+    admin.create(cluster, "elected", [[1, 2]], {"min.insync.replicas": 1})
+    loads = {it: {"topic": it, "rate": 50, "producers": 1, "consumers": 2} for it in ("moved", "elected")}
+    kinds = {"move": "moved", "elect-leaders": "elected", "rebalance": "moved"}
+    events = [{"at": f"{2 + 5 * at}s", "name": kind, kind: load} for at, (kind, load) in enumerate(kinds.items())]
+    (file := cluster.folder / "scenario.yaml").write_text(json.dumps({"duration": "25s", "loads": loads, "events": events}))
+    check_sound(benchmarks.result("--scenario", file, "-b", cluster.bootstrap), list(kinds))
+    expect("the leaders", [cluster.leader(it).id for it in loads], [2, 2])
+    return f"{len(events)} events"

@@ -134,3 +134,17 @@ fn two_clusters_take_turns() {
     assert_eq!([first.len(), second.len()], [200, 200]);
     assert!(first[99] < second[0] && second[199] < first[100]);
 }
+
+#[test]
+fn a_search_lowers_the_scale_and_finds_no_capacity_for_an_impossible_objective() {
+    let broker = Node::start();
+    broker
+        .folder
+        .write("s.yaml", "loads: {a: {rate: 2k, record-size: 10, producers: 1, groups: 0}}");
+    let line = "--scenario s.yaml -d 0.5 --warm-up 0 --find-capacity --slo ack.max<1us";
+    let result = judged(start(&broker, line));
+    assert_ne!(result["verdict"], "passed");
+    assert_eq!(result["capacity"], json!({"records_per_second": null}));
+    let offered = |at: usize| result["parts"][at]["offered_per_second"].as_f64();
+    assert_eq!([offered(0), offered(1)], [Some(2000.0), Some(1000.0)]);
+}
