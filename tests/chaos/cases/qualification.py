@@ -191,7 +191,7 @@ def check_sound(result: dict, events: list[str]) -> None:
     expect("the events", {it["name"]: it["error"] for it in total.get("events", [])}, dict.fromkeys(events))
     for load in total["loads"]:
         counts = load["integrity"]
-        expect(f"the records of {load['name']}", (counts["checked"] > 0, counts["lost"], counts["doubled"]), (True, 0, 0))
+        expect(f"load {load['name']}", (counts["checked"] > 0, counts["lost"], counts["doubled"]), (True, 0, 0))
 
 
 @case("long")
@@ -200,7 +200,8 @@ def built_in_scenarios(cluster: Cluster) -> str:
     cluster.found(PATIENT)
     file, gate = cluster.folder / "scenario.yaml", cluster.folder / "restart-"
     restart = f"run: touch {gate}$BENCH_NODE; while test -e {gate}$BENCH_NODE; do sleep 0.1; done"
-    runs = {"low-latency": (4, []), "throughput": (3, []), "catch-up": (7, []), "fan-out": (12, ["rebalance of events"])}
+    runs = {"low-latency": (4, []), "throughput": (3, []), "catch-up": (7, [])}
+    runs |= {"fan-out": (12, ["rebalance of events"])}
     runs |= {f"rolling-{it}": (45, [f"{it} on node {n}" for n in (1, 2, 3)]) for it in ("maintenance", "restart")}
     for name, (seconds, events) in runs.items():
         file.write_text(re.sub("run: ssh.*", restart, built_in(name)))
@@ -232,7 +233,8 @@ def events_on_kafka(cluster: Cluster) -> str:
     loads = {it: {"topic": it, "rate": 50, "producers": 1, "consumers": 2} for it in ("moved", "elected")}
     kinds = {"move": "moved", "elect-leaders": "elected", "rebalance": "moved"}
     events = [{"at": f"{2 + 5 * at}s", "name": kind, kind: load} for at, (kind, load) in enumerate(kinds.items())]
-    (file := cluster.folder / "scenario.yaml").write_text(json.dumps({"duration": "25s", "loads": loads, "events": events}))
+    file = cluster.folder / "scenario.yaml"
+    file.write_text(json.dumps({"duration": "25s", "loads": loads, "events": events}))
     check_sound(benchmarks.result("--scenario", file, "-b", cluster.bootstrap), list(kinds))
     expect("the leaders", [cluster.leader(it).id for it in loads], [2, 2])
     return f"{len(events)} events"
