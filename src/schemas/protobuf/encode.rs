@@ -1,0 +1,102 @@
+//! Converts JSON to a record: the message's indexes, then its data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use prost_reflect::{
+    Cardinality, DynamicMessage, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
+};
+
+use super::compatibility::all_messages;
+use super::{too_deep, wire};
+use crate::DEPTH_MAX;
+
+pub(super) fn encode(
+    file: &FileDescriptor,
+    json: &str,
+    name: Option<&str>,
+) -> Result<Vec<u8>, String> {
+    let descriptor = find_message(file, name)?;
+    let mut reader = serde_json::Deserializer::from_str(json);
+    let message = DynamicMessage::deserialize(descriptor.clone(), &mut reader)
+        .and_then(|message| reader.end().map(|()| message))
+        .map_err(|error| {
+            format!("the JSON does not match the message {}: {error}", descriptor.full_name())
+        })?;
+    // A descriptor's path alternates field numbers of descriptor.proto with indexes.
+    let mut indexes: Vec<_> =
+        descriptor.path().iter().skip(1).step_by(2).map(|it| *it as u64).collect();
+    if indexes == [0] {
+        indexes.clear();
+    }
+    let mut record = Vec::new();
+    for number in [indexes.len() as u64].into_iter().chain(indexes) {
+        encode_varint(number << 1, &mut record);
+    }
+    record.extend(canonical(&descriptor, &message.encode_to_vec(), 0, &mut Some(BTreeMap::new()))?);
+    Ok(record)
+}
+
+/// Accepts a full name, a name within the package, or an unambiguous end of a name.
+fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDescriptor, String> {
+    let Some(name) = name.map(|it| it.trim_start_matches('.')) else {
+        return file.messages().next().ok_or_else(|| super::NO_MESSAGE.to_owned());
+    };
+    let mut all = all_messages(std::slice::from_ref(file));
+    all.retain(|_, it| !it.is_map_entry());
+    let suffix = format!(".{name}");
+    let mut similar = all.values().filter(|it| it.full_name().ends_with(&suffix));
+    let found = (all.get(name))
+        .or_else(|| all.get(&format!("{}{suffix}", file.package_name())))
+        .or_else(|| similar.next().filter(|_| similar.next().is_none()));
+    found.cloned().ok_or_else(|| {
+        let names: Vec<_> = all.into_keys().collect();
+        format!("{name:?} does not name one message of the schema, which has {}", names.join(", "))
+    })
+}
+
+/// Sorts the entries of maps, which the library writes in a random order: equal keys of records
+/// must have equal bytes. If `required` is given, it caches the required fields of each message,
+/// and a missing one is an error.
+pub(super) fn canonical(
+    message: &MessageDescriptor,
+    mut data: &[u8],
+    depth: usize,
+    required: &mut Option<BTreeMap<String, Vec<FieldDescriptor>>>,
+) -> Result<Vec<u8>, String> {
+    if depth >= DEPTH_MAX {
+        return Err(too_deep());
+    }
+    let mut parts = Vec::new();
+    while !data.is_empty() {
+        let field = wire::take_field(&mut data)?;
+        let kind = (message.get_field(field.number).map(|it| it.kind()))
+            .or_else(|| message.get_extension(field.number).map(|it| it.kind()));
+        let Some(Kind::Message(inner)) = kind else {
+            parts.push((field.number, false, field.whole.to_vec()));
+            continue;
+        };
+        let body = canonical(&inner, field.value, depth + 1, required)?;
+        let mut bytes = Vec::new();
+        if field.wire_type == WireType::StartGroup {
+            encode_key(field.number, WireType::StartGroup, &mut bytes);
+            bytes.extend(body);
+            encode_key(field.number, WireType::EndGroup, &mut bytes);
+        } else {
+            prost::encoding::bytes::encode(field.number, &body, &mut bytes);
+        }
+        parts.push((field.number, inner.is_map_entry(), bytes));
+    }
+    if let Some(required) = required {
+        let numbers: BTreeSet<_> = parts.iter().map(|it| it.0).collect();
+        let fields = required.entry(message.full_name().to_owned()).or_insert_with(|| {
+            message.fields().filter(|it| it.cardinality() == Cardinality::Required).collect()
+        });
+        if let Some(field) = fields.iter().find(|it| !numbers.contains(&it.number())) {
+            return Err(format!("the required field {} is missing", field.full_name()));
+        }
+    }
+    parts.chunk_by_mut(|last, next| last.0 == next.0 && next.1).for_each(<[_]>::sort);
+    Ok(parts.into_iter().flat_map(|it| it.2).collect())
+}
